@@ -100,7 +100,7 @@ class Lab:
         self, located: labs.Lab, options: RunOptions = DEFAULTS, *, timeline: Timeline | None = None
     ) -> None:
         self._lab = located
-        self._runner = Runner(located, options)
+        self._runner = timeline.runner if timeline else Runner(located, options)
         self._timeline = timeline or Timeline(self._runner)
         self._lock = threading.RLock()
         self._opened = ExitStack()

@@ -40,7 +40,7 @@ from forge.plan.data import is_named_volume
 from forge.plan.deletion_policy import CLUSTER_DELETE, DOWN, DeletionPolicy
 from forge.plan.diff import removal
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.lifetimes import ran_as_jobs
+from forge.plan.lifetimes import completed_services
 from forge.plan.order import removal_order
 from forge.plan.reports.run import RunOutcome
 from forge.plan.runtimes import traits_of
@@ -102,7 +102,8 @@ def down(
         state = _with_all_volumes(lab, journal.state)
         plan, observed = _plan(lab, state, factories, retention=retention)
         _announce(lab, state, plan, listener, retention)
-        past_runs.remember(lab.root, ran_as_jobs(observed, state.resources))
+        present = {key: record for key, record in state.resources.items() if key in observed}
+        past_runs.remember(lab.root, completed_services(observed, present))
         for one_off in _one_offs(state, factories):  # first, because they hold the network and the volumes
             delete.one_off(one_off, state.owner, factories.host(state.runtime), DeletionPolicy(DOWN))
         outcome = _run(lab, state, plan, observed, listener, cancel, parallel, factories)

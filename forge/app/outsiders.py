@@ -10,6 +10,7 @@ A published port settles it: the user has then said where this machine reaches t
 
 from __future__ import annotations
 
+import re
 import sys
 import time
 from collections.abc import Collection
@@ -23,6 +24,7 @@ from forge.plan.listeners import Listener, OutsiderUse, is_test_misled
 from forge.spec.services import Service
 from forge.threads import IMPORT_LOCK
 
+_LOCAL_PORT = re.compile(r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1\]):(\d+)")
 _LOCALHOST = ("127.0.0.1", "::1", "localhost", "0.0.0.0")  # noqa: S104 - compared, not bound
 
 
@@ -38,6 +40,24 @@ def refuse_held_ports(lab: Lab, *, of_labs_too: bool = False) -> None:
         if of_labs_too or not listener.is_outsider_a_lab:
             what = "the command may reach another program in place of the lab"
             raise Unhealthy("FG0942", what, why=_mix_up(name, listener), hint=_advice(name, listener))
+
+
+def refuse_other_copies(lab: Lab, request: str) -> None:
+    """Raise Unhealthy FG0942 if a URL or command names a port of another lab, or of a container outside it.
+
+    A program of this machine is allowed, since it may be the lab's client.
+    """
+    state = lab.state()
+    ports = sorted({int(port) for port in _LOCAL_PORT.findall(request) if int(port) < 2**16})
+    if not ports:
+        return
+    has_nodes = any(key.traits.is_cluster for key in state.resources)  # their containers have no owner
+    for held in open_host(state.runtime, lab.state_dir).survey([("127.0.0.1", port) for port in ports]).ports:
+        is_foreign_container = held.owner is None and held.holder.startswith("container ") and not has_nodes
+        if is_foreign_container or held.owner not in (None, state.owner):
+            why = f"localhost:{held.port} leads to {held.holder}, outside the lab"
+            hint = "name the service, as in `--url http://web/`, or use the port that `service port` prints"
+            raise Unhealthy("FG0942", "the request does not go to this lab", why=why, hint=hint)
 
 
 def _mix_up(name: str, listener: Listener) -> str:

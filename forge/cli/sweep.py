@@ -16,15 +16,20 @@ from typing import Any
 from rich.console import Console as RichConsole
 from typer import Exit
 
-from forge.api import Lab
+from forge.api import Address, Lab
+from forge.app.outsiders import refuse_held_ports, refuse_other_copies
 from forge.cli.console import Console
 from forge.cli.progress import ProgressDisplay
 from forge.cli.signals import SignalInterrupt, raise_on_signal
 from forge.errors import Interrupted, OperationFailed, Unhealthy, UsageError
+from forge.plan.values import Plan
+from forge.render.plan import plan_lines
+from forge.spec.lifetime import Lifetime
 from forge.sweep import probes, report
 from forge.sweep.curl_flags import PLAIN_GET, RequestShape
 from forge.sweep.outcomes import Outcome, Row, SweepResult
 from forge.sweep.page import opening_html
+from forge.sweep.renewal import Renewal
 from forge.sweep.rounds import Rounds
 from forge.sweep.run import Sweep, Timing, require_an_answer
 from forge.sweep.selection import Experiment, select
@@ -51,18 +56,21 @@ class SweepOptions:
 def sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
     """Run the command. Raises Exit unless the sweep passes."""
     lab = rounds.lab
-    open_probe = _probe_opener(lab, options)
+    landing = probes.Landing()
+    open_probe = _probe_opener(lab, options, landing)
     if options.report is not None:
         _clear_report(options.report)
     foreseen = foresee_experiments(lab)
-    if foreseen is not None:  # a mistyped target must not cost a running lab its restart
+    if foreseen is not None:  # a mistyped target must start nothing
         select(foreseen, options.only, options.skipped, options.expected)
     result = SweepResult()
     try:
         with raise_on_signal(console.note_from_signal), _warnings_shown(console):
-            _bring_up(rounds, console, options, open_probe, result)
+            _bring_up(rounds, console, options)
             with open_probe() as probe:
-                _run_rounds(rounds, console, options, probe, result)
+                _read_edits(rounds, console, options, probe, result)
+                landing.is_settled = bool(landing.paths)
+                _run_rounds(rounds, console, options, probe, landing, result)
     except SignalInterrupt as interrupt:
         if rounds.is_halted:
             rounds.start()
@@ -76,33 +84,54 @@ def sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
         raise Exit(Unhealthy.exit_code)
 
 
-def _bring_up(
-    rounds: Rounds,
-    console: Console,
-    options: SweepOptions,
-    open_probe: Callable[[], AbstractContextManager[probes.Probe]],
-    result: SweepResult,
-) -> None:
-    """Start the lab. One that was running is restarted, once the request has proved to be right."""
+def _bring_up(rounds: Rounds, console: Console, options: SweepOptions) -> None:
+    """Start the lab, and refuse a request that goes to another."""
+
+    def show(plan: Plan) -> None:
+        for line in () if plan.is_empty else plan_lines(plan, console.err, with_kept=False):
+            console.progress(line)
+
     with closing(ProgressDisplay(console)) as progress:
-        rounds.begin(progress)
-    result.possible_jobs = rounds.await_setup(options.timing.recovery_s, console.note)
-    if rounds.needs_first_restart:
-        with open_probe() as probe:
-            require_an_answer(rounds, probe, options.timing.recovery_s)
-        spared = ", ".join(sorted(rounds.survey.spared | rounds.survey.held_jobs))
-        apart = f" (all but {spared})" if spared else ""
-        console.note(f"restarting the lab with its data{apart}, so that it reads the files as they are now")
-        with closing(ProgressDisplay(console)) as progress:
-            rounds.restart_with_data(progress)
-    result.unread_edits = rounds.unread_edits()
+        rounds.begin(show, progress)
+    request = options.command or ""
+    if options.url:
+        url = probes.parse_url(options.url)
+        default_port = 443 if url.scheme == "https" else 80
+        request = str(Address(url.host, url.port or default_port))
+    refuse_other_copies(rounds.located, request)
+    rounds.await_jobs(options.timing.recovery_s)
 
 
-def _probe_opener(lab: Lab, options: SweepOptions) -> Callable[[], AbstractContextManager[probes.Probe]]:
+def _read_edits(
+    rounds: Rounds, console: Console, options: SweepOptions, probe: probes.Probe, result: SweepResult
+) -> None:
+    """Restart each service with an edited file if the sweep will end it anyway. Note the other files."""
+    newer = rounds.newer_files()
+    edited = {one.service for one in newer if one.are_edits}
+    if rounds.survey.renewal is Renewal.RESTART:
+        restarted = {one.service for one in newer} - rounds.facts.tmpfs.keys() - rounds.facts.jobs
+    elif edited:
+        chosen = select(list_experiments(rounds.lab), options.only, options.skipped, options.expected)
+        killed = {one.target for one in chosen if one.fault == "kill" and not one.skip_reason}
+        restarted = {name for name in edited if f"service/{name}" in killed}
+    else:
+        restarted = set()
+    result.unread_edits = [(one.service, one.names) for one in newer if one.service not in restarted]
+    if restarted:
+        require_an_answer(rounds, probe, options.timing.recovery_s)
+        console.note(
+            f"restarting {', '.join(sorted(restarted))} for newer mounted files. {report.ENTRYPOINTS}"
+        )
+        rounds.restart(sorted(restarted))
+
+
+def _probe_opener(
+    lab: Lab, options: SweepOptions, landing: probes.Landing
+) -> Callable[[], AbstractContextManager[probes.Probe]]:
     """Check the flags now. A URL's address is known only once the lab is up."""
     if options.url and not options.command:
         url = probes.parse_url(options.url)
-        return partial(probes.url_probe, lab, url, options.request_timeout_s, options.shape)
+        return partial(probes.url_probe, lab, url, options.request_timeout_s, options.shape, landing)
     if options.command and options.shape != PLAIN_GET:
         hint = "give them to the program in --command"
         raise UsageError("FG0941", "-H, -d, -X and -k apply only to --url", hint=hint, changed=False)
@@ -114,7 +143,12 @@ def _probe_opener(lab: Lab, options: SweepOptions) -> Callable[[], AbstractConte
 
 
 def _run_rounds(
-    rounds: Rounds, console: Console, options: SweepOptions, probe: probes.Probe, result: SweepResult
+    rounds: Rounds,
+    console: Console,
+    options: SweepOptions,
+    probe: probes.Probe,
+    landing: probes.Landing,
+    result: SweepResult,
 ) -> None:
     """Fill *result* as the rows are printed, so that it is whole after an interrupt too."""
     lab = rounds.lab
@@ -128,21 +162,34 @@ def _run_rounds(
         with traffic, closing(status):
             run.check_baseline()
             status.close()
+            landing.is_settled = True
+            if landing.paths:
+                console.note(
+                    lab.masker()(f"the request is redirected to {report.first_few(sorted(landing.paths))}")
+                )
+            if options.command:  # by now, a slow service has asked for its ports
+                refuse_held_ports(rounds.located, of_labs_too=True)
+            ports = rounds.ports()
+            undeclared = [name for name, one in lab.spec().lifetimes.items() if one is Lifetime.UNKNOWN]
+            result.possible_jobs = [name for name in undeclared if ports.get(name) == set()]
             experiments = _choose_experiments(lab, console, options)
             result.rows = [
                 Row(one, Outcome.NOT_JUDGED, ("the sweep was interrupted",)) for one in experiments
             ]
             table = report.Table(experiments, console.out)
             announced = rounds.survey
-            for line in (report.renewal_line(announced), "", table.heading()):
+            for line in (report.renewal_line(announced), report.ENTRYPOINTS, "", table.heading()):
                 console.line(line)
-            for index, row in enumerate(run.rows(experiments)):
+            for index, row in enumerate(run.rows(experiments, ports)):
                 result.rows[index] = row
                 status.close()
                 for line in table.lines(row):
                     console.line(console.hint(line))
             result.final_problem = run.finish()
-            result.stale_setups = rounds.stale_setups()
+            if result.final_problem:
+                result.mending_command = rounds.mending_command()
+            if rounds.survey.renewal is not Renewal.DISCARD:
+                result.not_started = sorted(rounds.facts.jobs | rounds.facts.exited)
             if rounds.survey.renewal is not announced.renewal:
                 status.close()
                 console.line(
@@ -156,7 +203,9 @@ def _run_rounds(
 def _choose_experiments(lab: Lab, console: Console, options: SweepOptions) -> list[Experiment]:
     experiments = select(list_experiments(lab), options.only, options.skipped, options.expected)
     for folder, targets in writable_folders(lab, experiments).items():
-        console.note(f"warning: {', '.join(targets)} can write {folder}, so a fault can damage it")
+        console.note(
+            f"warning: {', '.join(targets)} can write {folder}, so a kill may cut a write there short"
+        )
     return experiments
 
 

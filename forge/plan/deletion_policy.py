@@ -20,7 +20,7 @@ DOWN: Final = "down"
 CLUSTER_DELETE: Final = "cluster delete"
 POWER_LOSS: Final = "fault power-loss"
 SWEEP: Final = "a sweep's renewal"
-"""It is given only what the sweep itself has created; see forge/plan/renewal.py."""
+"""It is given only what the sweep itself has created; see forge/sweep/renewal.py."""
 _EXIST_TO_DELETE: Final = frozenset({DOWN, CLUSTER_DELETE, POWER_LOSS, SWEEP})
 
 

@@ -14,7 +14,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from forge.plan.resources import ServiceResource
-from forge.plan.values import Desired, Key, Observed, Phase, Recorded, Verb
+from forge.plan.values import Desired, Key, Observed, Phase, Recorded, RecordPhase, Verb
 from forge.spec.lifetime import Lifetime
 
 EXITED = (
@@ -25,8 +25,6 @@ EXITED = (
 REPEAT_FAILED = "succeeded earlier, and failed when it ran again"
 """The `detail` of a FAILED one-off. Only a whole `up`, or a command that names it, starts it again."""
 IF_ONCE = "if it must run only once, as `createdb` must, give it `job: true` in forge.yaml"
-_LONG_RUN_S = 300
-_KILLED_BY_SIGNAL = 128
 IF_A_JOB = "if it is meant to end, give it `job: true` in forge.yaml"
 
 
@@ -99,41 +97,19 @@ def is_repeat(desired: Desired, live: Observed, record: Recorded, verb: Verb) ->
     return record.is_repeat or live.phase is Phase.COMPLETED
 
 
-def has_run_as_job(lifetime: Lifetime, live: Observed | None, record: Recorded | None) -> bool:
-    """Whether starting a service of an existing lab may repeat a job. *live* has its exit judged."""
-    if lifetime is Lifetime.JOB:
-        return live is not None or record is not None
-    if lifetime is Lifetime.SERVER or (record is not None and (record.has_listened or record.resume)):
-        return False
-    if live is None:  # `docker container prune` removes finished containers
-        return record is not None and record.left_as is not Phase.RUNNING
-    return live.phase is Phase.COMPLETED or (record is not None and record.is_repeat)
-
-
-def may_be_failed_job(live: Observed | None, record: Recorded | None) -> bool:
-    """Whether a service ended with an error of its own, and was never seen to listen."""
-    if live is None or record is None or record.has_listened or record.resume:
-        return False
-    return live.phase is Phase.FAILED and 0 < (live.exit_code or 0) < _KILLED_BY_SIGNAL
-
-
-def ran_as_jobs(observed: Mapping[Key, Observed], records: Mapping[Key, Recorded]) -> dict[str, bool]:
-    """Return whether each service has run as a job. One that has only failed or is gone is left out."""
-    found = {}
-    for key, live in observed.items():
-        record = records.get(key)
-        if key.kind != "service" or record is None:
+def completed_services(observed: Mapping[Key, Observed], records: Mapping[Key, Recorded]) -> set[str]:
+    """Name the services that were seen to complete, and never to listen."""
+    names = set()
+    for key, record in records.items():
+        if key.kind != "service" or record.has_listened or record.resume:
             continue
-        if has_run_as_job(Lifetime.UNKNOWN, live, record):
-            found[key.name] = True
-        elif live.is_active or record.resume or record.has_listened:
-            found[key.name] = False
-    return found
-
-
-def may_end_within(timeout_s: float, uptime_s: float) -> bool:
-    """Whether a wait for a possible job is worth its time. One that has run for long is likely a worker."""
-    return uptime_s < max(_LONG_RUN_S, 10 * timeout_s)
+        if key in observed:
+            has_completed = observed[key].phase is Phase.COMPLETED
+        else:  # `docker container prune` removes finished containers
+            has_completed = record.phase is RecordPhase.CREATED and record.left_as is not Phase.RUNNING
+        if has_completed or record.is_repeat:
+            names.add(key.name)
+    return names
 
 
 def command_to_run(jobs: Collection[str]) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,19 +16,18 @@ from forge import atomic
 from forge.state.lock import host_directory
 
 
-def recall(root: Path) -> dict[str, bool]:
-    """Return whether each service that has run in this folder was a job."""
-    return _read(_file(root))[1]
+def recall(root: Path) -> set[str]:
+    """Name the services that were seen to complete in this folder."""
+    _, was_job = _read(_file(root))
+    return {name for name in was_job if was_job[name]}
 
 
-def remember(root: Path, was_job: Mapping[str, bool]) -> None:
-    """Add to what is known of a folder, and forget deleted folders. A failure only makes a sweep ask."""
-    if not was_job:
+def remember(root: Path, jobs: Collection[str]) -> None:
+    """Add to what is known of a folder, and forget deleted folders. A failure is ignored."""
+    if not jobs:
         return
     file = _file(root)
-    known = recall(root)
-    for name, is_job in was_job.items():
-        known[name] = is_job or known.get(name, False)  # `down` may have cut a job short
+    known = dict.fromkeys(sorted(recall(root).union(jobs)), True)
     content = {"root": str(root.resolve()), "wasJob": known}
     with suppress(OSError):
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -3,7 +3,9 @@
 targets, workloads   the faults that a lab has, and the data that they would delete
 selection            the faults that the user asked for
 probes, curl_flags   the request: a URL or a command
-rounds               the lab, and its renewal between rounds
+survey, renewal      what the lab holds, and what the sweep may therefore do to it
+rounds, discard      the lab: its start, and its renewal between rounds
+carryover            the earlier rounds that a lab may remember
 run                  the baseline, and one round for each fault
 outcomes             a round's row, from the verdicts of forge.api
 intervals            the requests that belong to no row

@@ -1,18 +1,19 @@
 """Decide whether an earlier round may have caused an outage. No I/O.
 
 A proxy that still avoids one replica makes the loss of the other an outage. That takes two things: an earlier
-fault on something that could have taken over, and a part of the lab that can remember it. So the outage of a
+fault on something that could have taken over, and memory or data that outlives a round. So the outage of a
 lone database is judged on any lab.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from forge.plan.renewal import LabSurvey, Renewal, StaleSetup
-from forge.plan.service_graph import ServiceGraph
+from forge.spec.services import Service
 from forge.sweep.outcomes import Outcome, Row
+from forge.sweep.renewal import LabSurvey
 from forge.sweep.selection import Experiment
 
 
@@ -25,7 +26,7 @@ class Layout:
         entrance: The service that gets the sweep's requests, if that is known. Nothing can replace it.
     """
 
-    graph: ServiceGraph
+    services: Mapping[str, Service]
     ports: Mapping[str, Collection[int]]
     entrance: str = ""
 
@@ -46,7 +47,7 @@ class Layout:
         return self._program(first) == self._program(second)
 
     def _program(self, name: str) -> str:
-        service = self.graph.services[name]
+        service = self.services[name]
         if service.image:
             return service.image
         words = " ".join(service.arguments).split()
@@ -54,49 +55,61 @@ class Layout:
 
     def _are_tiers(self, first: str, second: str) -> bool:
         """Whether one is the other's client. A standby depends on its primary too, but shares a client."""
-        graph = self.graph
-        is_chain = first in graph.with_dependencies([second]) or second in graph.with_dependencies([first])
-        return is_chain and not any({first, second} <= graph.used_by(name) for name in self.ports)
+        is_chain = first in self.with_dependencies([second]) or second in self.with_dependencies([first])
+        return is_chain and not any({first, second} <= self._used_by(name) for name in self.ports)
+
+    def with_dependencies(self, names: Collection[str]) -> set[str]:
+        found = set(names)
+        for name in names:
+            found |= self.with_dependencies(self._direct(name) - found)
+        return found
+
+    def _direct(self, name: str) -> set[str]:
+        return {dependency.name for dependency in self.services[name].depends_on} & self.services.keys()
+
+    def _used_by(self, client: str) -> set[str]:
+        """Return the services that a client depends on, or names in its command or environment."""
+        service = self.services[client]
+        text = " ".join(map(str, (*(service.entrypoint or ()), *service.arguments, *service.env.values())))
+        words = set(re.findall(r"[\w-]+", text))
+        named = {name for name, one in self.services.items() if words & {name, *(one.aliases or ())}}
+        return (self._direct(client) | named) - {client}
 
 
-def with_carryover_judged(row: Row, earlier: Sequence[Row], survey: LabSurvey, layout: Layout) -> Row:
-    """Make an outage `not-judged` if one of the *earlier* rounds may have caused it."""
+def remembered_round(
+    experiment: Experiment, earlier: Sequence[Row], survey: LabSurvey, layout: Layout
+) -> Experiment | None:
+    """Return the last of the *earlier* faults that could turn this one into an outage."""
+    if not survey.carried_data:
+        return None
+    if any(one.outcome is Outcome.DOWN and one.experiment.label == experiment.label for one in earlier):
+        return None  # it is known to be a single point of failure
+    for one in reversed(earlier):
+        if one.requests and _may_have_caused(one, experiment, layout):
+            return one.experiment
+    return None
+
+
+def with_carryover_judged(row: Row, remembered: Experiment | None) -> Row:
+    """Make an outage `not-judged` if an earlier round may have caused it."""
     is_outage = row.outcome is Outcome.DOWN or (row.outcome is Outcome.BROKEN and row.failed > 0)
-    if not is_outage or row.experiment.is_outage_expected:
+    if remembered is None or not is_outage or row.experiment.is_outage_expected:
         return row
-    if any(one.outcome is Outcome.DOWN and one.experiment.label == row.experiment.label for one in earlier):
-        return row  # it is known to be a single point of failure
-    for one in earlier:
-        if one.requests and _may_have_caused(one, row.experiment, survey, layout):
-            return replace(row, outcome=Outcome.NOT_JUDGED).with_notes(
-                f"requests failed, but the lab may still remember {one.experiment}; "
-                f"to judge it, sweep only {row.experiment} on a newly started lab"
-            )
-    return row
+    return replace(row, outcome=Outcome.NOT_JUDGED).with_notes(
+        f"requests failed, but the lab may still remember {remembered}; raise --recovery above its "
+        f"cooldown, pass --restart, or sweep only {row.experiment} on a newly started lab"
+    )
 
 
-def _may_have_caused(earlier: Row, experiment: Experiment, survey: LabSurvey, layout: Layout) -> bool:
+def _may_have_caused(earlier: Row, experiment: Experiment, layout: Layout) -> bool:
     may_have_failed_over = earlier.outcome is not Outcome.DOWN
     if not experiment.target.startswith("service/"):
         is_another = bool(experiment.pod) or earlier.experiment.target != experiment.target
         is_stand_in = is_another and earlier.experiment.program == experiment.program
-        return survey.renewal is Renewal.NONE and is_stand_in and may_have_failed_over
+        return is_stand_in and may_have_failed_over
     name = experiment.target.removeprefix("service/")
     hit = earlier.experiment.target.removeprefix("service/")
     stand_ins = layout.stand_ins(name)
-    behind = layout.graph.with_dependencies([name]) - stand_ins
-    if hit == name or not survey.remembering - behind:
-        return False
     if hit in stand_ins:
         return may_have_failed_over
-    return hit in layout.graph.with_dependencies(stand_ins)  # a replica fails with its database
-
-
-def may_need_setup(row: Row, stale: Sequence[StaleSetup], layout: Layout) -> bool:
-    """Whether an outage may be due to a restarted server, such as a proxy that a job told of the standby."""
-    name = row.experiment.target.removeprefix("service/")
-    stand_ins = layout.stand_ins(name)
-    if row.outcome is not Outcome.DOWN or row.experiment.is_outage_expected or not stand_ins:
-        return False
-    behind = layout.graph.with_dependencies([name]) - stand_ins
-    return any(one.server not in behind for one in stale)
+    return hit != name and hit in layout.with_dependencies(stand_ins)  # a replica fails with its database

@@ -11,8 +11,8 @@ from enum import StrEnum
 from forge.api import verdicts
 from forge.api.evidence import Recording, missed_rate, missing_evidence
 from forge.api.observations import FaultSpan, Request
-from forge.plan.renewal import LabSurvey, Renewal, StaleSetup
 from forge.sweep.intervals import Interval
+from forge.sweep.renewal import LabSurvey, Renewal
 from forge.sweep.selection import Experiment
 
 
@@ -84,18 +84,20 @@ class SweepResult:
         survey: What decided the renewal between rounds.
         intervals: The requests outside the rows.
         final_problem: Why the lab did not work after the last round, if so.
-        possible_jobs: The services that may still have been setting the lab up when the rounds began.
-        unread_edits: The services that were not restarted, each with a mounted file that is newer.
-        stale_setups: The servers that are newer than their job, after the last round.
+        mending_command: What the user can run then.
+        possible_jobs: The services without `job` that neither listened nor had ended when the rounds began.
+        unread_edits: The services that were not restarted, each with the mounted files that are newer.
+        not_started: The jobs and other exited services that the sweep did not start again.
     """
 
     rows: list[Row] = field(default_factory=list)
     survey: LabSurvey = field(default_factory=LabSurvey)
     intervals: Sequence[Interval] = ()
     final_problem: str = ""
+    mending_command: str = ""
     possible_jobs: Sequence[str] = ()
-    unread_edits: Sequence[tuple[str, str]] = ()
-    stale_setups: Sequence[StaleSetup] = ()
+    unread_edits: Sequence[tuple[str, Sequence[str]]] = ()
+    not_started: Sequence[str] = ()
 
     @property
     def late_failures(self) -> list[Interval]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import posixpath
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
@@ -23,6 +24,30 @@ class RequestFailed(Exception):
     """The answer had an error status, or the command did not exit with 0."""
 
 
+class Landing:
+    """Where requests end before the faults. One that later ends elsewhere, as at a login form, has failed."""
+
+    def __init__(self) -> None:
+        self.paths: set[str] = set()
+        self.is_direct = False
+        self.is_settled = False
+
+    def check(self, asked: httpx.URL, answered: httpx.URL) -> None:
+        if answered.raw_path == asked.raw_path:
+            self.is_direct = self.is_direct or not self.paths
+        elif not self.is_settled and not self.is_direct:
+            self.paths.add(answered.path)
+        elif self.is_direct or not self._is_as_before(answered.path):
+            raise RequestFailed(f"a redirect leads to {answered.path}, unlike at first")
+
+    def _is_as_before(self, path: str) -> bool:
+        if len(self.paths) < 2:
+            return path in self.paths
+        return path.startswith(
+            posixpath.commonpath(self.paths)
+        )  # a POST may lead to /orders/1, /orders/2, ...
+
+
 def parse_url(text: str) -> httpx.URL:
     """Parse the value of `--url`.
 
@@ -39,7 +64,13 @@ def parse_url(text: str) -> httpx.URL:
 
 
 @contextmanager
-def url_probe(lab: Lab, url: httpx.URL, timeout_s: float, shape: RequestShape = PLAIN_GET) -> Iterator[Probe]:
+def url_probe(
+    lab: Lab,
+    url: httpx.URL,
+    timeout_s: float,
+    shape: RequestShape = PLAIN_GET,
+    landing: Landing | None = None,
+) -> Iterator[Probe]:
     """Yield a request on a new connection. The name of a service or forward stands for its published port."""
     spec = lab.spec()
     names = {forward.name: forward.name for forward in spec.forwards}
@@ -54,10 +85,12 @@ def url_probe(lab: Lab, url: httpx.URL, timeout_s: float, shape: RequestShape = 
     # A transport of its own also keeps the client from using a proxy.
     limits = httpx.Limits(max_connections=None, max_keepalive_connections=0)
     with httpx.HTTPTransport(limits=limits, verify=shape.is_verified) as transport:
-        yield partial(_send, transport, url, timeout_s, shape)
+        yield partial(_send, transport, url, timeout_s, shape, landing or Landing())
 
 
-def _send(transport: httpx.HTTPTransport, url: httpx.URL, timeout_s: float, shape: RequestShape) -> None:
+def _send(
+    transport: httpx.HTTPTransport, url: httpx.URL, timeout_s: float, shape: RequestShape, landing: Landing
+) -> None:
     # A shared client would keep a cookie that ties every request to one server.
     client = httpx.Client(transport=transport, timeout=timeout_s)
     for name in shape.removed:
@@ -71,6 +104,7 @@ def _send(transport: httpx.HTTPTransport, url: httpx.URL, timeout_s: float, shap
         response = client.send(response.next_request)
     if not response.is_success:
         raise RequestFailed(f"status {response.status_code}")
+    landing.check(url, response.url)
 
 
 def run_command(line: str, timeout_s: float) -> None:

@@ -8,9 +8,9 @@ from typing import Any
 
 from forge import api
 from forge.plan.lifetimes import command_to_run
-from forge.plan.renewal import LabSurvey, Renewal, StaleSetup
 from forge.render.style import Style
 from forge.sweep.outcomes import Outcome, Row, SweepResult
+from forge.sweep.renewal import LabSurvey, Renewal
 from forge.sweep.selection import Experiment
 
 _RESULTS = {
@@ -21,7 +21,8 @@ _RESULTS = {
     Outcome.NOT_JUDGED: "not judged",
 }
 _EXPECTED = "down until restored, expected"
-_REASONS_SHOWN = 3
+ENTRYPOINTS = "A killed or restarted service runs its entrypoint again, with any migration or reset in it."
+_NAMES_SHOWN = 3
 _RESULT_WIDTH = max(map(len, _RESULTS.values()))
 
 
@@ -75,33 +76,18 @@ def single_points_of_failure(rows: Sequence[Row]) -> list[str]:
 
 def renewal_line(survey: LabSurvey) -> str:
     """Say what happens to the lab between rounds, and why."""
+    start = "The sweep injects and restores each fault, and"
     if survey.renewal is Renewal.DISCARD:
-        return (
-            "Between rounds, everything is discarded and runs again: this sweep made all of the lab's data."
-        )
+        return f"{start} between rounds replaces the services, pods and volumes that it has made."
     if survey.renewal is Renewal.RESTART:
-        line = "Between rounds, servers restart, no job runs again, "
-        line += f"and all data stays: {_first_few(survey.other_data)}."
-        if survey.spared:
-            line += f" Not restarted: {', '.join(sorted(survey.spared))}, "
-            line += f"because {_first_few(survey.why_spared)}."
-        return f"{line} If the lab remembers a failover, rows may depend on their order."
-    return (
-        f"Nothing is restarted, because {_first_few(survey.obstacles)}. So rows may depend on their order, "
-        "and programs do not reread edited files. For independent rows, sweep each fault on a new lab."
-    )
+        return f"{start} between rounds restarts the running services, except any with data in a tmpfs."
+    return f"{start} restarts nothing between rounds, because {survey.reason}."
 
 
-def stale_setup_text(stale: Sequence[StaleSetup]) -> str:
-    servers = ", ".join(sorted({one.server for one in stale}))
-    command = command_to_run({one.job for one in stale})
-    return f"a restart of {servers} may have undone a job's work; to repeat the job, run {command}"
-
-
-def _first_few(reasons: Sequence[str]) -> str:
-    shown = "; ".join(reasons[:_REASONS_SHOWN])
-    others = len(reasons) - _REASONS_SHOWN
-    return f"{shown}; and {others} more" if others > 0 else shown
+def first_few(names: Sequence[str]) -> str:
+    shown = _printable(", ".join(names[:_NAMES_SHOWN]))
+    others = len(names) - _NAMES_SHOWN
+    return f"{shown} and {others} more" if others > 0 else shown
 
 
 def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
@@ -118,18 +104,22 @@ def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
         yield f"{len(judged)} of {len(rows)} faults were judged."
     if result.final_problem:
         yield f"The lab worked before the sweep, and does not work now: {_printable(result.final_problem)}"
-    stale = [one for one in result.stale_setups if result.final_problem or not one.has_disk]
-    if stale:
-        yield f"The lab may lack its set-up: {stale_setup_text(stale)}."
-    for service, file in result.unread_edits:
+    if result.mending_command:
+        yield f"To mend it, run {result.mending_command}."
+    if result.not_started:
         yield (
-            f"{_printable(file)} had changed since {service} started. "
-            f"To sweep that edit, first run `praxis-forge service restart {service}`."
+            f"These had exited, and did not run again: {', '.join(result.not_started)}. "
+            f"If the lab lacks their work, run {command_to_run(result.not_started)}."
+        )
+    for service, files in result.unread_edits:
+        yield (
+            f"{first_few(files)} had changed since {service} started. "
+            f"If that is an edit that it must read, run `praxis-forge service restart {service}`."
         )
     if result.possible_jobs:
         yield (
-            f"Unknown whether the lab was fully set up: {', '.join(result.possible_jobs)} had not ended. "
-            "In forge.yaml, give a set-up job `job: true`, and a service that keeps running `job: false`."
+            f"These were still running, with no port seen: {', '.join(result.possible_jobs)}. "
+            "In forge.yaml, give a set-up job `job: true` to have it awaited, and others `job: false`."
         )
     for late in result.late_failures:
         yield f"{late.failed} of {late.requests} requests failed {late.name}, without a fault; raise --rest."

@@ -1,15 +1,15 @@
 """Run a sweep: the baseline, one round for each fault, and a last check that the lab still works.
 
-A round renews the lab and waits until it works. It then injects the fault, holds it, restores it, and waits
-until the lab works again. Each wait ends by pausing the traffic and letting the open requests finish, so a
-verdict has seen every request that was sent.
+A round waits until the lab works, after any renewal. It then injects the fault, holds it, restores it, and
+waits until the lab works again. Each wait ends by pausing the traffic and letting the open requests finish,
+so a verdict has seen every request that was sent.
 """
 
 from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, replace
 
@@ -32,17 +32,15 @@ from forge.errors import (
 from forge.plan import readiness
 from forge.plan.crashes import ServiceRun
 from forge.plan.faults import FaultMode
-from forge.plan.lifetimes import IF_A_JOB
+from forge.plan.lifetimes import IF_A_JOB, command_to_run
 from forge.plan.listeners import DOES_NOT_LISTEN
-from forge.plan.renewal import Renewal
 from forge.plan.reports.status import Health
-from forge.plan.service_graph import ServiceGraph
 from forge.plan.values import Key, Phase
-from forge.sweep.carryover import Layout, may_need_setup, with_carryover_judged
+from forge.sweep.carryover import Layout, remembered_round, with_carryover_judged
 from forge.sweep.intervals import Interval, Period, count_intervals
 from forge.sweep.outcomes import Outcome, Row, judge, of_both_tries
 from forge.sweep.probes import Probe, RequestFailed
-from forge.sweep.report import stale_setup_text
+from forge.sweep.renewal import Renewal
 from forge.sweep.rounds import Rounds
 from forge.sweep.selection import Experiment
 from forge.threads import in_background
@@ -62,7 +60,7 @@ class Timing:
     Attributes:
         hold_s: The length of a fault.
         rest_s: How long all requests must succeed before and after a fault.
-        recovery_s: How long the lab may take until they begin to succeed.
+        recovery_s: How long the lab may take until they begin to succeed, or a proxy to use a server again.
         rate: Requests a second.
     """
 
@@ -86,10 +84,6 @@ class _LabDoesNotWork(Exception):
     """The lab fails before a round's fault, so nothing further can be judged."""
 
 
-class _LacksSetup(Exception):
-    """A server may have lost the work of a job that the sweep must not repeat."""
-
-
 class Sweep:
     """The rounds of a sweep, on a lab that is up and under traffic."""
 
@@ -103,11 +97,12 @@ class Sweep:
         self._timing = timing
         self._progress = progress
         self._mask = self._lab.masker()
-        self._layout = Layout(ServiceGraph(rounds.facts.services), {}, entrance)
+        self._layout = Layout({one.name: one for one in rounds.facts.services}, {}, entrance)
         self._min_uptime_s = configured_uptime_s()
         self._periods = [Period("the baseline", 0.0)]
         self._tries: list[Period] = []  # those of the row that is being made
         self._with_unused_ports: set[Key] = set()  # such as a worker that publishes a debugger's port
+        self._ended_at: dict[Experiment, float] = {}
         self._is_first_fault = True
         self._has_met_a_fault = False  # since the lab was last prepared
         self._least_quiet_s = 0.0  # raised for good once a new lab has failed on requests that came too early
@@ -136,12 +131,12 @@ class Sweep:
         # A service that exits because its dependency is gone is a result of that fault.
         self._lab.expect_crash(*(service.name for service in self._lab.spec().services))
 
-    def rows(self, experiments: Sequence[Experiment]) -> Iterator[Row]:
+    def rows(self, experiments: Sequence[Experiment], ports: Mapping[str, set[int]]) -> Iterator[Row]:
         """Run the experiments in turn, and yield a row for each."""
         failure = ""
         confirmed: set[str] = set()
         earlier: list[Row] = []
-        self._layout = replace(self._layout, ports=self._rounds.ports())
+        self._layout = replace(self._layout, ports=ports)
         for number, experiment in enumerate(experiments, 1):
             if experiment.skip_reason:
                 yield Row(experiment, Outcome.SKIPPED, (experiment.skip_reason,))
@@ -150,24 +145,21 @@ class Sweep:
             if not failure:
                 self._progress(f"{number} of {len(experiments)}: {experiment}")
                 try:
-                    row = with_carryover_judged(
-                        self._try(experiment), earlier, self._rounds.survey, self._layout
-                    )
+                    row = self._try(experiment, earlier)
                     if self._may_renew and _deserves_second_try(row) and experiment.label not in confirmed:
                         row = self._with_second_try(row)
                         if row.outcome is Outcome.DOWN:
                             confirmed.add(experiment.label)
                     earlier.append(row)
+                    self._ended_at[experiment] = time.time()
                 except _LabDoesNotWork as error:
                     failure = f"the lab did not work before {experiment}: {error}"
-                except _LacksSetup as error:
-                    failure = str(error)
             while self._tries:
                 self._tries.pop().is_in_a_row = True
             yield row or Row(experiment, Outcome.NOT_JUDGED, (failure,))
 
     def finish(self) -> str:
-        """Renew the lab once more, so that no failover stays behind. Return why it does not work, or ""."""
+        """Renew the lab if allowed, so that no failover stays behind. Return why it does not work, or ""."""
         self._progress("checking that the lab still works")
         return self._prepare("after the last round", 0.0)
 
@@ -175,28 +167,19 @@ class Sweep:
         """Try an outage again on an older lab. Successful requests do not show that a replica has joined."""
         self._progress(f"confirming the outage under {first.experiment}")
         head_start_s = self._timing.head_start_s
-        return of_both_tries(first, self._try(first.experiment, head_start_s), head_start_s)
+        return of_both_tries(first, self._try(first.experiment, (), head_start_s), head_start_s)
 
-    def _try(self, experiment: Experiment, head_start_s: float = 0.0) -> Row:
-        """Run one round on a lab that has run *head_start_s* longer than usual.
-
-        Raises _LabDoesNotWork or _LacksSetup.
-        """
+    def _try(self, experiment: Experiment, earlier: Sequence[Row], head_start_s: float = 0.0) -> Row:
+        """Run one round on a lab that has run *head_start_s* longer than usual. Raises _LabDoesNotWork."""
         name = f"{experiment} again" if head_start_s else str(experiment)
         quiet_s = head_start_s + (self._timing.baseline_s if experiment.has_twin else 0.0)
         problem = self._prepare(f"before {name}", quiet_s)
+        remembered = remembered_round(experiment, earlier, self._rounds.survey, self._layout)
+        if remembered and not problem and not self._may_renew:
+            problem = self._await_cooldown(remembered)
         if problem:
             raise _LabDoesNotWork(problem)
-        stale = self._rounds.stale_setups()
-        lost = [one for one in stale if not one.has_disk]
-        if lost:
-            raise _LacksSetup(stale_setup_text(lost))
-        row = self._round(experiment)
-        elsewhere = [one for one in stale if f"service/{one.server}" != experiment.target]
-        if elsewhere:
-            row = row.with_notes(stale_setup_text(elsewhere))
-        if may_need_setup(row, elsewhere, self._layout):
-            row = replace(row, outcome=Outcome.NOT_JUDGED)
+        row = with_carryover_judged(self._round(experiment), remembered)
         if self._has_met_a_fault:
             if not self._is_first_fault:
                 row = replace(row, carried_data=self._rounds.survey.carried_data)
@@ -204,6 +187,19 @@ class Sweep:
             if row.outcome is not Outcome.UNAFFECTED:
                 self._rounds.keep_logs(name, experiment.target)
         return row
+
+    def _await_cooldown(self, remembered: Experiment) -> str:
+        """Give a proxy the time to use a restored server again. Return why the lab does not work, or "".
+
+        A second try after an outage would not do: by then, the fault may hit what has become the standby.
+        """
+        left_s = self._ended_at[remembered] + self._timing.recovery_s - time.time()
+        if left_s <= 0:
+            return ""
+        self._progress(f"waiting {left_s:.0f} s (--recovery) for the lab to get over {remembered}")
+        self._sender.resume()
+        _hold(left_s)
+        return self._await_working()
 
     def _prepare(self, interval: str, quiet_s: float) -> str:
         """Renew a lab that has met a fault. Return why it does not work, or "".
@@ -327,7 +323,7 @@ class Sweep:
             is_as_before = is_silent and row.key in self._with_unused_ports
             if row.health is Health.UNHEALTHY and not is_as_before:
                 return self._mask(f"{row.key} is unhealthy: {row.health_detail}")
-            if row.key.kind != "service" or row.live is None:
+            if row.key.kind != "service" or row.live is None or row.key.name in self._rounds.facts.exited:
                 continue
             if ServiceRun(row.live).is_dead:
                 may_be_a_job = row.live.exit_code == 0 and not self._has_met_a_fault
@@ -342,11 +338,12 @@ class Sweep:
 
 
 def require_an_answer(rounds: Rounds, probe: Probe, timeout_s: float) -> None:
-    """Try the request before a running lab is restarted. Raises Unhealthy FG0940 if it keeps failing."""
+    """Try the request before a service is restarted. Raises Unhealthy FG0940 if it keeps failing."""
     deadline = time.monotonic() + timeout_s
     while True:
         try:
             probe()
+            probe()  # two answers show whether it always ends at one page
         except (RequestFailed, httpx.HTTPError, ForgeError) as error:
             if str(error).startswith("status 5"):  # the URL is right, and a restart may mend the server
                 return
@@ -359,16 +356,11 @@ def require_an_answer(rounds: Rounds, probe: Probe, timeout_s: float) -> None:
 
 def _no_baseline(problem: str, rounds: Rounds) -> Unhealthy:
     hint = "try the request by hand; a slow lab needs a longer --recovery or --request-timeout"
-    stale = rounds.stale_setups()
+    ended = rounds.facts.exited or rounds.services_in(Phase.COMPLETED)
     if "CERTIFICATE_VERIFY_FAILED" in problem:
         hint = "to accept a certificate that this machine does not trust, pass -k"
-    elif stale:
-        hint += f"; {stale_setup_text(stale)}"
-    elif rounds.has_halted:
-        hint += ". The sweep has restarted the lab: if the request worked before, it needs "
-        hint += "something that was set up by hand, which belongs in a job that depends on that service"
-    elif rounds.facts.running:
-        hint += ". If a program must reread an edited file, run `praxis-forge stop` first"
+    elif ended:
+        hint += f". If it needs what has exited, run {command_to_run(ended)}"
     what = "the lab does not work without faults, so the sweep did not begin"
     return Unhealthy("FG0940", what, why=problem, hint=hint)
 

@@ -8,7 +8,6 @@ from dataclasses import replace
 
 from forge.api import Lab, fault_kinds
 from forge.app.faults.kind import FaultKind
-from forge.app.faults.survey import data_in_memory
 from forge.app.faults.workloads import ANY_POD, replicas
 from forge.app.user_folders import user_folders
 from forge.plan.faults import KINDS, TargetType
@@ -17,6 +16,7 @@ from forge.spec.lifetime import Lifetime
 from forge.spec.model import Cluster
 from forge.spec.services import Service
 from forge.sweep.selection import Experiment
+from forge.sweep.survey import data_in_memory
 from forge.sweep.workloads import (
     Workload,
     list_items,

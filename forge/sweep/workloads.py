@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from forge.api import Item, ItemHealth, Lab
 from forge.errors import Unhealthy
 from forge.host.written_files import is_scratch
 from forge.plan.faults import KINDS, FaultTarget, TargetType
 from forge.plan.objects import Object
-from forge.plan.renewal import LabFacts
 from forge.plan.values import Recorded
 from forge.stack.helm.storage import hook_programs, last_revisions
 
@@ -86,14 +85,14 @@ def loss_with_memory(workload: Object) -> str:
     return ""
 
 
-def with_clusters(facts: LabFacts, workloads: Sequence[Workload], obstacles: Iterable[str]) -> LabFacts:
-    """Add the reasons against new pods: the data of these workloads, and the *obstacles* of their set-up."""
-    found = []
-    for workload in workloads:
-        is_older = workload.target.cluster in facts.clusters
-        for volume in _data_volume_names(workload.manifest, is_older=is_older):  # pods end in no order
-            found.append(f"{workload.target} keeps data in its volume {volume}")
-    return replace(facts, has_pods=bool(workloads), pod_obstacles=(*found, *obstacles))
+def lasting_volumes(workload: Workload) -> Iterator[str]:
+    """Say which of a workload's data its new pods would still have."""
+    claims = workload.manifest["spec"].get("volumeClaimTemplates") or ()
+    names = [claim["metadata"]["name"] for claim in claims]
+    for volume in _data_volumes(workload.manifest):
+        if volume.keys().isdisjoint((*_ALWAYS_READ_ONLY, "emptyDir")):
+            names.append(volume["name"])
+    yield from (f"{workload.target} keeps data in its volume {name}" for name in names)
 
 
 def losses_by_step(lab: Lab, step: Recorded) -> Iterator[str]:
@@ -127,14 +126,6 @@ def _not_restarted(lab: Lab, cluster: str, step: Recorded) -> Iterator[str]:
         for secret in lab.objects(cluster, f"secret/{stored.name}", namespace=stored.namespace):
             if hook_programs(secret["data"]["release"], ("-install", "-upgrade")):
                 yield f"a hook of the Helm release {release.name}"
-
-
-def _data_volume_names(workload: Object, *, is_older: bool) -> list[str]:
-    names = [claim["metadata"]["name"] for claim in workload["spec"].get("volumeClaimTemplates") or ()]
-    for volume in _data_volumes(workload):
-        if volume.keys().isdisjoint(_ALWAYS_READ_ONLY) and (is_older or "emptyDir" not in volume):
-            names.append(volume["name"])
-    return names
 
 
 def _data_volumes(workload: Object) -> list[Object]:

@@ -3,5 +3,4 @@
 kind, kinds      what a kind of fault must say, and one class for each
 inject, restore  the commands; `ending` is one action of a restore, and `timer` ends faults on time
 checks           whether active faults still have an effect, and had something to act on
-renewal          start a lab's services and pods anew, between the rounds of a sweep
 """

@@ -61,9 +61,12 @@ def sweep(
     skip: Annotated[
         list[str] | None, Option(metavar="[FAULT:]NAME", help="Leave these faults out. Repeatable.")
     ] = None,
+    restart: Annotated[
+        bool, Option("--restart", help="Restart the running services between faults, on an older lab too.")
+    ] = False,
     hold: Annotated[float, _time_option("Seconds for which each fault lasts.")] = 5.0,
     rest: Annotated[float, _time_option("Seconds without a failed request around each fault.")] = 2.0,
-    recovery: Annotated[float, _time_option("Seconds until requests must succeed after a restore.")] = 30.0,
+    recovery: Annotated[float, _time_option("Seconds for a recovery, and for a proxy's cooldown.")] = 30.0,
     request_timeout: Annotated[float, _time_option("Seconds after which a request has failed.")] = 2.0,
     rate: Annotated[
         float | None,
@@ -77,9 +80,9 @@ def sweep(
 ) -> None:
     """Find single points of failure, without writing a test.
 
-    Pauses, partitions and kills each service, workload and cluster in turn while it sends requests, and
-    restarts the lab before each fault if that is safe. Exits with 6 after an outage that is not
-    expected, or if the lab does not recover.
+    Pauses, partitions and kills each service, workload and cluster in turn while it sends requests. A
+    killed service runs its entrypoint again. Only a lab that the sweep made itself is renewed between
+    faults. Exits with 6 after an outage that is not expected, or if the lab does not recover.
 
     \b
     Examples:
@@ -105,6 +108,6 @@ def sweep(
             request_timeout_s=request_timeout,
             report=report,
         )
-        rounds = Rounds(located, RunOptions(timeout_s=timeout))
+        rounds = Rounds(located, RunOptions(timeout_s=timeout), may_restart=restart)
         with rounds.lab:
             use_case.sweep(rounds, console, options)

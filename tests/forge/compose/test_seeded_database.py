@@ -54,14 +54,13 @@ def test_only_up_repeats_a_job(shop, monkeypatch):
         opened.up(keep_data=True)  # as the pytest plugin does
     assert "FG0940" in shop("fault", "sweep", "--url=https://web/", "--recovery=100ms", check=6).stderr
     write_files(shop.folder, {"compose.yaml": COMPOSE.replace("name text", "title text")})
-    assert "the job seed again" in shop("fault", "sweep", "--command=true", check=2).stderr
-    write_files(shop.folder, {"compose.yaml": COMPOSE})
     assert starts(shop, "create", "seed", "web") == before
 
     request = f"--command=docker exec {shop.folder.name}-db psql -U postgres -c 'table items'"
-    rows, _ = sweep_rows(shop, *QUICK, request, "kill:db")
+    rows, done = sweep_rows(shop, *QUICK, request, "kill:db")
     assert rows["kill:db"]["outcome"] == "down"
-    assert before.startswith(starts(shop, "create", "seed"))
+    assert starts(shop, "create", "seed", "web") == before
+    assert "did not run again: create, seed" in done.stdout
     assert "mine" in shop.shell("db", "psql -U postgres -c 'table items'")
 
 

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 from forge.api import FaultSpan, Request
 from forge.api.evidence import Recording
 from forge.api.observations import NOTE, TimelineEvent
-from forge.plan.renewal import LabFacts, LabSurvey
 from forge.plan.reports.status import Health
 from forge.plan.values import Key, Observed, Phase
 from forge.spec.services import Service
 from forge.sweep import run
+from forge.sweep.renewal import LabFacts, LabSurvey
 
 SECRET = "hunter22"
 TIMING = run.Timing(hold_s=4, rest_s=2, recovery_s=6, rate=4)
@@ -92,10 +92,8 @@ class ScriptedLab:
         self.traffic = VirtualTraffic()
         self.facts = LabFacts([Service(name=name, image="app") for name in "ab"])
         self.survey = LabSurvey()
-        self.has_halted = False
         self.effects = []
         self.row = status_row()
-        self.stale = []
         self.completed = set()
         self.unfinished = set()
         self.after_renewal = lambda: None
@@ -143,12 +141,6 @@ class ScriptedLab:
 
     def spec(self):
         return self.facts
-
-    def ports(self):
-        return {"a": {80}, "b": {80}}
-
-    def stale_setups(self):
-        return self.stale
 
     def services_in(self, phase):
         return self.completed if phase is Phase.COMPLETED else set()

@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from functools import cache
 from importlib import metadata
 
+import httpx
 import pytest
 
 from tests.forge.kit.compose import compose_environ
@@ -19,6 +20,14 @@ from tests.kit.repeats import some_of
 pytestmark = pytest.mark.docker
 
 SURVIVED = ("unaffected", "recovered")
+OUTAGES = {
+    "pause:balancer": "down",
+    "partition:balancer": "down",
+    "kill:balancer": "down",
+    "pause:db": "down",
+    "partition:db": "down",
+    "kill:db": "broken",
+}
 FAULTS = ("pause", "partition", "kill")
 SERVICES = ("balancer", "app-1", "app-2", "cache", "db")
 
@@ -87,14 +96,7 @@ def readmes_sweep(docker, environ, tmp_path_factory):
 def test_the_readmes_sweep(readmes_sweep, run):
     output, outcomes = readmes_sweep(run)
     assert len(outcomes) == 15
-    assert {name: outcome for name, outcome in outcomes.items() if outcome not in SURVIVED} == {
-        "pause:balancer": "down",
-        "partition:balancer": "down",
-        "kill:balancer": "down",
-        "pause:db": "down",
-        "partition:db": "down",
-        "kill:db": "broken",
-    }
+    assert {name: outcome for name, outcome in outcomes.items() if outcome not in SURVIVED} == OUTAGES
     assert re.search("(?m)^Single points.*\n.*", output)[0] in blocks("README.md", "text")[0]
 
 
@@ -105,3 +107,15 @@ def test_each_row_is_that_fault_alone_on_a_new_lab(readmes_sweep, forge, fault, 
     row = f"{fault}:{service}"
     _, outcomes = readmes_sweep(0)
     assert outcomes[row] == outcome_by_hand(forge, row, "balancer", warm_up_s=3, hold_s=5)
+
+
+@pytest.mark.long
+def test_a_running_and_edited_lab_has_the_same_rows_and_is_mended_as_the_sweep_says(forge):
+    forge("up")
+    for file in [forge.folder / "nginx.conf", *forge.folder.glob("app/*.py")]:
+        file.write_text(file.read_text() + "# edited\n")
+    output, outcomes = sweep(forge, "--url=http://balancer/", "--recovery=10s")
+    assert {name: outcome for name, outcome in outcomes.items() if outcome not in SURVIVED} == OUTAGES
+    assert "had changed" not in output
+    forge(*re.search("To mend it, run `praxis-forge (.*)`", output)[1].split())
+    assert httpx.get("http://127.0.0.1:8080/", trust_env=False).is_success

@@ -1,4 +1,4 @@
-"""A sweep restarts what it safely can, and discards only what it has created."""
+"""A sweep restarts only on request, and discards only what it has created."""
 
 import json
 
@@ -58,12 +58,12 @@ def test_a_failover_reaches_no_later_round_unless_older_data_carries_it(tmp_path
         rows_file = tmp_path / ".forge/volumes/data/rows"
         assert list(rows_file.parent.iterdir()) == []  # the sweep leaves no failover behind
         rows_file.write_text("200")
-        rows, done = sweep_rows(forge, *QUICK, "kill:[ab]", "--recovery=1s")
+        rows, done = sweep_rows(forge, *QUICK, "kill:[ab]", "--recovery=1s", "--restart")
         assert rows_file.read_text() == "200"
         assert [row["olderData"] for row in rows.values()] == [[], ["volume data"]]
         assert rows["kill:b"]["failed"]
         assert rows["kill:b"]["outcome"] == "not-judged"
-        assert done.stdout.count("all data stays: volume data") == 1
+        assert "restarts the running services" in done.stdout
         assert "==> proxy <==" in (tmp_path / "report/logs/rounds/kill_b.log").read_text()
 
 
@@ -75,7 +75,7 @@ def test_a_sweep_reads_the_files_on_disk_and_names_the_users_folders(tmp_path):
         (tmp_path / "app/server.py").write_text(SERVER)
         rows, done = sweep_rows(forge, *QUICK, "kill:a", "kill:proxy", "--expect=proxy")
         assert rows["kill:a"]["outcome"] == "unaffected"
-        assert rows["kill:proxy"]["olderData"] == ["the mounted path mine"]
+        assert rows["kill:proxy"]["olderData"] == ["the whole lab, which is not restarted"]
         assert f"proxy can write {tmp_path / 'mine'}" in done.stderr.partition("1 of 2")[0]
         assert (tmp_path / "mine/rows").read_text() == "200"
 
@@ -112,25 +112,26 @@ def test_a_restart_with_data_is_graceful_and_repeats_no_job(tmp_path):
         setup = {"name": "setup", "command": ["sh", "-c", "echo ran >>runs"], "dependsOn": ["proxy"]}
         add_services(tmp_path, setup, {"name": "worker", "command": ["sh", "-c", hand_back], "job": False})
         forge("up")
-        _, done = sweep_rows(forge, *QUICK, "pause:b")
+        (tmp_path / "edit").touch()  # so the worker also restarts before the first round
+        _, done = sweep_rows(forge, *QUICK, "pause:b", "--restart")
         assert done.returncode == 0
         assert (tmp_path / "runs").read_text().split() == ["ran"]
         assert (tmp_path / "log").read_text().split() == ["taken", "returned"] * 2 + ["taken"]
 
 
-@pytest.mark.slow
-def test_no_fault_comes_before_the_end_of_an_undeclared_job(tmp_path):
-    """The slow job makes the request depend on the replica. Only a worker can be mistaken for it."""
+@pytest.mark.long
+def test_no_fault_comes_before_the_end_of_a_job(tmp_path):
+    """The slow job makes the request depend on the replica. What may be another is only named."""
     services = [
         {"name": "replica", "command": "sh -c 'echo $$ >pid; exec python3 -m http.server 18431'"},
-        {"name": "setup", "command": "sh -c '[ -e strict ] || sleep 5; touch strict'"},
+        {"name": "setup", "command": "sh -c '[ -e strict ] || sleep 5; touch strict'", "job": True},
         {"name": "worker", "command": "sleep 600"},
     ]
     request = "--command=[ ! -e strict ] || kill -0 $(cat pid)"
     with embedded_lab(tmp_path, {"services": services}, {}) as forge:
         rows, done = sweep_rows(forge, *QUICK[:-1], request, "--recovery=8s", "--expect=*", "kill:replica")
     assert rows["kill:replica"]["outcome"] == "down"
-    assert "fully set up: worker had not ended" in done.stdout
+    assert "with no port seen: worker." in done.stdout
 
 
 @pytest.mark.slow
@@ -146,7 +147,7 @@ def test_a_set_up_service_that_ends_during_the_baseline_is_told_how_to_be_a_job(
 
 
 @pytest.mark.long
-def test_no_round_follows_the_loss_of_what_a_job_has_set_up(tmp_path):
+def test_rows_depend_on_the_requests_and_the_job_is_named(tmp_path):
     services = [
         {"name": "store", "command": "sleep 600", "job": False},
         {"name": "web", "command": "sleep 600", "job": False},
@@ -154,8 +155,8 @@ def test_no_round_follows_the_loss_of_what_a_job_has_set_up(tmp_path):
     ]
     with embedded_lab(tmp_path, {"services": services}, {}) as forge:
         forge("up")
-        rows, done = sweep_rows(forge, *QUICK[:-1], "--command=true", "kill:*")
-    assert [row["outcome"] for row in rows.values()] == ["unaffected", "not-judged"]
+        rows, done = sweep_rows(forge, *QUICK[:-1], "--command=true", "--recovery=1s", "kill:*")
+    assert [row["outcome"] for row in rows.values()] == ["unaffected", "unaffected"]
     assert "`praxis-forge --runtime embedded service start seed`" in done.stdout
 
 

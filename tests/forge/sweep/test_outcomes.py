@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from forge.api import FaultSpan, Request
 from forge.api.evidence import Recording
 from forge.errors import UsageError
-from forge.plan.renewal import LabSurvey, StaleSetup
 from forge.render.style import Style
 from forge.sweep.intervals import Interval, Period, count_intervals
 from forge.sweep.outcomes import Outcome, Row, SweepResult, judge, of_both_tries, sweep_passes
 from forge.sweep.page import opening_html
+from forge.sweep.renewal import LabSurvey, Renewal
 from forge.sweep.report import Table, findings, junit_xml, result_text, summary_lines, sweep_json
 from forge.sweep.selection import Experiment, select
 from forge.sweep.workloads import loss_when_scaled_down, loss_with_memory
@@ -217,14 +217,12 @@ def test_a_fault_with_nothing_to_act_on_is_skipped_unless_requests_failed(reques
     assert (row.outcome, row.notes[0]) == (outcome, "it hit one of 3 pods")
 
 
-@pytest.mark.parametrize(
-    ("obstacles", "late", "carried"), [((), [], "volume rows"), (("a job",), ["rest"], "the whole lab")]
-)
-def test_failures_between_rounds_are_named_unless_a_restart_explains_them(obstacles, late, carried):
-    survey = LabSurvey(("volume rows",), obstacles)
+@pytest.mark.parametrize(("renewal", "late"), [(Renewal.RESTART, []), (Renewal.NONE, ["rest"])])
+def test_failures_between_rounds_are_named_unless_a_restart_explains_them(renewal, late):
+    survey = LabSurvey(renewal, "it is older", ("volume rows",))
     intervals = [Interval("baseline", 9, 1), Interval("rest", 9, 1), Interval("end", 9, 0)]
     assert [each.name for each in SweepResult([], survey, intervals).late_failures] == late
-    assert carried in Row(KILL, Outcome.DOWN, carried_data=survey.carried_data).all_notes[0]
+    assert "volume rows" in Row(KILL, Outcome.DOWN, carried_data=survey.carried_data).all_notes[0]
 
 
 @pytest.mark.parametrize("outcome", Outcome)
@@ -259,9 +257,9 @@ def test_a_summary_claims_no_more_than_its_rows(outcomes, last_line):
     assert list(findings(result, 4))[-1].startswith(last_line)
 
 
-@pytest.mark.parametrize(
-    ("has_disk", "problem", "warns"), [(True, "", False), (True, "502", True), (False, "", True)]
-)
-def test_a_summary_warns_of_a_lost_setup(has_disk, problem, warns):
-    result = SweepResult(final_problem=problem, stale_setups=[StaleSetup("seed", "db", has_disk)])
-    assert ("may lack its set-up" in "".join(summary_lines(result, 4))) == warns
+def test_a_summary_names_what_did_not_run_again_and_how_to_mend_the_lab():
+    result = SweepResult(final_problem="502", mending_command="`mend`", not_started=["seed"])
+    result.unread_edits = [("web", list("abcde"))]
+    summary = "".join(summary_lines(result, 4))
+    for said in ("run `mend`", "service start seed", "a, b, c and 2 more had changed since web started"):
+        assert said in summary

@@ -65,11 +65,11 @@ def test_a_fault_on_a_workload_without_a_running_pod_is_no_evidence(forge):
 
 
 @pytest.mark.long
-def test_replicas_are_no_single_point_of_failure_and_each_round_has_new_pods(forge):
+def test_replicas_are_no_single_point_of_failure_and_keep_their_pods(forge):
     with open_lab(forge.folder, runtime="embedded") as lab:
         before = pods(lab)
         rows, done = sweep_rows(forge, "--url=http://web/", "--expect=dev", f"--expect={WEB}")
-        assert not pods(lab) & before
+        assert len(pods(lab) & before) == 2
     assert rows.pop("partition:dev")["outcome"] == "skipped"
     assert rows.pop("stop:dev")["outcome"] == "down"
     assert list(rows) == [f"pause:{WEB}", f"kill:{WEB}"]
@@ -97,4 +97,4 @@ def test_a_lab_that_a_command_has_set_up_is_not_restarted(tmp_path):
     with embedded_lab(tmp_path, spec, files) as forge:
         rows, done = sweep_rows(forge, "--url=http://web/page", "--hold=2s", "--recovery=3s", "web")
     assert [row["outcome"] for row in rows.values()] == ["down", "broken"]
-    assert "Nothing is restarted, because the command of step/" in done.stdout
+    assert "restarts nothing between rounds, because the command of step/" in done.stdout

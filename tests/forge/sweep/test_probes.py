@@ -1,17 +1,19 @@
 """Which answers and exit codes fail a sweep's request."""
 
+from contextlib import nullcontext
+
 import httpx
 import pytest
 
 from forge.sweep.curl_flags import PLAIN_GET
-from forge.sweep.probes import RequestFailed, _send, run_command
+from forge.sweep.probes import Landing, RequestFailed, _send, run_command
 
 
 @pytest.mark.parametrize("status", [302, 404, 429, 503])
 def test_a_status_outside_2xx_fails(status):
     transport = httpx.MockTransport(lambda _: httpx.Response(status))
     with pytest.raises(RequestFailed, match=f"status {status}"):
-        _send(transport, httpx.URL("http://web/"), 1, PLAIN_GET)
+        _send(transport, httpx.URL("http://web/"), 1, PLAIN_GET, Landing())
 
 
 @pytest.mark.parametrize("code", [1, 7])
@@ -26,4 +28,26 @@ def test_a_redirect_is_followed_only_within_the_lab(location, why):
         return httpx.Response(302 if request.url.path == "/" else 503, headers={"location": location})
 
     with pytest.raises(RequestFailed, match=why):
-        _send(httpx.MockTransport(answer), httpx.URL("http://web/"), 1, PLAIN_GET)
+        _send(httpx.MockTransport(answer), httpx.URL("http://web/"), 1, PLAIN_GET, Landing())
+
+
+@pytest.mark.parametrize(
+    ("at_first", "later", "fails"),
+    [
+        ("/cart", "/login", True),
+        ("/cart", "/cart?page=login", True),
+        ("/en/cart", "/en/login", True),
+        ("/en/cart?t=1", "/en/cart?t=2", False),
+        ("/starting", "/cart", False),
+        ("/orders/1 /orders/2", "/orders/3", False),
+        ("/orders/1 /orders/2", "/login", True),
+    ],
+)
+def test_a_request_must_end_where_it_did_before_the_faults(at_first, later, fails):
+    asked = httpx.URL("http://web/cart")
+    landing = Landing()
+    for path in at_first.split():
+        landing.check(asked, asked.join(path))
+    landing.is_settled = True
+    with pytest.raises(RequestFailed, match="a redirect leads to /") if fails else nullcontext():
+        landing.check(asked, asked.join(later))

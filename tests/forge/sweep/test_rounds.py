@@ -1,16 +1,16 @@
 """What a sweep refuses, ends and deletes, on a machine in memory."""
 
 import json
-import time
 from dataclasses import replace
 
 import pytest
 
-from forge.app.faults import renewal, survey
+from forge.app import stop
 from forge.errors import Unhealthy, UsageError
 from forge.plan.faults import FaultTarget, TargetType
 from forge.plan.folders import FolderWriter
-from forge.plan.renewal import Renewal
+from forge.sweep.discard import discard
+from forge.sweep.renewal import Renewal
 from forge.sweep.rounds import Rounds
 from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_adapters import FakeClusterLab
@@ -19,8 +19,8 @@ from tests.forge.kit.fake_lab import HEAD, FakeLab
 
 SERVER = {"job": False}
 DB = SERVER | {"volumes": ["rows:/data"]}
-MAY_BE_SEED = {"args": ["exit", "0"], "dependsOn": ["db"]}
-SEED = MAY_BE_SEED | {"job": True}
+ONE_OFF = {"args": ["exit", "0"], "dependsOn": ["db"]}
+SEED = ONE_OFF | {"job": True}
 EDITED = {"env": {"A": "1"}}
 
 
@@ -42,9 +42,10 @@ class SweptLab(FakeLab):
         volumes = "  volumes: [{name: rows, keep: true}]\n" if "rows:" in listed else ""
         self.write(f"{HEAD}{volumes}  services: {listed}\n")
 
-    def begin(self):
-        rounds = Rounds(self.lab, self.request)
-        rounds.begin(self.events.append)
+    def begin(self, **options):
+        rounds = Rounds(self.lab, self.request, **options)
+        rounds.begin(lambda _: None, self.events.append)
+        rounds.look_again()
         return rounds
 
     def refusal(self):
@@ -77,16 +78,24 @@ def lab(tmp_path, monkeypatch):
 def test_a_new_seed_does_not_start_on_a_mounted_folder_of_data(lab):
     write_files(lab.folder, {"data/rows.db": "mine", "src/app.py": ""})
     mounted = SERVER | {"volumes": ["./data:/data"]}
-    lab.declare(db=mounted, seed=MAY_BE_SEED)
-    refusal = lab.refusal()
-    assert "seed may be a job, and may reach the mounted path" in refusal
-    assert ("`:ro`" in refusal, "--name swept" in refusal) == (True, False)
+    lab.declare(db=mounted, seed=SEED)
+    assert "seed is a job, and may reach the mounted path" in lab.refusal()
     for db, seed in [
         (SERVER | {"volumes": ["./data:/data:ro", "./src:/app"]}, SEED),
         (mounted, SEED | {"autoStart": False}),
     ]:
         lab.declare(db=db, seed=seed)
-        assert survey.find_facts(lab.lab, lab.request).jobs == set()
+        assert lab.begin().servers == ["db"]
+        lab.down()
+
+
+def test_only_a_service_that_was_seen_to_complete_counts_as_an_undeclared_job(lab):
+    write_files(lab.folder, {"data/rows.db": "mine"})
+    lab.declare(db={"volumes": ["./data:/data"]}, worker={"dependsOn": ["db"]}, seed=ONE_OFF)
+    lab.begin()
+    lab.down()
+    refusal = lab.refusal()
+    assert ("seed is a job" in refusal, "worker" in refusal) == (True, False)
 
 
 def test_a_running_lab_is_not_restarted_on_a_folder_that_compose_writes(lab):
@@ -105,83 +114,104 @@ def test_a_running_lab_keeps_its_data_from_every_pending_edit(lab):
     lab.declare(**services)
     lab.up()
     for edit, said in [
-        ({"seed": SEED | EDITED}, "would run the job seed again"),
         ({"second": SEED}, "second is a job, and may reach what the lab's services already hold"),
-        ({"db": SERVER | EDITED}, "no volume for what the job seed has set up"),
         ({"cache": SERVER}, "would delete the tmpfs at /data"),
     ]:
         lab.declare(**services | edit)
         assert said in lab.refusal()
     lab.declare(**services | {"web": EDITED})
-    rounds = lab.begin()
-    assert (rounds.facts.tmpfs, rounds.needs_first_restart) == ({"cache": "/data"}, True)
-    assert [survey.data_in_memory(one) for one in rounds.facts.services] == ["", "", "/data", ""]
-    assert rounds.ports() == {"db": set(), "cache": set(), "web": {80}}
-    assert (rounds.await_setup(0, lab.notes.append), rounds.await_jobs(0)) == ([], set())
-    assert lab.changes_by(rounds.renew) == {"stop_service web", "start_service web"}
-    assert rounds.stale_setups() == []
-    lab.machine.containers["lab-db"].started_wall = time.time()
-    assert [(stale.job, stale.server) for stale in rounds.stale_setups()] == [("seed", "db")]
+    assert "create_service web" in lab.changes_by(lab.begin)
+    assert lab.begin().ports() == {"db": set(), "cache": set(), "web": {80}}
+
+
+@pytest.mark.parametrize("may_restart", [False, True])
+def test_a_running_lab_is_restarted_only_on_request(lab, may_restart):
+    lab.declare(db=SERVER, seed=SEED, cache=SERVER | {"tmpfs": ["/data"]})
+    lab.up()
+    rounds = lab.begin(may_restart=may_restart)
+    assert lab.changes_by(rounds.renew) == ({"stop_service db", "start_service db"} if may_restart else set())
+    assert rounds.mending_command() == "`praxis-forge service restart db`"
+
+
+@pytest.mark.parametrize("what", ["edited", "failed", "pruned", "rebuilt"])
+def test_nothing_that_has_exited_starts_on_a_running_lab(lab, what):
+    web = SERVER | {"dependsOn": {"seed": {"condition": "completed"}}}
+    services = {"db": DB, "seed": SEED | {"image": "seed:1"}, "web": web, "worker": {}}
+    lab.machine.images.add("seed:1")
+    lab.declare(**services)
+    lab.up()
+    lab.machine.containers["lab-worker"].exits_with = 1
+    if what == "edited":
+        lab.declare(**services | {"seed": SEED | EDITED})
+    elif what == "failed":
+        lab.machine.containers["lab-seed"].exits_with = 1
+    elif what == "pruned":
+        del lab.machine.containers["lab-seed"]
+    else:
+        lab.machine.image_ids["seed:1"] = "sha256:new"
+
+    def sweep():
+        rounds = lab.begin()
+        assert rounds.facts.exited == {"seed", "worker"}
+        rounds.lab.fault.kill("web")
+        rounds.lab.fault.restore()
+
+    assert lab.changes_by(sweep) == {"stop_service web", "start_service web"}
+    assert {action.change.key.name for action in lab.up()[0].actions} >= {"seed", "worker"}
+
+
+@pytest.mark.parametrize(("db", "repeats"), [(DB, False), (SERVER, True)])
+def test_a_stopped_lab_repeats_its_one_offs_unless_it_has_data(lab, db, repeats):
+    lab.declare(db=db, seed=ONE_OFF | {"composeDefaults": True})
+    lab.up()
+    stop.stop(lab.lab, print, lab.cancel, lab.request)
+    changes = lab.changes_by(lab.begin)
+    assert ("start_service db" in changes, "start_service seed" in changes) == (True, repeats)
 
 
 def test_only_the_data_that_the_sweep_made_is_discarded(lab):
-    lab.declare(db=DB, seed=MAY_BE_SEED)
+    lab.declare(db=DB, seed=ONE_OFF)
     rounds = lab.begin()
-    assert (rounds.has_halted, rounds.is_halted, rounds.needs_first_restart) == (False, False, False)
-    rounds.look_again()
-    assert rounds.facts.jobs == {"seed"}
-    changes = lab.changes_by(rounds.renew)
-    assert {"remove_volume rows", "create_service db", "create_service seed"} <= changes
-    assert (rounds.has_halted, rounds.is_halted) == (True, False)
+    assert (rounds.facts.jobs, rounds.await_jobs(0)) == ({"seed"}, set())
+    assert {"remove_volume rows", "create_service db", "create_service seed"} <= lab.changes_by(rounds.renew)
+    assert not rounds.is_halted
+    rounds.facts.jobs.add("db")
+    assert rounds.await_jobs(0) == {"db"}
 
-    second_sweep = lab.begin()
-    assert (second_sweep.needs_first_restart, lab.changes_by(second_sweep.renew)) == (False, set())
+    assert lab.changes_by(lab.begin().renew) == set()
     lab.down()
-    refusal = lab.refusal()
-    assert "seed is a job, and may reach volume rows" in refusal
-    assert ("`:ro`" in refusal, "--name swept" in refusal) == (False, True)
+    assert "seed is a job, and may reach volume rows" in lab.refusal()
 
 
-def test_what_a_server_saves_in_a_folder_as_it_stops_keeps_all_data(lab):
+def test_a_written_folder_ends_the_renewals(lab):
     write_files(lab.folder, {"out/README": ""})
     lab.declare(db=SERVER | {"volumes": ["rows:/data", "./out:/out"]})
     rounds = lab.begin()
     assert rounds.survey.renewal is Renewal.DISCARD
-    lab.machine.after = lambda _: (lab.folder / "out/saved").touch()
-    assert lab.changes_by(rounds.renew) == {"stop_service db", "start_service db"}
-    assert survey.watch_mounts(lab.lab, rounds.facts.services)["out"].is_written()
+    (lab.folder / "out/saved").touch()
+    assert lab.changes_by(rounds.renew) == set()
 
 
-def test_what_a_server_saves_in_its_container_keeps_that_container(lab):
-    lab.declare(db=SERVER)
+def test_a_lab_that_does_not_restart_is_mended_by_up(lab):
+    lab.declare(db=SERVER, web=SERVER)
+    lab.up()
+    rounds = lab.begin(may_restart=True)
+    lab.machine.containers["lab-db"].exits_with = 1
+    assert rounds.mending_command() == "`praxis-forge service restart db`"
+    with pytest.raises(Unhealthy):
+        rounds.renew()
+    assert rounds.mending_command() == "`praxis-forge up`"
+
+
+def test_a_newer_file_is_an_edit_unless_a_service_may_have_written_it(lab):
+    write_files(lab.folder, dict.fromkeys(["conf/a", "conf/.a.swp", "file", "out/own", "data/rows"], ""))
+    lab.declare(web={"volumes": ["./conf:/conf:ro", "./file:/file", "./out:/out", "./data:/data"]})
     lab.up()
     rounds = lab.begin()
-    container = lab.machine.containers["lab-db"]
-    assert rounds.survey.renewal is Renewal.DISCARD
-    container.written = ("/dump.rdb",)
-    rounds.restart_with_data(lab.events.append)
-    assert rounds.facts.with_files == survey.find_facts(lab.lab, lab.request).with_files == {"db"}
-    container.exits_with = 1
-    with pytest.raises(Unhealthy) as broken:
-        rounds.renew()
-    assert ("the sweep has stopped the lab" in broken.value.hint, rounds.is_halted) == (True, True)
-    assert lab.machine.containers["lab-db"] is container
-
-
-def test_a_service_that_may_be_a_job_is_spared_and_not_started_again_once_it_has_failed(lab):
-    write_files(lab.folder, dict.fromkeys(["conf/a", "conf/b", "file", "out/own"], ""))
-    lab.declare(db=DB, worker={"volumes": ["./conf:/conf:ro", "./file:/file", "./out:/out"]})
-    lab.up()
-    rounds, notes = lab.begin(), []
-    worker = lab.machine.containers["lab-worker"]
-    assert (rounds.await_setup(0, notes.append), len(notes), rounds.unread_edits()) == (["worker"], 1, [])
-    worker.started_wall = 1.0
-    assert (rounds.await_setup(0, notes.append), len(notes)) == (["worker"], 1)
-    assert rounds.unread_edits() == [("worker", "a"), ("worker", "file")]
-    rounds.facts.jobs.add("worker")
-    assert rounds.await_jobs(0) == {"worker"}
-    worker.exits_with = 1
-    assert "worker may be a job" in lab.refusal()
+    assert rounds.newer_files() == []
+    lab.machine.containers["lab-web"].started_wall = 1.0
+    found = [(*one.names, one.are_edits) for one in rounds.newer_files()]
+    assert found == [("a", True), ("file", True), ("own", False)]
 
 
 def test_a_rounds_logs_are_kept_masked(lab, tmp_path):
@@ -199,15 +229,14 @@ def test_a_start_waits_for_the_new_pods(lab, monkeypatch):
         "forge.app.faults.workloads.await_available", lambda target, _: awaited.append(target)
     )
     lab.declare(db=SERVER)
-    rounds = Rounds(lab.lab, lab.request)
+    rounds = lab.begin()
     web = FaultTarget(TargetType.WORKLOAD, "web", "dev", "Deployment", "default")
     rounds._workloads = [web]  # this machine has no clusters
     rounds.start()
     assert awaited == [web]
 
 
-@pytest.mark.parametrize(("how", "grace_s"), [(Renewal.DISCARD, 1), (Renewal.RESTART, None)])
-def test_pods_whose_data_stays_get_their_own_grace_period(lab, monkeypatch, how, grace_s):
+def test_only_the_pods_of_the_workloads_are_discarded(lab, monkeypatch):
     lab = FakeClusterLab(lab.folder, lab.machine)
     lab.write(f"{HEAD}  clusters: [{{name: dev}}]\n")
     lab.up()
@@ -226,8 +255,8 @@ def test_pods_whose_data_stays_get_their_own_grace_period(lab, monkeypatch, how,
     targets = [
         FaultTarget(TargetType.WORKLOAD, name, "dev", "Deployment", "shop") for name in ("web", "gone")
     ]
-    renewal.halt(lab.lab, how, [], targets, lab.listener, lab.cancel, lab.request)
-    assert deleted == {"web": grace_s}
+    discard(lab.lab, [], targets, lab.listener, lab.cancel, lab.request)
+    assert deleted == {"web": 1}
 
 
 def test_a_renewal_leaves_another_labs_container_of_the_same_name(lab):
@@ -235,6 +264,5 @@ def test_a_renewal_leaves_another_labs_container_of_the_same_name(lab):
     services = lab.begin().facts.services
     container = lab.machine.containers["lab-db"]
     container.owner = replace(container.owner, environment="other")
-    for how in (Renewal.DISCARD, Renewal.RESTART):
-        renewal.halt(lab.lab, how, services, [], lab.listener, lab.cancel, lab.request)
-        assert lab.running() == {"db"}
+    discard(lab.lab, services, [], lab.listener, lab.cancel, lab.request)
+    assert lab.running() == {"db"}

@@ -7,18 +7,18 @@ from itertools import chain, repeat
 import pytest
 
 from forge.errors import Interrupted, LockHeld, OperationFailed, ToolMissing, Unhealthy, UsageError
-from forge.plan.renewal import LabSurvey, StaleSetup
 from forge.plan.values import Phase
 from forge.sweep.probes import RequestFailed
+from forge.sweep.renewal import LabSurvey, Renewal
 from forge.sweep.run import require_an_answer
 from forge.sweep.selection import Experiment
-from tests.forge.sweep.scripted_lab import SECRET, Effect, ScriptedLab, status_row
+from tests.forge.sweep.scripted_lab import SECRET, TIMING, Effect, ScriptedLab, status_row
 
 A, B = (Experiment("kill", f"service/{name}", name) for name in "ab")
 TWIN = replace(A, has_twin=True)
 HARMLESS = Effect()
 OUTAGE = Effect(outage_s=4)
-NEVER_RENEWED = LabSurvey(obstacles=("a command",), remembering=frozenset({"proxy"}))
+NEVER_RENEWED = LabSurvey(Renewal.NONE, "it is older", ("the whole lab",))
 
 
 @pytest.fixture
@@ -29,7 +29,7 @@ def lab(monkeypatch):
 def swept(lab, experiments, effects):
     lab.effects = list(effects)
     lab.sweep.check_baseline()
-    rows = list(lab.sweep.rows(experiments))
+    rows = list(lab.sweep.rows(experiments, {"a": {80}, "b": {80}}))
     assert lab.effects == []
     assert SECRET not in repr(rows)
     assert sum(each.requests for each in (*rows, *lab.sweep.intervals())) == len(lab.traffic.requests)
@@ -110,27 +110,12 @@ def test_an_outage(lab, survey, experiments, effects, expected):
 
 
 def test_later_rounds_name_older_data_and_give_replicas_time_to_join(lab):
-    lab.survey = LabSurvey(other_data=("volume rows",))
-    rows = swept(lab, [B, B, TWIN], [HARMLESS, HARMLESS, OUTAGE, OUTAGE])
+    lab.survey = LabSurvey(Renewal.RESTART, "it is older", ("volume rows",))
+    rows = swept(lab, [A, A, TWIN], [HARMLESS, HARMLESS, OUTAGE, OUTAGE])
     assert [row.carried_data for row in rows] == [(), ("volume rows",), ("volume rows",)]
     ages_s = [span.at - at for span, at in zip(lab.traffic.spans[1:], lab.renewed_at, strict=True)]
     assert ages_s == pytest.approx([2, 5, 15], abs=0.2)
     assert lab.kept_logs == ["kill:a", "kill:a again"]
-
-
-@pytest.mark.parametrize(
-    ("server", "has_disk", "effects", "outcome", "is_named"),
-    [
-        ("proxy", False, [], "not-judged", True),
-        ("proxy", True, [OUTAGE], "not-judged", True),
-        ("proxy", True, [HARMLESS], "unaffected", True),
-        ("a", True, [OUTAGE], "down", False),
-    ],
-)
-def test_a_server_that_is_newer_than_its_job(lab, server, has_disk, effects, outcome, is_named):
-    lab.stale = [StaleSetup("seed", server, has_disk)]
-    (row,) = swept(lab, [A], effects)
-    assert (row.outcome, "may have undone" in "".join(row.notes)) == (outcome, is_named)
 
 
 @pytest.mark.parametrize(
@@ -198,3 +183,17 @@ def test_a_running_lab_must_answer_before_it_is_restarted(lab):
     require_an_answer(lab, raising(RequestFailed("status 502")), 5)
     with pytest.raises(Unhealthy, match=r"FG0940.*status 404 \*\*\*"):
         require_an_answer(lab, raising(RequestFailed(f"status 404 {SECRET}")), 5)
+
+
+@pytest.mark.parametrize(("second", "waits"), [(B, True), (replace(A, fault="pause"), False)])
+def test_a_lab_that_is_not_renewed_gets_over_one_replicas_fault_before_the_others(lab, second, waits):
+    lab.survey = NEVER_RENEWED
+    assert outcomes(swept(lab, [A, second], [HARMLESS] * 2)) == "unaffected unaffected"
+    earlier, later = lab.traffic.spans
+    assert (later.at - earlier.ended_at > 4 + TIMING.recovery_s) == waits  # a restart must first last 4 s
+
+
+def test_a_service_that_had_exited_before_the_sweep_fails_no_round(lab):
+    lab.row = status_row(phase=Phase.FAILED, exit_code=1)
+    lab.facts.exited = {"a"}
+    assert outcomes(swept(lab, [B], [HARMLESS])) == "unaffected"

@@ -6,6 +6,7 @@ import pytest
 
 from forge.app.status import status
 from forge.plan.listeners import Listener
+from forge.sweep.renewal import LabFacts
 from forge.sweep.run import Sweep, Timing
 from tests.forge.kit.fake_host import FakeHost
 from tests.forge.kit.fake_lab import FakeLab, file
@@ -19,7 +20,7 @@ def test_a_service_that_does_not_listen_after_a_fault(tmp_path, monkeypatch, at_
     lab.write(file("name: a, ports: [{host: 18080, container: 80}]"))
     lab.up()
     api = SimpleNamespace(status=lambda: status(lab.lab, print, lab.request), masker=lambda: str)
-    rounds = SimpleNamespace(lab=api, facts=SimpleNamespace(services={}))
+    rounds = SimpleNamespace(lab=api, facts=LabFacts())
     sweep = Sweep(rounds, SimpleNamespace(_sender=None), Timing(1, 1, 1, 1), print, "")
     monkeypatch.setattr(FakeHost, "listeners", lambda *_: at_first)
     assert sweep._unhealthy() == ""

@@ -1,7 +1,4 @@
-"""End a lab's programs between two rounds of a sweep.
-
-`up` then starts the services, and controllers replace the pods. forge/plan/renewal.py has the reasons.
-"""
+"""Discard what a sweep has made. `up` then creates the services again, and controllers the pods."""
 
 from __future__ import annotations
 
@@ -14,41 +11,29 @@ from forge.app.faults import workloads
 from forge.app.faults.inject import locked_context
 from forge.app.lab import Lab
 from forge.app.run_options import RunListener, RunOptions
-from forge.app.shutdown import Shutdown, service_dependencies
-from forge.app.up import resume_if_suspended
 from forge.plan.deletion_policy import SWEEP, DeletionPolicy
 from forge.plan.faults import API_VERSION, FaultTarget
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
-from forge.plan.renewal import Renewal, written_volumes
-from forge.plan.shutdown import report_forced_end
 from forge.plan.values import Key
 from forge.retry import Deadline
 from forge.spec.services import Service
+from forge.sweep.renewal import written_volumes
 from forge.threads import parallel_map
 
 _COMMAND = "praxis-forge fault sweep"
 _DISCARDED_POD_GRACE_S = 1
 
 
-def wake(lab: Lab, listener: RunListener, cancel: Cancel, request: RunOptions) -> None:
-    """Resume a suspended lab, which would look stopped to a survey."""
-    state = lab.store.read()
-    if state is not None and state.suspension is not None:
-        with lab.locked(state.owner.environment, _COMMAND, listener.note, cancel.is_set, if_suspended=True):
-            resume_if_suspended(lab, listener.note, cancel, request)
-
-
-def halt(
+def discard(
     lab: Lab,
-    renewal: Renewal,
     services: Sequence[Service],
     restarted: Collection[FaultTarget],
     listener: RunListener,
     cancel: Cancel,
     request: RunOptions,
 ) -> None:
-    """End these services and the pods of the *restarted* workloads. The next `up` starts them, even jobs.
+    """Delete these services with their volumes, and the pods of the *restarted* workloads.
 
     *services* are those that were surveyed. forge.yaml may since have got others, with older volumes.
     """
@@ -58,33 +43,21 @@ def halt(
         names = {key: one.name for key, one in state.resources.items() if key.kind in ("service", "volume")}
         observed = context.host.observe(state.owner, names)
         own = {key: live for key, live in observed.items() if live.owner == state.owner}
-        declared = {Key("service", service.name): service for service in services}
+        declared = [Key("service", service.name) for service in services]
         ending = [key for key in declared if key in own]
-        resuming = [key for key in ending if own[key].is_active or declared[key].auto_start]
-        context.journal.mark_lab_stopped(ending, resuming)
-
-        if renewal is Renewal.DISCARD:  # nothing that they could save would stay
-            parallel_map(lambda key: delete.service_at_once(own[key], applying), ending, len(ending))
-            for key in written_volumes(services, own):
-                delete.volume(own[key], applying)
-        else:
-            active = [key for key in ending if own[key].is_active]
-            dependencies = service_dependencies(lab, state, ending)
-
-            def stop(key: Key) -> None:
-                report_forced_end(key, context.host.stop_service(own[key]), listener.note)
-
-            Shutdown(active, dependencies, stop).stop_all()
-        grace_s = _DISCARDED_POD_GRACE_S if renewal is Renewal.DISCARD else None
-        parallel_map(partial(_delete_pods, applying, grace_s), list(restarted), len(restarted))
+        context.journal.mark_lab_stopped(ending, ending)
+        parallel_map(lambda key: delete.service_at_once(own[key], applying), ending, len(ending))
+        for key in written_volumes(services, own):
+            delete.volume(own[key], applying)
+        parallel_map(partial(_delete_pods, applying), list(restarted), len(restarted))
 
 
-def _delete_pods(context: ApplyContext, grace_s: int | None, target: FaultTarget) -> None:
+def _delete_pods(context: ApplyContext, target: FaultTarget) -> None:
     kube = context.kube(target.cluster)
     workload = kube.get(API_VERSION, target.kind, target.namespace or "", target.name)
     if workload is not None:
         pods = [workloads.pod_ref(pod) for pod in workloads.pods_of(workload, kube)]
-        delete.pods(pods, kube, context, grace_s)
+        delete.pods(pods, kube, context, _DISCARDED_POD_GRACE_S)
 
 
 def await_workloads(

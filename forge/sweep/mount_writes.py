@@ -12,16 +12,12 @@ _MAX_ENTRIES = 50_000
 
 
 class MountWatch:
-    """Compares a path with what it was at first. One that cannot be listed counts as written.
+    """Compares a path with what it was at first. One that cannot be listed counts as written."""
 
-    Args:
-        since: A file that has changed after this Unix time counts as written already.
-    """
-
-    def __init__(self, path: Path, since: float) -> None:
+    def __init__(self, path: Path) -> None:
         self._path = path
         self._first = _listing(path)
-        self._is_written = self._first is None or any(at > since for at in self._first.values())
+        self._is_written = self._first is None
 
     def is_written(self) -> bool:
         self._is_written = self._is_written or _listing(self._path) != self._first

@@ -1,0 +1,131 @@
+"""Decide what a sweep may do to a lab, apart from its faults. No I/O.
+
+A server remembers a failover, so each fault is best tried on a new lab. But any start may run an entrypoint
+that resets a database. So a sweep renews only a lab that it has made wholly. On any other, it does what its
+user could type: bring the lab up, and then each fault and its restore.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+
+from forge.plan.data import is_named_volume
+from forge.plan.folders import LAB_FOLDER
+from forge.plan.values import Key, Observed, Plan, Verb
+from forge.spec.services import Service
+
+
+class Renewal(StrEnum):
+    """What happens to the lab between two rounds of a sweep."""
+
+    DISCARD = "discard"  # its data is deleted, and everything runs again
+    RESTART = "restart"  # the running services restart, as `--restart` asks
+    NONE = "none"
+
+
+@dataclass(slots=True)
+class LabFacts:
+    """What a sweep has seen of a lab. The sets hold names of services.
+
+    Attributes:
+        older: The services, volumes and clusters that existed before the sweep.
+        running: What ran before the sweep.
+        exited: What had exited, if the lab was running. The sweep does not start it.
+        jobs: What is declared to be a job, or was seen to complete.
+        data: Names some older data that Forge recognises, if the lab has jobs.
+        written: The mounted paths that have changed during the sweep.
+        tmpfs: The path of each service's tmpfs, apart from scratch space.
+        obstacles: Why new containers and pods would not make a new lab.
+    """
+
+    services: Sequence[Service] = ()
+    older: Sequence[Key] = ()
+    running: set[str] = field(default_factory=set)
+    exited: set[str] = field(default_factory=set)
+    jobs: set[str] = field(default_factory=set)
+    data: str = ""
+    written: Sequence[str] = ()
+    tmpfs: dict[str, str] = field(default_factory=dict)
+    obstacles: list[str] = field(default_factory=list)
+
+
+@dataclass(frozen=True, slots=True)
+class LabSurvey:
+    """What a sweep does to a lab between rounds.
+
+    Attributes:
+        reason: Why it does not discard the lab.
+        carried_data: What outlives a round, and may carry its failover into the next.
+    """
+
+    renewal: Renewal = Renewal.DISCARD
+    reason: str = ""
+    carried_data: tuple[str, ...] = ()
+
+
+def survey_of(facts: LabFacts, *, may_restart: bool) -> LabSurvey:
+    paths = ["the lab's folder" if one == LAB_FOLDER else f"the mounted path {one}" for one in facts.written]
+    reasons = [f"it did not make {key}" for key in facts.older]
+    reasons += [f"{path} was written" for path in paths]
+    reasons += facts.obstacles
+    if not reasons:
+        return LabSurvey()
+    if not may_restart or not facts.services:
+        return LabSurvey(Renewal.NONE, reasons[0], ("the whole lab, which is not restarted",))
+    stores = [f"{key.kind} {key.name}" for key in facts.older if key.kind != "service"]
+    stores += [f"the tmpfs of service {name}" for name in facts.tmpfs]
+    return LabSurvey(Renewal.RESTART, reasons[0], (*stores, *paths, *facts.obstacles))
+
+
+def repeated_jobs(plan: Plan, jobs: Collection[str]) -> list[str]:
+    """Name those of the *jobs* that a plan runs, because they have changed, failed or gone."""
+    verbs = {action.change.key: action.change.verb for action in plan.actions}
+    found = []
+    for name in sorted(jobs):
+        key = Key("service", name)
+        is_repeated = verbs.get(key) in (Verb.CREATE, Verb.START, Verb.REPLACE)
+        if verbs.get(key) is Verb.UPDATE:
+            is_repeated = any(
+                need.key.kind == "image" and need.key in verbs for need in plan.desired[key].needs
+            )
+        if is_repeated:
+            found.append(name)
+    return found
+
+
+def edited_programs(plan: Plan, observed: Mapping[Key, Observed]) -> list[Key]:
+    """Return the services and steps whose running containers or pods a plan may replace or remove."""
+    rebuilds = any(action.change.key.kind == "image" for action in plan.actions)
+    found = []
+    for action in plan.actions:
+        key = action.change.key
+        host = observed.get(Key("cluster", key.cluster) if key.cluster else key)
+        if key.kind not in ("service", "step") or host is None or not host.is_active:
+            continue
+        if action.change.verb is Verb.UPDATE:
+            desired = plan.desired[key]
+            is_routine = desired.always_runs or not desired.fingerprint  # a value is computed in each run
+            if rebuilds or not is_routine:
+                found.append(key)
+        elif action.change.verb in (Verb.REPLACE, Verb.REMOVE):
+            found.append(key)
+    return found
+
+
+def written_volumes(services: Sequence[Service], existing: Collection[Key]) -> list[Key]:
+    """Return the existing volumes that these services mount for writing, or that their images declare."""
+    mounted: set[str | None] = set()
+    for service in services:
+        mounted.update(mount.name for mount in service.volumes if not mount.read_only)
+    service_names = {service.name for service in services}
+    found = []
+    for key in sorted(existing):
+        if is_named_volume(key):
+            is_written = key.name in mounted
+        else:
+            is_written = key.traits.is_storage and key.name.partition("/")[0] in service_names
+        if is_written:
+            found.append(key)
+    return found

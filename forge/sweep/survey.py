@@ -1,0 +1,137 @@
+"""Look at a lab before a sweep changes it. renewal.py decides what follows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from forge.api import Lab
+from forge.app.reconcile.prepare import PreparedPlan
+from forge.app.user_folders import folder_in_use, user_folders
+from forge.errors import UsageError
+from forge.host.data_folders import holds_data
+from forge.host.written_files import is_scratch
+from forge.plan.deletion_policy import DeletionPolicy
+from forge.plan.editor_files import is_editor_file
+from forge.plan.lifetimes import completed_services
+from forge.plan.step_traits import runs_a_command
+from forge.plan.values import Key, Phase, RecordPhase
+from forge.spec.lifetime import Lifetime
+from forge.spec.services import Service
+from forge.state import past_runs
+from forge.sweep.mount_writes import changed_files
+from forge.sweep.renewal import LabFacts, edited_programs, repeated_jobs, written_volumes
+from forge.sweep.workloads import losses_by_step
+
+
+def data_in_memory(service: Service) -> str:
+    """Return the path of a tmpfs that is more than scratch space, if the service has one."""
+    paths = [mount.partition(":")[0] for mount in service.tmpfs or ()]
+    return next((path for path in paths if not is_scratch(path)), "")
+
+
+def find_facts(prepared: PreparedPlan) -> LabFacts:
+    spec = prepared.desired_state.spec.spec
+    observed = prepared.observed
+    programs = {key: live for key, live in observed.items() if key.kind == "service" or key.traits.is_cluster}
+    facts = LabFacts(spec.services, [*written_volumes(spec.services, observed), *sorted(programs)])
+    facts.tmpfs = {one.name: data_in_memory(one) for one in spec.services if data_in_memory(one)}
+    for key, live in programs.items():
+        if live.is_active and key.kind == "service":
+            facts.running.add(key.name)
+        for path in live.tmpfs:  # an edit may have taken it out of the file
+            if not is_scratch(path):
+                facts.tmpfs[key.name] = path
+    if any(live.is_active for live in programs.values()):
+        facts.exited = {one.name for one in spec.services if _has_exited(Key("service", one.name), prepared)}
+    for key, desired in prepared.desired_state.resources.items():
+        if runs_a_command(desired):
+            facts.obstacles.append(f"the command of {key} would not run again")
+
+    records = prepared.state.resources if prepared.state else {}
+    completed = past_runs.recall(prepared.lab.root) | completed_services(observed, records)
+    for name, lifetime in spec.lifetimes.items():
+        if lifetime is Lifetime.JOB or (lifetime is not Lifetime.SERVER and name in completed):
+            facts.jobs.add(name)
+    if facts.jobs:
+        facts.data = next(_older_data(prepared, facts), "")
+    return facts
+
+
+def _has_exited(key: Key, prepared: PreparedPlan) -> bool:
+    """Whether a service ran and has ended, other than by `stop` or by a fault, which `up` takes back."""
+    state = prepared.state
+    if state is None or key not in state.resources:
+        return False
+    if state.resources[key].resume or any(fault.key == key for fault in state.faults):
+        return False
+    live = prepared.observed.get(key)
+    if live is None:
+        return state.resources[key].phase is RecordPhase.CREATED
+    return not live.is_active and live.phase is not Phase.BROKEN
+
+
+def _older_data(prepared: PreparedPlan, facts: LabFacts) -> Iterator[str]:
+    root = prepared.lab.root
+    yield from (f"volume {key.name}" for key in facts.older if key.traits.is_storage)
+    for service in facts.services:
+        for mount in service.volumes:
+            if mount.source and not mount.read_only and holds_data(root / mount.source, mount.target):
+                yield f"the mounted path {mount.source}"
+        if not service.image and holds_data(root, ""):
+            yield "a database in the lab's folder"
+        live = prepared.observed.get(Key("service", service.name))
+        if live is not None and (live.is_active or prepared.host.written_files(live, with_temporary=True)):
+            yield "what the lab's services already hold"
+
+
+def admit(prepared: PreparedPlan, facts: LabFacts, lab: Lab) -> None:
+    """Raise UsageError if a plan may cost data (FG0874), or a killed service could not return (FG0843)."""
+    DeletionPolicy("fault sweep").admit(prepared.plan)
+    refusal = folder_in_use(prepared, lambda _: None, restarts_all=True)
+    if refusal is not None:
+        raise refusal
+    risks = []
+    if facts.data:
+        risks += [
+            f"{job} is a job, and may reach {facts.data}" for job in repeated_jobs(prepared.plan, facts.jobs)
+        ]
+    for key in edited_programs(prepared.plan, prepared.observed):
+        if key.kind == "service" and key.name in facts.tmpfs:
+            risks.append(f"{key}: its edit would delete the tmpfs at {facts.tmpfs[key.name]}")
+        elif prepared.state and key in prepared.state.resources:
+            risks += losses_by_step(lab, prepared.state.resources[key])
+    if risks:
+        what = "the sweep does not run a job or apply an edit that may change older data"
+        hint = "if that is safe, run `praxis-forge up`, and then sweep again"
+        raise UsageError("FG0874", what, why="\n".join(risks), hint=hint, changed=False)
+
+
+@dataclass(frozen=True, slots=True)
+class NewerFiles:
+    """Mounted files that have changed since a service started.
+
+    Attributes:
+        are_edits: They lie in no folder that a service mounts for writing, so they are the user's work.
+    """
+
+    service: str
+    names: Sequence[str]
+    are_edits: bool
+
+
+def newer_files(root: Path, service: Service, started_at: float, facts: LabFacts) -> Iterator[NewerFiles]:
+    written: set[Path] = set()
+    for one in facts.services:
+        written.update(path for path in user_folders(one, root).values() if path.is_dir())
+    mounts = {(root / mount.source).resolve(): mount.target for mount in service.volumes if mount.source}
+    if not service.image:
+        mounts.setdefault(root, "")
+    for path, target in mounts.items():
+        names = []
+        for file in changed_files(path, started_at):
+            if not is_editor_file(file.name) and not holds_data(file, target if path in written else ""):
+                names.append(file.name)
+        if names:
+            yield NewerFiles(service.name, names, are_edits=path not in written)
