@@ -16,6 +16,8 @@ from forge.stack.ignored_fields import placeholders, watched_fields
 
 _HELM = "helm:"
 """Prefix of `ObjectRef.fields` for an object of a Helm release."""
+_FOREIGN = "helm:foreign"
+"""The whole of it, if the lab did not install the release. Only the loss of such an object is drift."""
 _WORKERS = 8
 
 T = TypeVar("T")
@@ -43,6 +45,15 @@ def is_helm_ref(ref: ObjectRef) -> bool:
     return ref.fields.startswith(_HELM)
 
 
+def is_foreign_ref(ref: ObjectRef) -> bool:
+    return ref.fields == _FOREIGN
+
+
+def foreign_ref(live: Object) -> ObjectRef:
+    """Refer to an object of a release that the lab upgrades and judges, but did not install."""
+    return replace(ObjectRef.of(live), uid=live["metadata"]["uid"], fields=_FOREIGN).with_ttl_of(live)
+
+
 def tracked_ref(manifest: Object, live: Object, ignored: tuple[str, ...], *, by_helm: bool) -> ObjectRef:
     """Refer to an object that was just written from the manifest."""
     ref = replace(ObjectRef.of(live), ignored=ignored, placeholders=placeholders(manifest, live))
@@ -54,6 +65,8 @@ def _current(ref: ObjectRef, live: Object) -> ObjectRef:
 
     A release's own Secret counts its status instead, which a manual upgrade or rollback makes `superseded`.
     """
+    if is_foreign_ref(ref):
+        return foreign_ref(live)
     meta = live["metadata"]
     prefix, manager = (_HELM, HELM_MANAGER) if is_helm_ref(ref) else ("", FIELD_MANAGER)
     state: object

@@ -19,6 +19,7 @@ from forge.plan.ownership import annotation, is_owned
 from forge.plan.resources import StepResource
 from forge.plan.values import Key, Owner, Recorded
 from forge.stack.cluster_view import ClusterView
+from forge.stack.drift import is_foreign_ref
 from forge.stack.expand import rendered_so_far
 from forge.stack.file_ownership import is_users
 from forge.stack.handover import release_of
@@ -27,12 +28,16 @@ from forge.stack.recreate import is_recreatable
 
 def dropped_objects(record: Recorded, view: ClusterView | None, kube: Kube, owner: Owner) -> Iterator[Loss]:
     """Yield the step's objects with data that no step declares any more. *view* is None without steps."""
-    for ref in delete.with_data(record.objects, kube):
+    for ref in delete.with_data(_deletable(record), kube):
         if view is not None and _is_declared(record, ref, view):
             continue
         live = kube.get(*ref.address)
         if live is not None and _goes_with_its_step(live, owner):
             yield losses.object_loss(ref)
+
+
+def _deletable(record: Recorded) -> list[ObjectRef]:
+    return [ref for ref in record.objects if not is_foreign_ref(ref)]
 
 
 def _goes_with_its_step(live: Object, owner: Owner) -> bool:
@@ -44,14 +49,14 @@ def _goes_with_its_step(live: Object, owner: Owner) -> bool:
 
 def recorded_objects(record: Recorded) -> Iterator[Loss]:
     """Yield all the step's objects with data, for a cluster that cannot be asked."""
-    for ref in filter(losses.holds_data, record.objects):
+    for ref in filter(losses.holds_data, _deletable(record)):
         may_be_a_charts_crd = bool(record.releases) and ref.kind == "CustomResourceDefinition"
         yield replace(losses.object_loss(ref), is_conditional=may_be_a_charts_crd)
 
 
 def recreated_objects(record: Recorded, kube: Kube) -> Iterator[Loss]:
     """Yield the objects that `up --replace` deletes together with their volume claims."""
-    for ref in delete.with_data(record.objects, kube):
+    for ref in delete.with_data(_deletable(record), kube):
         if is_recreatable(ref):
             yield losses.object_loss(ref)
 

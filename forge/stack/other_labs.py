@@ -23,15 +23,20 @@ def revisions(release: HelmRelease, kube: Kube) -> list[Object]:
     return sorted(secrets, key=lambda secret: -int(secret["metadata"]["labels"]["version"]))
 
 
+def lab_of_release(release: HelmRelease, kube: Kube) -> Owner | None:
+    """Return the lab that has labelled the release, if its records can be read."""
+    try:
+        return next(filter(None, map(lab_of, revisions(release, kube))), None)
+    except OperationFailed as error:
+        if error.code != FORBIDDEN:
+            raise
+        return None
+
+
 def other_lab(target: Object | HelmRelease, kube: Kube, owner: Owner | None) -> Owner | None:
     """Return the lab, unless it is *owner*, that has the release, or the object or its release."""
     if isinstance(target, HelmRelease):
-        try:
-            lab = next(filter(None, map(lab_of, revisions(target, kube))), None)
-        except OperationFailed as error:
-            if error.code != FORBIDDEN:
-                raise
-            return None
+        lab = lab_of_release(target, kube)
     elif (lab := lab_of(target)) is None and (release := release_of(target)):
         return other_lab(release, kube, owner)
     return None if lab and owner and lab.environment_id == owner.environment_id else lab

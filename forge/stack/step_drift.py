@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache
@@ -21,6 +21,7 @@ from forge.stack.expand import expand_resource
 from forge.stack.fingerprint import fingerprint
 from forge.stack.helm.storage import last_revisions
 from forge.stack.inventory import Identity, identities
+from forge.stack.other_labs import revisions
 
 
 def steps_of(cluster: str, desired: Mapping[Key, Desired]) -> dict[Key, StepResource]:
@@ -94,10 +95,22 @@ def check_drift(
             and desired[key].fingerprint == record.fingerprint
             and _is_edited(steps[key], lab)
         )
-        if intact and written and not edited:
+        if key in steps and not partial and _has_untracked_release(record, steps[key], view):
+            yield key, replace(record, pending=True)
+        elif intact and written and not edited:
             yield key, record
         elif intact or record.releases or record.outputs or any(ref in now for ref in record.objects):
             yield key, replace(record, fingerprint="")
+
+
+def _has_untracked_release(record: Recorded, step: StepResource, view: Callable[[], ClusterView]) -> bool:
+    """Whether Forge 0.8 or older upgraded someone else's release, of which it recorded nothing to judge."""
+    if record.objects or record.releases or not any(leaf.helm_release() for leaf in step.step.leaves()):
+        return False
+    with suppress(ForgeError):
+        releases = view().inventory_of([step]).releases - view().namespaces.releases
+        return any(revisions(release, view().kube) for release in releases)
+    return False
 
 
 def _superseded(record: Recorded, upgraded_later: Collection[HelmRelease]) -> set[ObjectRef]:

@@ -15,7 +15,7 @@ from forge.stack.handover import HELM_MANAGER, has_forge_fields, release_of, to_
 from forge.stack.helm.fields import reapply
 from forge.stack.helm.storage import decode, release_objects, without_objects
 from forge.stack.inventory import identities
-from forge.stack.other_labs import revisions
+from forge.stack.other_labs import lab_of_release, revisions
 from forge.stack.string_data import data_claim, with_data_only
 from forge.stack.task import StepTask
 
@@ -133,5 +133,8 @@ def reset_adopted(task: StepTask, release: HelmRelease, errors: str) -> bool:
 
 
 def is_known(task: StepTask, release: HelmRelease) -> bool:
-    """Whether the lab installed the release."""
-    return release in map(task.view.namespaces.recorded, task.context.known)
+    """Whether the lab installed the release. After a loss of the state, the id in its label tells."""
+    if release in map(task.view.namespaces.recorded, task.context.known):
+        return True
+    lab = lab_of_release(release, task.kube)
+    return lab is not None and lab.environment_id == task.context.owner.environment_id

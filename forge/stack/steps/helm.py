@@ -18,20 +18,19 @@ from forge.plan.interfaces.kube import FORBIDDEN, Kube, read_namespace
 from forge.plan.interfaces.resource_kind import ApplyIntent
 from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import Chart, HelmRelease, Object, ObjectRef, StepOutput
-from forge.plan.ownership import ENVIRONMENT, ENVIRONMENT_ID, is_owned
+from forge.plan.ownership import ENVIRONMENT, ENVIRONMENT_ID
 from forge.spec.fields import Flag, Label, NonBlank, RelativePath, Text, field_error
 from forge.stack.commands import command_failed, kube_contexts
 from forge.stack.directories import list_files
-from forge.stack.drift import in_parallel, tracked_ref
 from forge.stack.embedded_limits import unserved_kinds
-from forge.stack.handover import has_forge_fields, without_forge_marks
 from forge.stack.helm.chart import ChartOptions, chart_arguments, local_chart, render
 from forge.stack.helm.chart_build import may_have_crds, needs_download
 from forge.stack.helm.client import HelmClient
 from forge.stack.helm.crds import apply_crds
-from forge.stack.helm.fields import reapply
 from forge.stack.helm.handover import ReleaseObjects, is_known, reset_adopted, take_into_chart
-from forge.stack.helm.storage import located_objects, record_ref, with_status
+from forge.stack.helm.storage import record_ref, with_status
+from forge.stack.helm.tracking import track_foreign, track_own
+from forge.stack.helm.webhooks import WEBHOOK_DOWN, WEBHOOK_HINT, is_webhook_down, outlast_webhooks
 from forge.stack.ignored_fields import DriftCheckedStep
 from forge.stack.inputs import File, StepInput, digest, is_local
 from forge.stack.inventory import identities
@@ -40,11 +39,16 @@ from forge.stack.other_labs import other_lab, taken
 from forge.stack.pod_status import first_unavailable
 from forge.stack.recreate import delete_for_recreation
 from forge.stack.step import StepSources
-from forge.stack.string_data import with_data_only, without_quoted_secrets
+from forge.stack.string_data import without_quoted_secrets
 from forge.stack.task import RunnableStep, StepResult, StepTask
 from forge.stack.template import Scope
 
 _CONFLICT = "Apply failed with"
+_NOT_ADOPTED = "cannot be imported"
+_NOT_PATCHED = "cannot patch"
+_REPAIRED = (_CONFLICT, _NOT_ADOPTED, _NOT_PATCHED, WEBHOOK_DOWN)
+_FAILED_INSTALL = ('Release "', "failed pre-install", "failed post-install")
+"""How helm's description of a failed installation begins. That of an upgrade begins with `Upgrade`."""
 _RECOVERY = {
     "pending-install": "uninstalled",
     "uninstalling": "uninstalled",
@@ -114,7 +118,7 @@ class HelmStep(DriftCheckedStep, RunnableStep):
     def run(self, task: StepTask) -> StepResult:
         """Install or upgrade the release, and return its objects so that drift is detected.
 
-        A release that predates Forge is upgraded but never adopted, repaired or tracked.
+        A release that someone else installed is upgraded and judged, but never labelled, repaired or removed.
         """
         release, context = task.view.namespaces.release(self.helm_release()), task.context
         client = HelmClient(
@@ -126,8 +130,9 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         if before is not None and not is_known(task, release):
             context.intend(ApplyIntent(task.identity))
             _check_dropped_data(task, self, ReleaseObjects(release, task.kube))
-            _upgrade(task, self, release, _apply_crds(task, self, release), owned=False)
-            return StepResult()
+            _upgrade(task, self, client, _apply_crds(task, self, release), owned=False)
+            after = client.status()
+            return StepResult(track_foreign(after, task.kube) if after else ())
         aliases = [
             known for known in context.known if task.view.namespaces.recorded(known) == release != known
         ]
@@ -143,9 +148,9 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         for ref in objects.strays(()):
             delete_for_recreation(task, ref)
         crds = _apply_crds(task, self, release)
-        _upgrade(task, self, release, crds, owned=True)
+        _upgrade(task, self, client, crds, owned=True)
         after = client.status()
-        tracked = _track(task, release, after, crds or []) if after else ()
+        tracked = track_own(task, release, after, crds or []) if after else ()
         delete.known_objects(objects.strays(tracked) if after else (), task.cluster, context, task.deadline)
         return StepResult(tracked, releases=(release,), detached=tuple(detached))
 
@@ -253,8 +258,9 @@ def _apply_crds(task: StepTask, step: HelmStep, release: HelmRelease) -> list[Ob
 
 
 def _upgrade(
-    task: StepTask, step: HelmStep, release: HelmRelease, crds: list[Object] | None, *, owned: bool
+    task: StepTask, step: HelmStep, client: HelmClient, crds: list[Object] | None, *, owned: bool
 ) -> None:
+    release = client.release
     arguments, owner = chart_arguments(step.chart_options(), release, task.sources), task.context.owner
     argv = ["helm", "upgrade", "--install", *arguments.argv]
     if step.skip_crds or crds is not None:
@@ -268,10 +274,10 @@ def _upgrade(
         argv += ["--wait", "--timeout", f"{task.deadline.left + 1:.0f}s"]
 
     def report(line: str) -> None:
-        if _CONFLICT not in line:  # it is repaired below, or else it is in the error
+        if not any(text in line for text in _REPAIRED):  # it is repaired below, or else it is in the error
             task.context.progress(without_quoted_secrets(line))
 
-    def run(*flags: str) -> CommandResult:
+    def run_once(*flags: str) -> CommandResult:
         try:
             return task.context.tools.run(
                 [*argv, *flags],
@@ -287,14 +293,18 @@ def _upgrade(
                 _explain_wait(stopped, release, task.kube)
             raise
 
+    def run(*flags: str) -> CommandResult:
+        def run_again() -> CommandResult:
+            if owned:
+                _forget_failed_install(client, task.kube)
+            return run_once(*flags, "--history-max=0")  # failed attempts must not displace good revisions
+
+        return outlast_webhooks(task, release, run_once(*flags), run_again)
+
     result = run()
-    if owned and _failed_with(result, "cannot be imported") and take_into_chart(task, release):
+    if owned and _failed_with(result, _NOT_ADOPTED) and take_into_chart(task, release):
         result = run()
-    if (
-        owned
-        and _failed_with(result, "cannot patch")
-        and reset_adopted(task, release, "\n".join(result.lines))
-    ):
+    if owned and _failed_with(result, _NOT_PATCHED) and reset_adopted(task, release, "\n".join(result.lines)):
         result = run()
     # Only a release that uses server-side apply has conflicts, and only it accepts the flag.
     if owned and _failed_with(result, _CONFLICT):
@@ -302,7 +312,17 @@ def _upgrade(
         result = run("--force-conflicts")
     if result.exit_code:
         lines = tuple(map(without_quoted_secrets, result.lines))
-        raise command_failed(task.name, f"helm upgrade {step.release}", result.exit_code, lines)
+        error = command_failed(task.name, f"helm upgrade {step.release}", result.exit_code, lines)
+        if is_webhook_down(result):
+            error.hint = WEBHOOK_HINT
+        raise error
+
+
+def _forget_failed_install(client: HelmClient, kube: Kube) -> None:
+    """Make the next attempt an installation too. An upgrade would skip the chart's `post-install` hooks."""
+    last = client.status()
+    if last and last["info"].get("description", "").startswith(_FAILED_INSTALL):
+        _set_status(last, "uninstalled", kube)
 
 
 def _explain_wait(stopped: Interrupted, release: HelmRelease, kube: Kube) -> None:
@@ -315,29 +335,3 @@ def _explain_wait(stopped: Interrupted, release: HelmRelease, kube: Kube) -> Non
 
 def _failed_with(result: CommandResult, text: str) -> bool:
     return bool(result.exit_code) and any(text in line for line in result.lines)
-
-
-def _track(task: StepTask, release: HelmRelease, status: Object, crds: list[Object]) -> tuple[ObjectRef, ...]:
-    """Return live refs of the release's record and objects, and complete the adoption of Forge's objects."""
-    owner, kube = task.context.owner, task.kube
-
-    def track(manifest: Object, *, is_patched: bool = False) -> ObjectRef | None:
-        ref = ObjectRef.of(manifest)
-        if (live := kube.get(*ref.address)) is None:
-            gone = ref.with_ttl_of(manifest)  # a Job may have ended while helm waited
-            return gone if gone.is_self_deleting else None
-        ignored, folded = task.step.ignored_fields(ref), with_data_only(manifest)
-        if is_patched or folded is not manifest:
-            live = reapply(folded, live, release, ignored, kube)
-        if is_owned(live, owner) and not has_forge_fields(live):
-            live = kube.patch(*ref.address, without_forge_marks(owner))
-        return tracked_ref(folded, live, ignored, by_helm=True)
-
-    record = kube.get(*record_ref(status).address)
-    objects = located_objects(status.get("manifest") or "", release.namespace)
-    refs = (
-        tracked_ref({}, record, (), by_helm=True) if record else None,
-        *in_parallel(lambda one: track(one, is_patched=status.get("apply_method") != "ssa"), objects),
-        *in_parallel(track, crds),
-    )
-    return tuple(filter(None, refs))

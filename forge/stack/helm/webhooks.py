@@ -1,0 +1,57 @@
+"""Let a chart wait for an admission webhook that is still starting, as a manifest does.
+
+Each run of helm makes a revision and repeats the chart's hooks. So dry runs find out when to try again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from forge.errors import OperationFailed
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.tools import CommandResult
+from forge.plan.objects import HelmRelease, Object
+from forge.retry import Deadline, poll_until
+from forge.stack.handover import HELM_MANAGER
+from forge.stack.task import StepTask
+
+WEBHOOK_DOWN = "failed calling webhook"
+WEBHOOK_HINT = "check the webhook's pods; if they only start slowly, put a `wait` step before this one"
+_DENIED = "denied the request"
+_PATIENCE_S = 120.0
+
+
+def is_webhook_down(result: CommandResult) -> bool:
+    """Whether helm failed because a webhook gave no answer, and none has refused the chart."""
+    output = "\n".join(result.lines)
+    return bool(result.exit_code) and WEBHOOK_DOWN in output and _DENIED not in output
+
+
+def outlast_webhooks(
+    task: StepTask, release: HelmRelease, result: CommandResult, run_again: Callable[[], CommandResult]
+) -> CommandResult:
+    """Return helm's first result that is not about a silent webhook, or else its last."""
+    patience = Deadline(task.deadline, _PATIENCE_S)
+    pause_s = 0.5  # for a hook's objects, which the dry runs lack
+    while is_webhook_down(result) and not patience.wait(pause_s):
+        task.context.progress("waiting for a webhook that does not answer yet")
+        for manifest in task.view.chart(release) or ():
+            if poll_until(partial(_silent_webhook, manifest, task.kube), patience, slowest_s=2.0):
+                break
+        if not patience.is_set():
+            result = run_again()
+        pause_s *= 2
+    if is_webhook_down(result) and task.context.cancel.is_set():
+        raise task.stopped()
+    return result
+
+
+def _silent_webhook(manifest: Object, kube: Kube) -> str:
+    """Return a reason to wait, if any. Every other error is helm's to report."""
+    try:
+        kube.dry_run(manifest, HELM_MANAGER)
+    except OperationFailed as error:
+        if WEBHOOK_DOWN in error.why:
+            return WEBHOOK_DOWN
+    return ""
