@@ -6,12 +6,16 @@ from abc import abstractmethod
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache, partial
+from operator import not_
+
+from pydantic import Field
 
 from forge.errors import ForgeError, NotOurs, OperationFailed
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyIntent
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef, StepOutput
 from forge.plan.ownership import APPLIED_BY, is_owned
+from forge.spec.kustomize import ImageOverride, Patch
 from forge.spec.object_metadata import ObjectMetadata
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
@@ -22,8 +26,10 @@ from forge.stack.embedded_limits import unserved_kinds
 from forge.stack.handover import with_metadata
 from forge.stack.helm.handover import take_from_chart
 from forge.stack.ignored_fields import DriftCheckedStep, may_have_placeholders
+from forge.stack.inputs import File, StepInput
 from forge.stack.manifests import ManifestDocument, read
 from forge.stack.other_labs import other_lab, taken
+from forge.stack.overlay import build_overlay, unused_images
 from forge.stack.recreate import delete_for_recreation
 from forge.stack.step import StepSources
 from forge.stack.string_data import data_claim, with_data_only, without_quoted_secrets
@@ -52,15 +58,46 @@ class ApplyStep(DriftCheckedStep, RunnableStep):
 class ManifestFilesStep(ApplyStep):
     """A step whose documents are YAML or JSON that it reads, builds or downloads."""
 
+    images: tuple[ImageOverride, ...] = Field(
+        default=(), exclude_if=not_, description="Images to replace, as in a kustomization. Needs kubectl."
+    )
+    patches: tuple[Patch, ...] = Field(
+        default=(), exclude_if=not_, description="Patches to apply, as in a kustomization. Needs kubectl."
+    )
+
     @abstractmethod
     def manifests(self, sources: StepSources) -> Iterable[tuple[str, bytes]]:
-        """Each manifest's name in errors, and its content."""
+        """Each manifest's name in errors, and its content before `images` and `patches`."""
+
+    def overlaid(self, sources: StepSources) -> bytes:
+        """Its objects after `images` and `patches`."""
+        objects = [one.object for one in read(self.manifests(sources))]
+        return build_overlay(objects, self.images, self.patches, sources)
+
+    def inputs(self) -> Iterable[StepInput]:
+        for index, patch in enumerate(self.patches):
+            if patch.path:
+                yield File(patch.path, ("patches", index, "path"))
+
+    def programs(self) -> Iterable[str]:
+        return ["kubectl"] if self.images or self.patches else []
 
     def documents(self, sources: StepSources) -> tuple[ManifestDocument, ...]:
-        return read(self.manifests(sources))
+        return read(self._final_manifests(sources))
 
     def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
-        return (ref for _, data in self.manifests(sources) for ref in _manifest_objects(data))
+        return (ref for _, data in self._final_manifests(sources) for ref in _manifest_objects(data))
+
+    def run(self, task: StepTask) -> StepResult:
+        documents = self.documents(task.sources)
+        for name in unused_images(self.images, [one.object for one in documents]):
+            task.context.note(f"warning: {task.key}: `images` names {name}, which none of its objects uses")
+        return apply_documents(task, documents)
+
+    def _final_manifests(self, sources: StepSources) -> Iterable[tuple[str, bytes]]:
+        if self.images or self.patches:
+            return [("the result of `images` and `patches`", self.overlaid(sources))]
+        return self.manifests(sources)
 
 
 @lru_cache(maxsize=512)  # every step that prunes parses the same files

@@ -75,6 +75,17 @@ class LabTools:
             )
             return follow(running, argv[0], secrets, progress, cancel, hide_stdout=hide_stdout)
 
+    def run_on_folder(
+        self, argv: Sequence[str], entries: Mapping[str, bytes | Path], *, cancel: Cancel
+    ) -> CommandResult:
+        with tempfile.TemporaryDirectory(prefix="praxis-") as folder:
+            for name, entry in entries.items():
+                if isinstance(entry, Path):
+                    Path(folder, name).symlink_to(entry.absolute())
+                else:
+                    Path(folder, name).write_bytes(entry)
+            return self.run([*argv, folder], hide_stdout=True, progress=lambda _: None, cancel=cancel)
+
     def generate(
         self, argv: Sequence[str], files: Mapping[str, bytes], pattern: str, *, keep: bool, cancel: Cancel
     ) -> tuple[CommandResult, Mapping[str, bytes]]:

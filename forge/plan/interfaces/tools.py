@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Protocol
 
 from forge.plan.interfaces.clusters import ClusterAccess
@@ -66,6 +67,16 @@ class Tools(Protocol):
             contexts: Clusters for a private KUBECONFIG, the first being current.
             secrets: Strings to mask in the output.
             hide_stdout: Keep it out of the progress and the result's lines.
+        """
+        ...
+
+    def run_on_folder(
+        self, argv: Sequence[str], entries: Mapping[str, bytes | Path], *, cancel: Cancel
+    ) -> CommandResult:
+        """Run a command with a private scratch directory as its last argument. Its `lines` omit stdout.
+
+        Args:
+            entries: By name, the content of a file in that directory, or the target of a link.
         """
         ...
 

@@ -89,7 +89,7 @@ def _is_secret(key: str, path: Path, *, is_secret_step: bool) -> bool:
     """Whether *key*, in the mapping at `path`, holds a secret."""
     if key == "env" or (key == "args" and path[-1:] == ("build",)) or (key == "data" and is_secret_step):
         return True
-    if key == "stdin" or (key == "content" and path[-2:-1] == ("files",)):
+    if key == "stdin" or (*path[-2:-1], key) in (("files", "content"), ("patches", "patch")):
         return True
     if key.startswith("x-") and path != ("spec", "stacks"):  # may anchor an env block
         return True

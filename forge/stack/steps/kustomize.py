@@ -16,6 +16,7 @@ from forge.stack.commands import command_failed
 from forge.stack.directories import list_files
 from forge.stack.inputs import StepInput
 from forge.stack.manifests import KUSTOMIZATION_FILES
+from forge.stack.overlay import build_overlay
 from forge.stack.step import StepSources
 from forge.stack.template import Scope
 
@@ -27,7 +28,7 @@ _DIRECTORY_FIELDS = ("resources", "bases", "components", "generators", "transfor
 class KustomizeStep(ManifestFilesStep):
     """Builds a kustomization with kubectl and applies it."""
 
-    TEMPLATED = ("path",)
+    TEMPLATED = ("path", "images", "patches")
     RERUNS = True
 
     type: Literal["kustomize"] = Field(description="Build and apply a kustomization.")
@@ -35,6 +36,7 @@ class KustomizeStep(ManifestFilesStep):
 
     def inputs(self) -> Iterable[StepInput]:
         yield _Kustomization(self.path, ("path",))
+        yield from super().inputs()
 
     def programs(self) -> Iterable[str]:
         yield "kubectl"
@@ -45,6 +47,10 @@ class KustomizeStep(ManifestFilesStep):
         if result.exit_code:
             raise command_failed(sources.name, "kubectl kustomize", result.exit_code, result.lines)
         yield f"{self.path} (built)", result.output
+
+    def overlaid(self, sources: StepSources) -> bytes:
+        """Build on the folder itself, so that a patch may use an object's name from before `namePrefix`."""
+        return build_overlay(sources.files.path(self.path), self.images, self.patches, sources)
 
     def may_install_cni(self) -> bool:
         return True

@@ -20,13 +20,14 @@ from forge.stack.template import Scope
 class ManifestStep(ManifestFilesStep):
     """Applies a manifest file or directory without templating."""
 
-    TEMPLATED = ("path",)
+    TEMPLATED = ("path", "images", "patches")
 
     type: Literal["manifest"] = Field(description="Apply a manifest file or folder.")
     path: RelativePath = Field(description="File, or folder whose *.yaml are applied in order.")
 
     def inputs(self) -> Iterable[StepInput]:
         yield Manifests(self.path, ("path",))
+        yield from super().inputs()
 
     def manifests(self, sources: StepSources) -> Iterable[tuple[str, bytes]]:
         return self.local_manifests(sources.scope, sources.files)

@@ -19,13 +19,14 @@ from forge.stack.template import Scope, render_file
 class TemplateManifestStep(ManifestFilesStep):
     """Renders a manifest file and applies it."""
 
-    TEMPLATED = ("path",)
+    TEMPLATED = ("path", "images", "patches")
 
     type: Literal["template-manifest"] = Field(description="Render and apply a manifest.")
     path: RelativePath = Field(description="The template.")
 
     def inputs(self) -> Iterable[StepInput]:
         yield Template(self.path, ("path",))
+        yield from super().inputs()
 
     def manifests(self, sources: StepSources) -> Iterable[tuple[str, bytes]]:
         return self.local_manifests(sources.scope, sources.files)

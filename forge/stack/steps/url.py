@@ -9,7 +9,6 @@ from pydantic import Field
 
 from forge.spec.fields import HttpsUrl, Sha256
 from forge.stack.apply import ManifestFilesStep
-from forge.stack.inputs import StepInput
 from forge.stack.step import StepSources
 from forge.stack.task import StepResult, StepTask
 
@@ -18,15 +17,12 @@ from forge.stack.task import StepResult, StepTask
 class UrlStep(ManifestFilesStep):
     """Downloads a manifest, compares its checksum and applies it."""
 
-    TEMPLATED = ("url", "sha256")
+    TEMPLATED = ("url", "sha256", "images", "patches")
     RERUNS = True
 
     type: Literal["url"] = Field(description="Download, check and apply a manifest.")
     url: HttpsUrl = Field(description="HTTPS URL of the manifest.")
     sha256: Sha256 = Field(description="SHA-256 of its bytes as 64 hex digits, or one template.")
-
-    def inputs(self) -> Iterable[StepInput]:
-        return ()
 
     def manifests(self, sources: StepSources) -> Iterable[tuple[str, bytes]]:
         yield self.url, sources.lab.tools.download(self.url, self.sha256, cancel=sources.cancel)

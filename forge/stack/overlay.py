@@ -1,0 +1,72 @@
+"""Apply a step's `images` and `patches` with `kubectl kustomize`, in an overlay outside the user's folder."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+import yaml
+
+from forge.errors import OperationFailed
+from forge.plan.objects import Object
+from forge.spec.kustomize import ImageOverride, Patch
+from forge.spec.redaction.values import MASK
+from forge.stack.step import StepSources
+
+_QUOTED_CONTENT = re.compile(r"(node contents:|in object |invalid map key:|map\[|!!\w+ (?=`)).*", re.DOTALL)
+"""From here on, an error of kustomize's quotes an object or a patch, which may be a Secret's."""
+
+
+def build_overlay(
+    base: Path | Sequence[Object],
+    images: Iterable[ImageOverride],
+    patches: Iterable[Patch],
+    sources: StepSources,
+) -> bytes:
+    """Return the changed objects of *base*, which may be a kustomization's folder. Raises FG0740."""
+    entries: dict[str, bytes | Path] = {}
+    entries["base"] = base if isinstance(base, Path) else yaml.dump_all(base, Dumper=_Dumper).encode()
+    listed = []
+    for number, patch in enumerate(patches, 1):
+        name = f"patch-{number}"  # errors name a file, where they would quote an inline patch
+        entries[name] = sources.files.read(patch.path) if patch.path else str(patch.patch).encode()
+        listed.append(patch.model_dump(by_alias=True, exclude_none=True, exclude={"patch"}) | {"path": name})
+    kustomization = {
+        "resources": ["base"],
+        "images": [image.model_dump(by_alias=True, exclude_none=True) for image in images],
+        "patches": listed,
+    }
+    entries["kustomization.yaml"] = json.dumps(kustomization).encode()
+    result = sources.lab.tools.run_on_folder(("kubectl", "kustomize"), entries, cancel=sources.cancel)
+    if result.exit_code:
+        raise OperationFailed(
+            "FG0740",
+            f"{sources.name}: kubectl kustomize failed",
+            why=f"it exited with code {result.exit_code}",
+            hint="check the step's `patches` and `images`; `patch-1` is its first patch, and `base` its objects",
+            changed=False,
+            detail=tuple(_QUOTED_CONTENT.sub(rf"\1{MASK}", "\n".join(result.lines)).splitlines()[-20:]),
+        )
+    return result.output
+
+
+def unused_images(images: Iterable[ImageOverride], built: Sequence[Object]) -> Iterator[str]:
+    """Yield the name of each entry whose result no object has. kustomize ignores a mistyped one."""
+    for image in images:
+        result = re.escape(image.new_name or re.sub(r"[:@][^/]*$", "", image.name))
+        if not re.search(f'"{result}[:@"]', json.dumps(built)):
+            yield image.name
+
+
+class _Dumper(yaml.SafeDumper):
+    """Quotes the strings that Go may read as numbers, but not words: a patched value inherits the quotes."""
+
+
+def _represent_text(dumper: _Dumper, text: str) -> yaml.ScalarNode:
+    is_word = re.fullmatch(r"[A-Za-z][\w./-]+", text)
+    return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=None if is_word else '"')
+
+
+_Dumper.add_representer(str, _represent_text)
