@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING, Literal, final
+from typing import Literal, final
 
 from pydantic import Field
 
@@ -11,17 +11,11 @@ from forge.errors import OperationFailed
 from forge.plan.interfaces.resource_kind import ApplyIntent
 from forge.plan.objects import ObjectRef, StepOutput
 from forge.spec.fields import AnyZone, Upstream
-from forge.spec.parser.nodes import Path
-from forge.spec.problems import Problem
-from forge.spec.source import Source
 from forge.stack.coredns import await_coredns, read_corefile, write_corefile
 from forge.stack.corefile import with_forward_zone, without_zone
 from forge.stack.inputs import StepInput
 from forge.stack.step import StepSources
 from forge.stack.task import RunnableStep, StepResult, StepTask
-
-if TYPE_CHECKING:
-    from forge.spec.model import Environment
 
 
 @final
@@ -74,13 +68,3 @@ class CoreDnsForwardStep(RunnableStep):
     def is_edited(self, sources: StepSources) -> bool:
         corefile = read_corefile(sources.lab.kube(sources.resource.cluster))
         return corefile is not None and with_forward_zone(corefile, self.zone, self.upstreams) != corefile
-
-    def problems(self, environment: Environment, source: Source, path: Path) -> Iterable[Problem]:
-        network = environment.spec.network
-        if network is None or not (
-            network.cross_cluster or source.is_damaged(("spec", "network", "crossCluster"))
-        ):
-            message = "core-dns-forward needs a network the clusters share"
-            yield source.problem(
-                "FG0126", message, (*path, "type"), help="set spec.network.crossCluster: true"
-            )

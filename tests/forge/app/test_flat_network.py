@@ -126,7 +126,7 @@ FORWARD = "  stacks: {s: {steps: [{type: core-dns-forward, zone: b.forge.test, u
             ["FG0181"],
         ),
         (listed(cluster("a", podSubnet="10.1.0.0/16"), cluster("b", "two", podSubnet="10.1.0.0/16")), []),
-        (listed(cluster("a") | {"stacks": ["s"]}, cluster("b")) + FORWARD, ["FG0126", "FG0182"]),
+        (listed(cluster("a") | {"stacks": ["s"]}, cluster("b")) + FORWARD, ["FG0182"]),
     ],
     ids=["embedded", "existing", "dual", "IPv6", "tiny", "overlap", "other network", "zone"],
 )

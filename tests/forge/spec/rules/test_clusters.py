@@ -39,9 +39,9 @@ FORWARD = "{type: core-dns-forward, zone: x.test, upstreams: [10.0.0.2]}"
     [FORWARD, f"{{type: for-each, property: p, steps: [{FORWARD}]}}"],
     ids=["in the stack", "inside for-each"],
 )
-def test_forwarding_needs_a_shared_network(steps: str) -> None:
+def test_forwarding_needs_no_shared_network(steps: str) -> None:
     stack = f"  stacks: {{s: {{steps: [{steps}]}}}}\n"
-    assert [line[:6] for line in told(stack)] == ["FG0126"]
+    assert told(stack) == []
     assert told("  network: {crossCluster: true}\n" + stack) == []
     assert [line[:6] for line in told("  network: {crossCluster: yes}\n" + stack)] == ["FG0104"]
 
