@@ -34,6 +34,7 @@ class ObjectRef:
         defaulted: Its step named no namespace.
         ignored, placeholders: JSON Pointers of the fields that anyone, and that a controller, may change
             without causing drift.
+        field_sets: The `fieldsV1` of its writer, in a ref that was just observed. The state omits them.
     """
 
     api_version: str
@@ -46,6 +47,7 @@ class ObjectRef:
     defaulted: bool = field(default=False, compare=False)
     ignored: tuple[str, ...] = ()
     placeholders: tuple[str, ...] = ()
+    field_sets: tuple[Object, ...] = field(default=(), compare=False, repr=False)
 
     @classmethod
     def of(cls, obj: Object, default_namespace: str = "") -> ObjectRef:
@@ -86,6 +88,23 @@ class ObjectRef:
         """Whether the live object has not drifted since Forge wrote it."""
         same = now.fields == self.fields if self.fields else now.generation == self.generation
         return now.uid == self.uid and same
+
+
+@dataclass(frozen=True, slots=True)
+class CommandEdit:
+    """What the command of an `exec` step did to an object that a step had applied.
+
+    Attributes:
+        applied_by: The key of that step.
+        ref: The object as the command left it. It has no UID if the command deleted it.
+        paths: The fields that commands have taken from that step, as in `managedFields`.
+        digest: A keyed hash of their values.
+    """
+
+    applied_by: str
+    ref: ObjectRef
+    paths: tuple[tuple[str, ...], ...] = ()
+    digest: str = ""
 
 
 @dataclass(frozen=True, slots=True, order=True)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from forge.plan.kinds import NO_TRAITS, TRAITS, KindTraits
-from forge.plan.objects import UNDO, HelmRelease, ObjectRef, StepOutput
+from forge.plan.objects import UNDO, CommandEdit, HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import LabResource, Resource
 from forge.spec.lifetime import Lifetime
 
@@ -249,6 +249,7 @@ class Recorded:
         secret: Its captures are stored apart from the state.
         resume: The next `up` starts it, because it ran until the lab's `stop` or a sweep restarts the lab.
         settings: As in `Desired`.
+        edits: What its command did to the objects of steps.
         refused: What its last run did not delete, because the plan had not named it.
         depends_on: As in `Desired`; None from an earlier release.
         left_as: RUNNING if a run left the service so, and COMPLETED for a set-up container; see lifetimes.py.
@@ -278,6 +279,7 @@ class Recorded:
     left_as: Phase | None = None
     has_listened: bool = False
     is_repeat: bool = False
+    edits: tuple[CommandEdit, ...] = ()
 
     @property
     def secret_captures(self) -> Mapping[str, str]:

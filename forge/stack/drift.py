@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
-from forge.stack.handover import HELM_MANAGER
+from forge.stack.handover import HELM_MANAGER, is_written_by
 from forge.stack.ignored_fields import placeholders, watched_fields
 
 _HELM = "helm:"
@@ -77,4 +77,6 @@ def _current(ref: ObjectRef, live: Object) -> ObjectRef:
     else:
         state = [e.get("fieldsV1") for e in meta.get("managedFields") or () if e.get("manager") == manager]
     digest = hashlib.sha256(json.dumps(state, sort_keys=True).encode()).hexdigest()[:16]
-    return replace(ref, uid=meta["uid"], fields=prefix + digest).with_ttl_of(live)
+    entries = [entry for entry in meta.get("managedFields") or () if is_written_by(entry, manager)]
+    field_sets = tuple(entry.get("fieldsV1") or {} for entry in entries)
+    return replace(ref, uid=meta["uid"], fields=prefix + digest, field_sets=field_sets).with_ttl_of(live)

@@ -7,7 +7,7 @@ for a list item.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, TypeAlias
 
 from jsonpointer import escape
@@ -22,7 +22,11 @@ MISSING: Final = object()
 def owned_fields(live: Object, by: Callable[[Object], bool] = lambda _: True) -> set[FieldPath]:
     """Return the fields of the `managedFields` entries that *by* accepts."""
     entries = filter(by, live["metadata"].get("managedFields") or ())
-    return {path for entry in entries for path in _members(entry.get("fieldsV1") or {}, ())}
+    return paths_in(entry.get("fieldsV1") or {} for entry in entries)
+
+
+def paths_in(field_sets: Iterable[Object]) -> set[FieldPath]:
+    return {path for fields in field_sets for path in _members(fields, ())}
 
 
 def value_at(obj: Object, path: FieldPath) -> Any:

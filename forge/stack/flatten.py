@@ -8,7 +8,8 @@ time as `<stack>~2`. Captures come from the analysis that validation uses, so th
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from forge.errors import ForgeError
@@ -37,7 +38,7 @@ def _cluster_steps(
     times: dict[str, int] = {}
     for position, name in enumerate(cluster.stacks):
         times[name] = times.get(name, 0) + 1
-        unique = name if times[name] == 1 else f"{name}~{times[name]}"
+        unique = _numbered(name, times[name])
         instance = StackInstance(cluster.name, position, name)
         found = in_stack(environment, _LenientReader(files), instance)
         reads, writes = _reads(found), _writes(found)
@@ -53,6 +54,21 @@ def _cluster_steps(
 def step_key(cluster: str, stack: str, index: int, step: Step) -> Key:
     """Build a step's resource key. `index` starts at 1."""
     return Key(KIND, f"{cluster}/{stack}/{index:02d}-{step.type}")
+
+
+def keys_before(key: Key, steps: Iterable[StepResource]) -> list[Key]:
+    """Return the keys that precede *key*. *steps* are all those of its cluster, in order."""
+    times: Counter[tuple[str, int]] = Counter()
+    keys = []
+    for step in steps:
+        times[step.stack, step.index] += 1
+        stack = _numbered(step.stack, times[step.stack, step.index])
+        keys.append(step_key(step.cluster, stack, step.index, step.step))
+    return keys[: keys.index(key)]
+
+
+def _numbered(stack: str, time: int) -> str:
+    return stack if time == 1 else f"{stack}~{time}"
 
 
 _STEP = 4

@@ -91,7 +91,7 @@ def watched_fields(live: Object, ref: ObjectRef, manager: str) -> list[FieldPath
     """Return the fields whose loss is drift. A placeholder that a controller has filled is not lost."""
     paths = owned_fields(live, lambda entry: is_written_by(entry, manager))
     paths |= {p for p in owned_fields(live, _is_controller) if pointer_to(live, p) in ref.placeholders}
-    return sorted(path for path in paths if not _is_ignored(pointer_to(live, path), ref.ignored))
+    return sorted(path for path in paths if not is_ignored(pointer_to(live, path), ref.ignored))
 
 
 def without_ceded_fields(
@@ -111,7 +111,7 @@ def without_ceded_fields(
             leaves.add(path)
     for path in leaves - owned_fields(live, lambda entry: is_written_by(entry, manager)):
         pointer = pointer_to(live, path)
-        if _is_ignored(pointer, ignored) or (path in by_controllers and (cede_all or pointer in filled)):
+        if is_ignored(pointer, ignored) or (path in by_controllers and (cede_all or pointer in filled)):
             remove_field(result, path)
     return result
 
@@ -120,7 +120,7 @@ def _is_controller(entry: Object) -> bool:
     return not str(entry.get("manager")).startswith(("kubectl", HELM_MANAGER, FIELD_MANAGER))
 
 
-def _is_ignored(pointer: str, ignored: Iterable[str]) -> bool:
+def is_ignored(pointer: str, ignored: Iterable[str]) -> bool:
     """Also true for a field around an ignored one, since Kubernetes tracks some lists only as a whole."""
     tokens = pointer.split("/")
     return any(

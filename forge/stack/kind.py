@@ -7,11 +7,12 @@ computes it. A changed step is run again in place, never replaced.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from forge.durations import seconds
-from forge.errors import ForgeError, ToolMissing, UsageError
+from forge.errors import ForgeError, OperationFailed, ToolMissing, UsageError
 from forge.plan.interfaces.resource_kind import (
     ApplyContext,
     ApplyIntent,
@@ -19,20 +20,22 @@ from forge.plan.interfaces.resource_kind import (
     LabAdapters,
     PlanContext,
 )
+from forge.plan.objects import CommandEdit
 from forge.plan.resources import Driver, StepResource
-from forge.plan.step_traits import has_passed
+from forge.plan.step_traits import has_passed, runs_a_command
 from forge.plan.values import Change, Desired, Key, Observed, Recorded, Verb
 from forge.spec.expression import evaluate_when
 from forge.spec.model import Cluster, Environment
 from forge.spec.rules.template_uses import render_static
 from forge.spec.stacks import ForEachStep, Step
 from forge.stack.cluster_view import ClusterView
+from forge.stack.command_edits import EditWatch
 from forge.stack.commands import first_captures
 from forge.stack.deleted_jobs import LookupWithDeletedJobs
 from forge.stack.dependencies import reruns
 from forge.stack.expand import expand_resource
 from forge.stack.fingerprint import fingerprint
-from forge.stack.flatten import flatten
+from forge.stack.flatten import flatten, keys_before
 from forge.stack.prune import prune, remove_all
 from forge.stack.run import run
 from forge.stack.step_drift import check_drift
@@ -151,7 +154,14 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         context.intend(ApplyIntent(identity))  # record the cluster, so a failed step's file is cleaned up
     first_captures(resource.cluster, context)  # before this step replaces its record
     undo_replaced(resource, view, context)
+    watch = _watch_edits(desired, view, context)
     done = run(str(desired.key), resource, context, view, identity, recreate=change.verb is Verb.REPLACE)
+    edits: tuple[CommandEdit, ...] = ()
+    if watch is not None:
+        with suppress(
+            OperationFailed
+        ):  # it may have restarted the API server, and must not run again for that
+            edits = watch.edits(done.objects)
     wanted = {ref.identity for ref in done.objects}
     dropped = ApplyIntent(
         identity,
@@ -171,7 +181,16 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         done.expires_at,
         done.outputs,
         left,
+        edits,
     )
+
+
+def _watch_edits(desired: Desired, view: ClusterView, context: ApplyContext) -> EditWatch | None:
+    if runs_a_command(desired):
+        earlier = keys_before(desired.key, view.steps)
+        with suppress(OperationFailed):  # the command may be what makes an object readable
+            return EditWatch(view.kube, desired.key, earlier, context.records(), _resource_of(desired).key)
+    return None
 
 
 def _cannot_repeat(resource: StepResource, view: ClusterView, context: ApplyContext) -> bool:
@@ -195,6 +214,8 @@ def _view(resource: StepResource, context: ApplyContext) -> ClusterView:
 def has_drifted(
     record: Recorded, desired: Mapping[Key, Desired], lab: LabAdapters, held: Collection[str]
 ) -> bool:
+    if record.edits:
+        return True  # checked singly, the objects that it changed count as drifted, and were applied again
     records = {record.key: record}
     return dict(check_drift(str(record.key.cluster), records, desired, lab, held)) != records
 

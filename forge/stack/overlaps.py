@@ -30,7 +30,10 @@ class StepOverlaps:
         self._manifests: dict[Key, dict[Hashable, Object]] = {}
         self._writers: dict[Hashable, list[Key]] = defaultdict(list)
         self._followers: dict[Hashable, list[Key]] = defaultdict(list)
+        self._editors: dict[str, list[Key]] = defaultdict(list)
         for key, step in steps.items():
+            for edit in records[key].edits if key in records else ():
+                self._editors[edit.applied_by].append(key)
             for item in self._recorded(key):
                 self._writers[item].append(key)
             for ref in (*view.deleted_by(step), *view.captured_by(step)):
@@ -38,6 +41,7 @@ class StepOverlaps:
 
     def affected_by(self, key: Key, *, is_edited: bool) -> Iterator[Key]:
         """Yield the steps that must run if step *key* runs or is removed. Only edited charts are rendered."""
+        yield from self._linked_by_edits(key, is_edited=is_edited)
         step, declared = self._steps.get(key), set[Hashable]()
         if step is not None:
             inventory = self._view.inventory_of([step])
@@ -54,6 +58,19 @@ class StepOverlaps:
             for other in self._writers.get(item, ()):
                 if other != key and not self._is_superseded(other, key, declared):
                     yield other
+
+    def _linked_by_edits(self, key: Key, *, is_edited: bool) -> Iterator[Key]:
+        """A command that changes a step's objects runs after that step, and never on its own earlier result.
+
+        An unchanged command with a guard sees to the latter itself.
+        """
+        yield from (other for other in self._editors.get(str(key), ()) if other != key)
+        step = self._steps.get(key)
+        commands = [leaf for leaf in step.step.leaves() if leaf.RUNS_COMMAND] if step else []
+        is_guarded = bool(commands) and all(leaf.may_be_edited() for leaf in commands)
+        if key in self._records and (is_edited or not is_guarded):
+            writers = {edit.applied_by for edit in self._records[key].edits} - {str(key)}
+            yield from (other for other in map(Key.parse, sorted(writers)) if other in self._steps)
 
     def _is_superseded(self, key: Key, by: Key, declared: set[Hashable]) -> bool:
         """Whether a step only installs releases that a later one has *declared*, and so upgrades whole."""

@@ -16,6 +16,7 @@ from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.resources import StepResource
 from forge.plan.values import Desired, Key, Recorded
 from forge.stack.cluster_view import ClusterView
+from forge.stack.command_edits import is_as_edited, last_edits
 from forge.stack.drift import is_helm_ref, observe_objects
 from forge.stack.expand import expand_resource
 from forge.stack.fingerprint import fingerprint
@@ -57,7 +58,7 @@ def check_drift(
 ) -> Iterator[tuple[Key, Recorded]]:
     """Yield the records that still have something live, clearing the fingerprint of any that drifted.
 
-    What a later step overwrites or deletes is not drift, nor is a change to a workload whose UID is `held`.
+    What a later step or its command did is not drift, nor is a change to a workload whose UID is `held`.
     A `partial` run, such as `service start`, leaves manual edits to files and zones alone.
     """
     refs = {ref for record in records.values() for ref in record.objects}
@@ -65,6 +66,7 @@ def check_drift(
     steps = steps_of(cluster, desired)
     position = {key: index for index, key in enumerate(steps)}
     last_writer = {ref.identity: key for key in steps if key in records for ref in records[key].objects}
+    edits = last_edits(records.values())
 
     @cache
     def view() -> ClusterView:
@@ -75,9 +77,13 @@ def check_drift(
         return {one: position[k] for k, s in steps.items() for one in identities(view().deleted_by(s))}
 
     def is_intact(key: Key, ref: ObjectRef) -> bool:
-        if live := now.get(ref):
+        live = now.get(ref)
+        edit = edits.get((str(key), ref.identity))
+        if edit and is_as_edited(edit, ref, live, lab.kube(cluster), steps[key].key if key in steps else b""):
+            return True
+        if live:
             overwritten = key in steps and last_writer[ref.identity] != key
-            return overwritten or ref.is_unchanged(live) or live.uid == ref.uid in held
+            return overwritten or (edit is None and ref.is_unchanged(live)) or live.uid == ref.uid in held
         names = (ref.identity, replace(ref, name="").identity)
         return key in steps and any(deletions().get(name, -1) >= position[key] for name in names)
 

@@ -15,7 +15,7 @@ from typing import Any
 from forge.plan import links
 from forge.plan.faults import Direction, Fault, FaultMode, Traffic, parse
 from forge.plan.fingerprint import keyed
-from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
+from forge.plan.objects import CommandEdit, HelmRelease, ObjectRef, StepOutput
 from forge.plan.values import Allocation, Key, Owner, Phase, Recorded, RecordPhase
 from forge.state.migrations import API_VERSION, MIGRATIONS, VERSION, Migration, migrate
 
@@ -235,6 +235,7 @@ def record_json(record: Recorded) -> dict[str, Any]:
         **({"releases": [[r.namespace, r.name] for r in record.releases]} if record.releases else {}),
         **({"expiresAt": record.expires_at} if record.expires_at is not None else {}),
         **({"outputs": list(map(list, record.outputs))} if record.key.traits.in_sequence else {}),
+        **({"edits": list(map(_edit_json, record.edits))} if record.edits else {}),
         **({"refused": list(record.refused)} if record.refused else {}),
         **({"resume": True} if record.resume else {}),
         **({"dependsOn": list(map(str, record.depends_on))} if record.depends_on is not None else {}),
@@ -325,6 +326,20 @@ def _object(value: list[Any]) -> ObjectRef:
     return ObjectRef(*names, int(generation), fields, ignored=ignored, placeholders=placeholders)
 
 
+def _edit_json(edit: CommandEdit) -> dict[str, Any]:
+    return {
+        "appliedBy": edit.applied_by,
+        "object": _object_json(edit.ref),
+        "paths": list(map(list, edit.paths)),
+        "digest": edit.digest,
+    }
+
+
+def _edit(value: Mapping[str, Any]) -> CommandEdit:
+    paths = tuple(tuple(map(str, path)) for path in value["paths"])
+    return CommandEdit(str(value["appliedBy"]), _object(value["object"]), paths, str(value["digest"]))
+
+
 def _texts(value: Mapping[Any, Any]) -> dict[str, str]:
     return {str(k): str(v) for k, v in value.items()}
 
@@ -353,6 +368,7 @@ def _record(key: str, value: Mapping[str, Any]) -> Recorded:
         settings=str(value.get("settings", "")),
         pending=bool(value.get("pending")),
         expires_at=None if value.get("expiresAt") is None else float(value["expiresAt"]),
+        edits=tuple(map(_edit, value.get("edits", ()))),
         refused=tuple(map(str, value.get("refused", ()))),
         depends_on=_keys(value["dependsOn"]) if "dependsOn" in value else None,
         has_listened=bool(value.get("hasListened")),

@@ -32,6 +32,7 @@ from forge.plan.resources import ForwardResource
 from forge.plan.schedule import Task
 from forge.plan.step_traits import awaits_readiness, has_passed, runs_a_command
 from forge.plan.values import Condition, Desired, Key, Phase, Recorded
+from forge.stack.command_edits import awaiting_edits
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
@@ -74,6 +75,7 @@ class RunWaits:
         self._faults_ended_at = faults_ended_at(journal.state)
         self.remarks: list[str] = []
         """What the last wait has seen that fails nothing. Not masked."""
+        self._planned_records = [r for key, r in journal.state.resources.items() if key in self._planned]
         self._earlier_uids: set[str] = set()
         for record in journal.state.resources.values():
             self._earlier_uids.update(ref.uid for ref in record.objects)
@@ -106,6 +108,8 @@ class RunWaits:
         desired = self._desired[step]
         steps = self._earlier_steps(step) if task is Task.AWAIT_ROLLOUTS else [step]
         rolling = {uid for key in steps for uid in self._restarts.cluster_of(key).rolling_out(key)}
+        # A workload that was applied again may not work until a command has patched it again.
+        rolling -= awaiting_edits(self._planned_records, self._journal.state.resources, self._desired)
         if not rolling:
             return
         awaited = list(self._workloads(steps))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
@@ -217,6 +217,11 @@ def patch_body(manifest: Object, namespace: str) -> dict[str, Any]:
 def object_ref(live: Object, resource: ApiResource) -> ObjectRef:
     """Build the reference that Forge records for a live object."""
     metadata = live.get("metadata") or {}
+    owned = [
+        entry.get("fieldsV1")
+        for entry in metadata.get("managedFields") or ()
+        if entry.get("manager") == FIELD_MANAGER and entry.get("operation") == "Apply"
+    ]
     return ObjectRef(
         resource.api_version,
         resource.kind,
@@ -224,15 +229,6 @@ def object_ref(live: Object, resource: ApiResource) -> ObjectRef:
         str(metadata.get("name", "")),
         str(metadata.get("uid", "")),
         int(metadata.get("generation") or 0),
-        _managed_fields_hash(metadata.get("managedFields") or ()),
+        hashlib.sha256(json.dumps(owned, sort_keys=True).encode()).hexdigest()[:16] if owned else "",
+        field_sets=tuple(filter(None, owned)),
     )
-
-
-def _managed_fields_hash(entries: Iterable[Mapping[str, Any]]) -> str:
-    """Hash the set of fields that Forge's field manager owns."""
-    owned = [
-        entry.get("fieldsV1")
-        for entry in entries
-        if entry.get("manager") == FIELD_MANAGER and entry.get("operation") == "Apply"
-    ]
-    return hashlib.sha256(json.dumps(owned, sort_keys=True).encode()).hexdigest()[:16] if owned else ""

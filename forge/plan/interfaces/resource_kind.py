@@ -24,7 +24,7 @@ from forge.plan.interfaces.kube import Kube, KubeOpener
 from forge.plan.interfaces.links import Links
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.tools import Tools
-from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
+from forge.plan.objects import CommandEdit, HelmRelease, ObjectRef, StepOutput
 from forge.plan.runtimes import RuntimeTraits, traits_of
 from forge.plan.values import Allocation, Change, Desired, Key, Observed, Owner, Recorded
 
@@ -77,6 +77,7 @@ class ApplyResult:
     expires_at: float | None = None
     outputs: tuple[StepOutput, ...] = ()
     leftovers: ApplyIntent | None = None
+    edits: tuple[CommandEdit, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,0 +1,142 @@
+"""Tell what the lab's own commands did to its objects from what someone did by hand.
+
+A command is opaque, so the objects of earlier steps are observed before and after it. What would count as
+drift is kept in the command's record instead, and so stops being excused when that record goes.
+
+Drift is usually seen as a change of a field's manager. A field that `kubectl patch` has taken keeps its
+manager when someone patches it again, so the record also has a hash of the values of such fields.
+"""
+
+from __future__ import annotations
+
+import hmac
+import json
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from forge.plan.interfaces.kube import Kube
+from forge.plan.objects import CommandEdit, Object, ObjectRef
+from forge.plan.values import Key, Recorded
+from forge.stack.drift import observe_objects
+from forge.stack.field_sets import MISSING, FieldPath, paths_in, pointer_to, value_at
+from forge.stack.ignored_fields import is_ignored
+from forge.stack.inventory import Identity
+
+
+def last_edits(records: Iterable[Recorded]) -> dict[tuple[str, Identity], CommandEdit]:
+    """Return the newest edit of each object, by the step that applied it and its identity."""
+    found = {}
+    for record in sorted(records, key=lambda record: record.at):
+        for edit in record.edits:
+            found[edit.applied_by, edit.ref.identity] = edit
+    return found
+
+
+def is_as_edited(
+    edit: CommandEdit, applied: ObjectRef, now: ObjectRef | None, kube: Kube, key: bytes
+) -> bool:
+    """Whether an object is as a command left it. Without the lab's *key*, values are not compared."""
+    if now is None or not edit.ref.uid:
+        return now is None and not edit.ref.uid
+    # The end of a fault records the present managers as the applied ones.
+    if not edit.ref.is_unchanged(now) and not applied.is_unchanged(now):
+        return False
+    return not key or _digest(kube.get(*now.address) or {}, edit.paths, key) == edit.digest
+
+
+def awaiting_edits(
+    planned: Iterable[Recorded], now: Mapping[Key, Recorded], steps: Collection[Key]
+) -> set[str]:
+    """Return the UIDs of the objects that a command of this run may have yet to change again.
+
+    Args:
+        planned: The records of the run's steps, as the run found them.
+        steps: Those in forge.yaml. A command that has moved is done once another has changed its object.
+    """
+    edited_at = {}
+    for record in sorted(now.values(), key=lambda record: record.at):
+        edited_at |= {edit.ref.uid: record.at for edit in record.edits}
+    uids = set()
+    for record in planned:
+        if record.key not in now or now[record.key].at != record.at:
+            continue  # it has run
+        for edit in record.edits:
+            if record.key in steps or edited_at[edit.ref.uid] == record.at:
+                uids.add(edit.ref.uid)
+    return uids
+
+
+@dataclass(frozen=True, slots=True)
+class _Before:
+    """An object before the command. edit: what explains its difference from the applied one, if any."""
+
+    applied_by: str
+    applied: ObjectRef
+    seen: ObjectRef | None
+    edit: CommandEdit | None = None
+
+
+class EditWatch:
+    """Observes the objects around one command. One that had drifted before stays drifted.
+
+    Args:
+        step: The command's step.
+        earlier: The steps before it, in order.
+        key: The lab's key for hashes.
+    """
+
+    def __init__(
+        self, kube: Kube, step: Key, earlier: Sequence[Key], records: Mapping[Key, Recorded], key: bytes
+    ) -> None:
+        self._kube = kube
+        self._step = step
+        self._key = key
+        self._own_edits = records[step].edits if step in records else ()
+        steps = [records[one] for one in earlier if one in records]
+        applied = {}
+        for record in steps:
+            applied |= {ref.identity: (str(record.key), ref) for ref in record.objects}
+        now = observe_objects(kube, [ref for _, ref in applied.values()])
+        edits = [*self._own_edits, *last_edits(steps).values()]
+        self._before: dict[Identity, _Before] = {}
+        for identity, (applied_by, ref) in applied.items():
+            seen = now.get(ref)
+            known = (one for one in edits if (one.applied_by, one.ref.identity) == (applied_by, identity))
+            edit = next((one for one in known if is_as_edited(one, ref, seen, kube, key)), None)
+            if edit or (seen and ref.is_unchanged(seen)):
+                self._before[identity] = _Before(applied_by, ref, seen, edit)
+
+    def edits(self, own_objects: Iterable[ObjectRef]) -> tuple[CommandEdit, ...]:
+        """Return what the command did. A for-each may have applied *own_objects* beside it."""
+        watched = self._before | {ref.identity: _Before(str(self._step), ref, ref) for ref in own_objects}
+        now = observe_objects(self._kube, [one.applied for one in watched.values()])
+        found = []
+        for before in watched.values():
+            after = now.get(before.applied)
+            if before.edit is None and after and before.applied.is_unchanged(after):
+                continue
+            edit = self._describe(before, after)
+            if before.edit is None or before.edit in self._own_edits or _differ(before.edit, edit):
+                found.append(edit)
+        return tuple(found)
+
+    def _describe(self, before: _Before, after: ObjectRef | None) -> CommandEdit:
+        live = self._kube.get(*before.applied.address)
+        if after is None or live is None:
+            return CommandEdit(before.applied_by, ObjectRef(*before.applied.address))
+        taken = set(before.edit.paths if before.edit else ())
+        if before.seen is not None:
+            taken |= paths_in(before.seen.field_sets) - paths_in(after.field_sets)
+        exempt = before.applied.ignored
+        paths = tuple(path for path in sorted(taken) if not is_ignored(pointer_to(live, path), exempt))
+        return CommandEdit(before.applied_by, after, paths, _digest(live, paths, self._key))
+
+
+def _differ(first: CommandEdit, second: CommandEdit) -> bool:
+    return first.digest != second.digest or not first.ref.is_unchanged(second.ref)
+
+
+def _digest(live: Object, paths: Iterable[FieldPath], key: bytes) -> str:
+    values = [value_at(live, path) for path in paths]
+    text = json.dumps([None if value is MISSING else value for value in values], sort_keys=True)
+    return hmac.digest(key, text.encode(), "sha256").hex()[:16]
