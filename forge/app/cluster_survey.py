@@ -8,20 +8,24 @@ from pathlib import Path
 
 from forge.app.readiness.builds import NodeBuilds
 from forge.app.readiness.owned import OwnedWorkloads
-from forge.app.readiness.resources import ResourceTarget, resources_of, unprovided
+from forge.app.readiness.resources import ResourceTarget, resource_targets, unprovided
 from forge.app.readiness.single_look import Look
+from forge.app.readiness.wait_steps import last_waits
 from forge.app.readiness.workloads import WorkloadTarget
 from forge.app.restarts.made_workloads import MadeWorkloads
 from forge.app.workloads import programs_of
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
-from forge.plan.readiness import Verdict
+from forge.plan.readiness import Cause, Verdict, not_judged
 from forge.plan.step_traits import awaits_readiness
 from forge.plan.values import Desired, Key, Recorded
+from forge.stack.custom_resources import is_custom
 from forge.threads import parallel_map
 
 _WORKERS = 16
+_DEFINITIONS = ("Namespace", "CustomResourceDefinition")
+"""They can fail a step, but do not show that it is healthy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,11 +37,19 @@ class ClusterSurvey:
     cluster: str
     desired: Mapping[Key, Desired]
     builds: NodeBuilds
+    records: Mapping[Key, Recorded]
 
     def verdicts(self, steps: Sequence[Recorded], look: Look) -> list[tuple[Key, ObjectRef, Verdict]]:
         """Return the verdict on each object of these steps and each workload that they own, with its step."""
+        position = {key: index for index, key in enumerate(self.desired)}
+        steps = sorted(steps, key=lambda step: position.get(step.key, -1))
         targets = list(self._targets(steps))
-        found = parallel_map(lambda one: (one.owner, one.ref, look.judge(one.observe())), targets, _WORKERS)
+        verdicts = parallel_map(lambda one: _judge(one, look), targets, _WORKERS)
+        found = []
+        for target, verdict in zip(targets, verdicts, strict=True):
+            is_definition = target.ref.kind in _DEFINITIONS and not is_custom(target.ref.api_version)
+            if verdict.cause is not Cause.NONE or not is_definition:
+                found.append((target.owner, target.ref, verdict))
         awaited = [step for step in steps if self._is_awaited(step.key)]
         return [*found, *unprovided(self.lab.kube(self.cluster), awaited)]
 
@@ -48,13 +60,23 @@ class ClusterSurvey:
             for ref in (*programs_of(self.lab.kube(self.cluster), step), *made.of(step.key)):
                 if is_awaited or not ref.is_self_deleting:
                     yield WorkloadTarget(self.lab, step.key, ref, self.builds)
-            if is_awaited:
-                yield from (
-                    ResourceTarget(self.lab, step.key, ref, self.desired) for ref in resources_of(step)
-                )
+        waits = last_waits(self.lab, self.cluster, self.desired, self.records)
+        yield from (one for one in resource_targets(self.lab, steps, waits) if self._is_awaited(one.owner))
         for owned in OwnedWorkloads(self.lab, self.cluster, steps).find():
             if self._is_awaited(owned.step):
                 yield WorkloadTarget.of_owned(self.lab, owned)
 
     def _is_awaited(self, step: Key) -> bool:
         return step not in self.desired or awaits_readiness(self.desired[step])
+
+
+def _judge(target: WorkloadTarget | ResourceTarget, look: Look) -> Verdict:
+    verdict = look.judge(target.observe())
+    if (
+        verdict.cause is Cause.NONE
+        and isinstance(target, WorkloadTarget)
+        and (image := target.earlier_build())
+    ):
+        remedy = f"to run it again: praxis-forge up --replace {target.owner}"
+        return not_judged(f"not judged: it runs an earlier build of {image}; {remedy}")
+    return verdict

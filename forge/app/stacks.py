@@ -29,6 +29,7 @@ from forge.stack.readiness import (
     readiness,
     readiness_of,
 )
+from forge.stack.step_drift import check_drift
 from forge.threads import parallel_map
 
 _MAX_WORKERS = 8
@@ -134,7 +135,7 @@ def status(
 
     def of_cluster(name: str) -> list[ObjectStatus]:
         builds = NodeBuilds(adapters, name, clusters.get(Key("cluster", name)), desired, state.resources)
-        survey = ClusterSurvey(adapters, lab.state_dir, name, desired, builds)
+        survey = ClusterSurvey(adapters, lab.state_dir, name, desired, builds, state.resources)
         return _object_statuses(survey, records[name], look)
 
     results = parallel_map(of_cluster, list(records), _MAX_WORKERS)
@@ -157,11 +158,22 @@ def _object_statuses(survey: ClusterSurvey, steps: Sequence[Recorded], look: Loo
     for step in steps:
         applied += [(step.key, ref, verdicts.get(ref.identity)) for ref in step.objects]
     lines = list(parallel_map(lambda one: _object_status(survey.lab, *one), applied, _MAX_WORKERS))
+    lines = _excuse_deleted(lines, survey)
     listed = {line.ref.identity for line in lines}
     for key, ref, verdict in judged:
         if ref.identity not in listed and (verdict.reason or verdict.remark):
             lines.append(ObjectStatus(key, ref, *readiness_of(verdict)))
     return sorted(lines, key=lambda line: line.step)
+
+
+def _excuse_deleted(lines: list[ObjectStatus], survey: ClusterSurvey) -> list[ObjectStatus]:
+    """Leave out the objects that a later step has deleted, which `status` does not miss either."""
+    if all(line.readiness is not Readiness.GONE for line in lines):
+        return lines
+    records = {key: record for key, record in survey.records.items() if key.cluster == survey.cluster}
+    checked = check_drift(survey.cluster, records, survey.desired, survey.lab, (), partial=True)
+    intact = {key for key, record in checked if record.fingerprint}
+    return [line for line in lines if line.readiness is not Readiness.GONE or line.step not in intact]
 
 
 def _object_status(lab: LabAdapters, key: Key, ref: ObjectRef, verdict: Verdict | None) -> ObjectStatus:

@@ -159,7 +159,7 @@ def _judge_workloads(
             for key, r in records.items()
             if (key.kind, key.cluster) == ("step", cluster.name) and key in live
         ]
-        survey = ClusterSurvey(adapters, lab.state_dir, cluster.name, desired, builds)
+        survey = ClusterSurvey(adapters, lab.state_dir, cluster.name, desired, builds, records)
         for step, ref, verdict in survey.verdicts(steps, look):
             if ref.uid not in live_state.held:
                 verdicts.setdefault(step, {})[str(ref)] = verdict

@@ -24,11 +24,6 @@ def waits_for_workloads(desired: Desired) -> bool:
     return any(leaf.waits_for_workloads() for leaf in _leaves(desired))
 
 
-def conditions_awaited_by(desired: Desired) -> list[tuple[str, str]]:
-    """Return each resource and condition that the step waits for, as they are written."""
-    return list(filter(None, (leaf.awaited_condition() for leaf in _leaves(desired))))
-
-
 def awaits_readiness(desired: Desired) -> bool:
     """Whether `up` waits for the step's workloads."""
     resource = desired.resource

@@ -250,6 +250,7 @@ class Recorded:
         resume: The next `up` starts it, because it ran until the lab's `stop` or a sweep restarts the lab.
         settings: As in `Desired`.
         edits: What its command did to the objects of steps.
+        lasting: The UIDs of the resources that still met this `wait` step after the later steps had run.
         refused: What its last run did not delete, because the plan had not named it.
         depends_on: As in `Desired`; None from an earlier release.
         left_as: RUNNING if a run left the service so, and COMPLETED for a set-up container; see lifetimes.py.
@@ -280,6 +281,7 @@ class Recorded:
     has_listened: bool = False
     is_repeat: bool = False
     edits: tuple[CommandEdit, ...] = ()
+    lasting: tuple[str, ...] = ()
 
     @property
     def secret_captures(self) -> Mapping[str, str]:

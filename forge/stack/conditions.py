@@ -21,7 +21,13 @@ from forge.plan.objects import Object
 from forge.plan.readiness import Cause, Program, State, judge
 from forge.stack import in_place, rollout
 from forge.stack.pod_states import pod_states
-from forge.stack.status_conditions import NOT_OBSERVED, find_condition, is_status_stale, status_of
+from forge.stack.status_conditions import (
+    NOT_OBSERVED,
+    find_condition,
+    is_status_stale,
+    status_of,
+    without_stale_status,
+)
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
@@ -73,7 +79,7 @@ def parse_condition(text: str) -> WaitCondition:
         return WaitCondition("deleted" if word.startswith("delete") else "exists")
     if word.startswith("jsonpath="):
         return _jsonpath(text[len("jsonpath=") :])
-    found = re.fullmatch(r"(?:condition=)?([A-Za-z0-9]([-A-Za-z0-9_.]*[A-Za-z0-9])?)(?:=([A-Za-z]+))?", text)
+    found = re.fullmatch(r"(?:condition=)?([A-Za-z0-9]([-A-Za-z0-9_./]*[A-Za-z0-9])?)(?:=([A-Za-z]+))?", text)
     if found is None:
         raise InvalidCondition(
             "expected exists, deleted, a condition type such as available, or jsonpath={...}"
@@ -165,6 +171,8 @@ def _check_status(condition: WaitCondition, obj: Object) -> WaitResult:
 def _check_value(path: JsonPath, value: str | None, obj: Object) -> WaitResult:
     text = path.text(obj)
     if (text.strip() != "") if value is None else text == value:
+        if path.text(without_stale_status(obj)) != text:
+            return WaitResult(WaitState.WAITING, f"{_title(obj)}: {NOT_OBSERVED}")
         return WaitResult(WaitState.MET)
     shown = f"it is {text[:80]!r}" if text else "it has no such value yet"
     return WaitResult(

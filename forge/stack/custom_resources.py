@@ -4,9 +4,9 @@ The first of these that holds decides:
 
 1. It is being deleted, or `status.observedGeneration` is behind its generation: not ready.
 2. `Reconciling` is true: not ready. `Stalled` is true: failed.
-3. `Ready` is true: ready, or not judged if a false condition reports an error.
-   `Ready` is false, unknown or about an older generation: not ready.
-4. It meets the condition of one of the lab's `wait` steps: ready.
+3. `Ready` is false, unknown or about an older generation, or it misses its last `wait` step: not ready.
+4. `Ready` is true: ready, or not judged if a false condition reports an error.
+   Without `Ready`, it is ready if it meets that step.
 5. It is not judged, where kstatus would call it ready. No rule tells whether another condition is good or bad
    when false. Without a status it is not even named, since nothing says that it will ever get one.
 """
@@ -14,15 +14,16 @@ The first of these that holds decides:
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterator
+from dataclasses import dataclass
 
-from forge.plan.objects import Object
+from forge.plan.objects import Object, ObjectRef
 from forge.plan.readiness import Cause, Verdict, not_judged
 from forge.stack.conditions import WaitCondition, WaitState, evaluate_condition
 from forge.stack.released_labs import READY_DOES_NOT_COUNT
 from forge.stack.status_conditions import (
     NOT_OBSERVED,
-    StatusCondition,
+    all_conditions,
     conditions_of,
     find_condition,
     is_status_stale,
@@ -48,10 +49,42 @@ def is_custom(api_version: str) -> bool:
     return "." in group and group not in _BUILT_IN_GROUPS
 
 
-def judge_resource(
-    resource: Object, awaited: Callable[[Object], Iterable[WaitCondition]] = lambda _: ()
-) -> Verdict:
-    """Judge a resource. *awaited* returns the conditions that the lab's `wait` steps ask of it."""
+@dataclass(frozen=True, slots=True)
+class AwaitedState:
+    """What the last `wait` step asks of a resource. is_lasting: no later step may have ended that state."""
+
+    condition: WaitCondition
+    is_lasting: bool = True
+
+    def is_met_by(self, resource: Object) -> bool:
+        return evaluate_condition(self.condition, [resource]).state is WaitState.MET
+
+
+def judge_resource(resource: Object, awaited: AwaitedState | None = None) -> Verdict:
+    own = _by_conventions(resource)
+    if awaited is None or own.cause is not Cause.NONE:
+        return own
+    by_step = judge_by_wait(resource, awaited)
+    if by_step.cause is not Cause.NONE:
+        return by_step
+    return own if says_ready(resource) or not _has_status(resource) else by_step
+
+
+def judge_by_wait(resource: Object, awaited: AwaitedState) -> Verdict:
+    result = evaluate_condition(awaited.condition, [resource])
+    if result.state is WaitState.MET:
+        return Verdict()
+    reason = result.reason.removeprefix(f"{ObjectRef.of(resource)}: ")
+    seen = "; ".join(dict.fromkeys((reason, *_reports(resource))))
+    if awaited.is_lasting:
+        return Verdict(Cause.STARTING, f"it no longer meets its last `wait` step: {seen}")
+    return not_judged(
+        f"not judged: a later step may have ended the state of its `wait` step: {seen}; "
+        "to judge it, add a `wait` step at the end"
+    )
+
+
+def _by_conventions(resource: Object) -> Verdict:
     if resource["metadata"].get("deletionTimestamp"):
         return Verdict(Cause.STARTING, "it is being deleted")
     if is_status_stale(resource):
@@ -70,10 +103,14 @@ def judge_resource(
     ready = find_condition(resource, "ready")
     if ready is not None and (ready.is_stale or ready.says("false") or ready.says("unknown")):
         return Verdict(Cause.STARTING, str(ready))
-    if not any(value for name, value in status_of(resource).items() if name != "observedGeneration"):
+    if not _has_status(resource):
         return not_judged()
-    results = {evaluate_condition(one, [resource]).state for one in awaited(resource)}
-    return Verdict() if results == {WaitState.MET} else not_judged(_advice(resource, has_step=bool(results)))
+    advice = "add a `wait` step that says what ready means"
+    return not_judged("; ".join(("not judged: it has no Ready condition", *_reports(resource), advice)))
+
+
+def _has_status(resource: Object) -> bool:
+    return any(value for name, value in status_of(resource).items() if name != "observedGeneration")
 
 
 def reports_generation(resource: Object) -> bool:
@@ -100,35 +137,8 @@ def _unless_contradicted(resource: Object) -> Verdict:
     return not_judged(f"not judged: Ready is True, but {'; '.join(errors)}") if errors else Verdict()
 
 
-def _advice(resource: Object, *, has_step: bool) -> str:
-    """Say what a resource without `Ready` reports, and which step would judge it."""
-    conditions = dict(_conditions_by_wait(resource))
-    untrue = {wait: one for wait, one in conditions.items() if not one.says("true")}
-    parts = ["not judged: it has no Ready condition", *dict.fromkeys(map(str, untrue.values()))]
+def _reports(resource: Object) -> Iterator[str]:
+    """Yield its conditions and phase. A true condition may be bad news too, as `NotReady` is."""
+    yield from dict.fromkeys(map(str, all_conditions(resource)))
     if phase := status_of(resource).get("phase"):
-        parts.append(f"its phase is {phase}")
-    if has_step:
-        return "; ".join((*parts, "it does not meet the condition of its `wait` step"))
-    by_value = f"'jsonpath={{.status.{'phase' if phase else 'FIELD'}}}=VALUE'"
-    example = next(iter(untrue or conditions), by_value)
-    metadata = resource["metadata"]
-    group = resource.get("apiVersion", "").partition("/")[0]
-    name = f"{resource.get('kind', '').lower()}.{group}/{metadata.get('name')}"
-    where = f", namespace: {metadata['namespace']}" if metadata.get("namespace") else ""
-    step = f"{{type: wait, resource: {name}{where}, condition: {example}}}"
-    return "; ".join((*parts, f"add a step that says what ready means, such as {step}"))
-
-
-def _conditions_by_wait(resource: Object) -> Iterator[tuple[str, StatusCondition]]:
-    """Yield each condition with the `condition` of a step that waits for it.
-
-    A resource without any may have them for each entry of a list, as a route has for each parent.
-    """
-    if own := conditions_of(resource):
-        yield from ((one.type, one) for one in own)
-        return
-    for name, entries in status_of(resource).items():
-        for index, entry in enumerate(entries if isinstance(entries, list) else ()):
-            for one in conditions_of(resource, entry) if isinstance(entry, dict) else ():
-                path = f'.status.{name}[{index}].conditions[?(@.type=="{one.type}")].status'
-                yield f"'jsonpath={{{path}}}=True'", one
+        yield f"its phase is {phase}"

@@ -60,6 +60,11 @@ def has_pods(ref: ObjectRef) -> bool:
     return ref.kind in _WITH_PODS and not is_custom(ref.api_version)
 
 
+def has_own_status(ref: ObjectRef) -> bool:
+    """Whether it runs no containers, and yet can keep a lab from being ready."""
+    return is_custom(ref.api_version) or (ref.kind in (*_READY_CONDITIONS, "Namespace") and not has_pods(ref))
+
+
 def readiness(obj: Object | None, pods: Iterable[Object] = ()) -> tuple[Readiness, str]:
     """Return the object's readiness and, if it is not ready, the reason."""
     if obj is None:

@@ -47,6 +47,33 @@ def conditions_of(obj: Object, part: Object | None = None) -> list[StatusConditi
     return [_read(one, obj) for one in listed if isinstance(one, dict) and one.get("type")]
 
 
+def all_conditions(obj: Object) -> list[StatusCondition]:
+    """Also return those of each entry of a list in the status, as a route has them for each parent."""
+    found = conditions_of(obj)
+    for entries in status_of(obj).values():
+        for entry in entries if isinstance(entries, list) else ():
+            if isinstance(entry, dict):
+                found += conditions_of(obj, entry)
+    return found
+
+
+def without_stale_status(obj: Object) -> Object:
+    """Return a copy in which a status or condition about an older generation is empty."""
+
+    def current(value: object, name: str) -> object:
+        if isinstance(value, list):
+            return [current(item, name) for item in value]
+        if not isinstance(value, dict):
+            return value
+        if name == "conditions" and _is_behind(value, obj):
+            return {}
+        return {key: current(inner, key) for key, inner in value.items()}
+
+    if not status_of(obj):
+        return obj
+    return obj | {"status": {} if is_status_stale(obj) else current(obj["status"], "status")}
+
+
 def find_condition(obj: Object, name: str) -> StatusCondition | None:
     """Find a condition by its lowercase type."""
     return next((one for one in conditions_of(obj) if one.type.lower() == name), None)

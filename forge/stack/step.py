@@ -193,9 +193,13 @@ class StepType(BaseStep):
         """The JSON Pointers of the fields of one of its objects that others may change."""
         return ()
 
-    def awaited_condition(self) -> tuple[str, str] | None:
-        """The resource and the condition that it waits for, which say what ready means for that resource."""
+    def awaited_condition(self) -> str | None:
+        """The condition that it waits for, which says what ready means for its `awaited_resources`."""
         return None
+
+    def awaited_resources(self, view: ObjectLookup) -> tuple[Object, ...]:
+        """The existing custom resources that it waits for."""
+        return ()
 
     def waits_for_workloads(self) -> bool:
         """Whether later steps can count on its workloads being available."""

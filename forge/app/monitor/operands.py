@@ -6,8 +6,9 @@ from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 
 from forge.app.readiness.owned import OwnedWorkloads
-from forge.app.readiness.resources import awaited_conditions, resources_of, unprovided
+from forge.app.readiness.resources import resources_of, unprovided
 from forge.app.readiness.single_look import Look
+from forge.app.readiness.wait_steps import last_waits
 from forge.app.readiness.workloads import WorkloadTarget
 from forge.app.workloads import unless_refused
 from forge.plan.interfaces.kube import Kube
@@ -38,10 +39,10 @@ def other_verdicts(
             if not has_succeeded(owned.live):
                 targets.append(WorkloadTarget.of_owned(lab, owned))
     verdicts = {ObjectRef(*ref.address): verdict for _, ref, verdict in unprovided(kube, steps)}
+    waits = last_waits(lab, cluster, desired, {step.key: step for step in steps})
     for live in _read_resources(kube, resources):
-        verdicts[ObjectRef.of(live)] = judge_resource(
-            live, partial(awaited_conditions, kube, cluster, desired)
-        )
+        wait = waits.get(ObjectRef.of(live).identity)
+        verdicts[ObjectRef.of(live)] = judge_resource(live, wait.state if wait else None)
     for target in targets:
         if program := unless_refused(target.observe):
             verdicts[ObjectRef(*target.ref.address)] = look.judge(program)

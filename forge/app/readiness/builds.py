@@ -89,16 +89,22 @@ class NodeBuilds:
         for pod in unless_refused(lambda: self._lab.kube(self._name).select("pods", "")) or ():
             kind, name = workload_of(pod)
             identity = kind, pod["metadata"]["namespace"], name
-            images = {one["name"]: one["image"] for one in pod["spec"]["containers"]}
-            for status in pod["status"].get("containerStatuses") or ():
-                image = images.get(status["name"], "")
-                is_serving = "running" in status["state"] and not pod["metadata"].get("deletionTimestamp")
-                if identity in named or not is_serving or not self.ids_of(image):
-                    continue
-                if self.image_id(status["imageID"]) not in self.ids_of(image):
-                    named.add(identity)
-                    hint = f"; {PULL_POLICY_HINT}" if self.pulls_instead(pod) else ""
-                    yield (
-                        f"{kind} {identity[1]}/{name} in {self._name} runs an earlier build of {image}; "
-                        f"no step applies it, so Forge does not restart it{hint}"
-                    )
+            if identity not in named and (image := self.earlier_build_in(pod)):
+                named.add(identity)
+                hint = f"; {PULL_POLICY_HINT}" if self.pulls_instead(pod) else ""
+                yield (
+                    f"{kind} {identity[1]}/{name} in {self._name} runs an earlier build of {image}; "
+                    f"no step applies it, so Forge does not restart it{hint}"
+                )
+
+    def earlier_build_in(self, pod: Object) -> str:
+        """Return an image of which the pod runs an earlier build, or an empty string."""
+        if pod["metadata"].get("deletionTimestamp") or not any(self._ids.values()):
+            return ""
+        images: dict[str, str] = {one["name"]: one["image"] for one in pod["spec"]["containers"]}
+        for status in pod.get("status", {}).get("containerStatuses") or ():
+            image = images.get(status["name"], "")
+            builds = self.ids_of(image)
+            if builds and "running" in status["state"] and self.image_id(status["imageID"]) not in builds:
+                return image
+        return ""

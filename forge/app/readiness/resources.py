@@ -1,25 +1,30 @@
-"""Observe the applied objects that run no containers: custom resources, load balancers and claims."""
+"""Observe the applied objects that run no containers: custom resources, APIs, claims and the like."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
+from forge.app.readiness.wait_steps import LastWait
 from forge.app.workloads import unless_refused
 from forge.errors import Unhealthy
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.objects import Object, ObjectRef
+from forge.plan.objects import ObjectRef
 from forge.plan.readiness import Cause, Program, Verdict, not_judged
-from forge.plan.step_traits import conditions_awaited_by
-from forge.plan.values import Desired, Key, Recorded
-from forge.stack.conditions import InvalidCondition, WaitCondition, parse_condition
-from forge.stack.custom_resources import is_custom, judge_resource, reports_generation, says_ready
+from forge.plan.values import Key, Recorded
+from forge.stack.custom_resources import (
+    is_custom,
+    judge_by_wait,
+    judge_resource,
+    reports_generation,
+    says_ready,
+)
+from forge.stack.inventory import Identity
 from forge.stack.pod_status import diagnostics
-from forge.stack.readiness import readiness
+from forge.stack.readiness import has_own_status, readiness
 
 
 def resources_of(record: Recorded) -> list[ObjectRef]:
@@ -27,28 +32,18 @@ def resources_of(record: Recorded) -> list[ObjectRef]:
     return [ObjectRef(*ref.address, ref.uid) for ref in record.objects if is_custom(ref.api_version)]
 
 
-def awaited_conditions(
-    kube: Kube, cluster: str, desired: Mapping[Key, Desired], resource: Object
-) -> Iterator[WaitCondition]:
-    """Yield what the cluster's `wait` steps ask of the status of resources with this kind and name."""
-    group, kind, namespace, name = ObjectRef.of(resource).identity
-    for subject, text in _wait_steps(cluster, desired):
-        word, _, step_name = subject.partition("/")
-        is_template = "{" in step_name
-        if not is_template and step_name not in ("", name):
-            continue
-        named = unless_refused(partial(kube.resolve, word, namespace))
-        if named is not None and named.identity[:2] == (group, kind):
-            with suppress(InvalidCondition):  # it may be a template too
-                condition = parse_condition(text)
-                if condition.type not in ("exists", "deleted"):
-                    yield condition
-
-
-def _wait_steps(cluster: str, desired: Mapping[Key, Desired]) -> Iterator[tuple[str, str]]:
-    for key, one in desired.items():
-        if key.cluster == cluster:
-            yield from conditions_awaited_by(one)
+def resource_targets(
+    lab: LabAdapters, steps: Iterable[Recorded], waits: Mapping[Identity, LastWait]
+) -> list[ResourceTarget]:
+    """Select what `up` and `status` judge by its status. What several steps write belongs to the last."""
+    targets = {}
+    for step in steps:
+        refs = [ref for ref in step.objects if has_own_status(ref)]
+        refs += [wait.ref for wait in waits.values() if wait.step == step.key and not wait.is_applied]
+        for ref in refs:
+            plain = ObjectRef(*ref.address, ref.uid)
+            targets[ref.identity] = ResourceTarget(lab, step.key, plain, waits.get(ref.identity))
+    return list(targets.values())
 
 
 def unprovided(kube: Kube, steps: Iterable[Recorded]) -> Iterator[tuple[Key, ObjectRef, Verdict]]:
@@ -70,11 +65,11 @@ def unprovided(kube: Kube, steps: Iterable[Recorded]) -> Iterator[tuple[Key, Obj
 
 @dataclass(eq=False)
 class ResourceTarget:
-    """A custom resource that a step applied. A deleted one leaves nothing to wait for.
+    """An object that is judged by its status alone. A deleted one leaves nothing to wait for.
 
     Attributes:
         owner: The step.
-        desired: The lab's resources, whose `wait` steps may say what ready means for it.
+        wait: Says what ready means for it. Nothing else judges a resource that no step applied.
         settled_at: Returns the Unix time until which its operator may not have acted yet. Before that, its
             status counts only if it names the generation that it is about.
         has_parts: Returns whether it owns workloads. More may follow, unless its status also says `Ready`.
@@ -83,7 +78,7 @@ class ResourceTarget:
     lab: LabAdapters
     owner: Key
     ref: ObjectRef
-    desired: Mapping[Key, Desired]
+    wait: LastWait | None = None
     settled_at: Callable[[], float] = lambda: 0.0
     has_parts: Callable[[], bool] = lambda: False
 
@@ -95,16 +90,23 @@ class ResourceTarget:
         live = unless_refused(lambda: kube.get(*self.ref.address))
         if live is None:
             return Program()
+        if not is_custom(self.ref.api_version):
+            state, reason = readiness(live)
+            reason = reason.removeprefix(f"{self.ref}: ")
+            return Program() if state.is_ok else Program(controller=Verdict(Cause.STARTING, reason))
         is_final = reports_generation(live) and (says_ready(live) or not self.has_parts())
-        if time.time() < self.settled_at() and not is_final:
+        may_pass = self.wait is not None and not self.wait.state.is_lasting
+        if time.time() < self.settled_at() and (may_pass or not is_final):
             return Program(controller=Verdict(Cause.TOO_NEW, "its operator may not have acted yet"))
-        awaited = partial(awaited_conditions, kube, str(self.owner.cluster), self.desired)
-        return Program(controller=judge_resource(live, awaited))
+        if self.wait is None:
+            return Program(controller=judge_resource(live))
+        judge = judge_resource if self.wait.is_applied else judge_by_wait
+        return Program(controller=judge(live, self.wait.state))
 
     def failure(self, verdict: Verdict) -> Unhealthy:
         cluster = str(self.owner.cluster)
         group, kind, namespace, name = self.ref.identity
-        full_name = f"{kind.lower()}.{group}/{name}"
+        full_name = f"{kind.lower()}.{group}/{name}" if group else f"{kind.lower()}/{name}"
         where = f"-n {namespace} " if namespace else ""
         resource = {
             "apiVersion": self.ref.api_version,

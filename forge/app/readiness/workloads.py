@@ -81,6 +81,12 @@ class WorkloadTarget:
             containers.append(replace(one, image_id=image_id))
         return replace(program, containers=containers, reloaded_at=self.reloaded_at)
 
+    def earlier_build(self) -> str:
+        """Return the outdated image, if any, of an observed kind that no new build restarts."""
+        if self.builds is None or self.ref.kind in KINDS:
+            return ""
+        return next(filter(None, map(self.builds.earlier_build_in, self._pods)), "")
+
     def _as_operand(self, kube: Kube, live: Object, program: Program) -> Program:
         """Allow for what an operator does itself: it replaces old pods, and has runs of its own."""
         if program.controller.cause is Cause.HELD:

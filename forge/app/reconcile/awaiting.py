@@ -15,6 +15,7 @@ from forge.app.readiness.owned import OwnedWorkloads
 from forge.app.readiness.resources import resources_of, unprovided
 from forge.app.readiness.services import await_service
 from forge.app.readiness.single_look import faults_ended_at
+from forge.app.readiness.wait_steps import after_run, before_run, last_waits
 from forge.app.readiness.waits import Awaited, Search, Waits
 from forge.app.readiness.workloads import ForwardTarget, WorkloadTarget
 from forge.app.reconcile.events import TaskEvents
@@ -81,14 +82,25 @@ class RunWaits:
             self._earlier_uids.update(ref.uid for ref in record.objects)
 
     def note_ready_operands(self) -> None:
-        """Note which workloads of operators are ready, before the run's edits reach them."""
+        """Note what operators have made ready, before the run's edits reach it."""
         for cluster, steps in self._steps_by_cluster(self._desired).items():
             live = self._prepared.observed.get(Key("cluster", cluster))
-            is_edited = any(step.key in self._planned for step in steps)
-            if is_edited and live and live.phase is Phase.RUNNING and any(map(resources_of, steps)):
-                with suppress(OperationFailed):  # the steps will report a cluster that does not answer
+            is_edited = any((key.kind, key.cluster) == ("step", cluster) for key in self._planned)
+            if not is_edited or live is None or live.phase is not Phase.RUNNING:
+                continue
+            with suppress(OperationFailed):  # the steps will report a cluster that does not answer
+                records = self._journal.state.resources
+                waits = last_waits(self._lab, cluster, self._desired, records).values()
+                self._journal.update_records(before_run(waits, self._planned, records))
+                if any(map(resources_of, steps)):
                     found = OwnedWorkloads(self._lab, cluster, steps).find()
                     self._restarts.cluster_of(steps[0].key).once_ready.note(one.live for one in found)
+
+    def _note_lasting_states(self) -> None:
+        for cluster in self._steps_by_cluster(self._desired):
+            records = self._journal.state.resources
+            waits = last_waits(self._lab, cluster, self._desired, records).values()
+            self._journal.update_records(after_run(waits, records))
 
     def await_gate(self, key: Key, condition: Condition, progress: Progress) -> None:
         """Wait until the dependents of a service may start."""
@@ -166,6 +178,8 @@ class RunWaits:
         start_once()
         self._restarts.await_endpoints()
         self.remarks += self._unprovided(keys)
+        if not self._prepared.partial:
+            self._note_lasting_states()
 
     def _unprovided(self, keys: Collection[Key]) -> Iterator[str]:
         awaited = [key for key in keys if awaits_readiness(self._desired[key])]

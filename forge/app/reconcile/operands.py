@@ -8,7 +8,8 @@ from dataclasses import replace
 from functools import partial
 
 from forge.app.readiness.owned import OwnedWorkload, OwnedWorkloads
-from forge.app.readiness.resources import ResourceTarget, resources_of
+from forge.app.readiness.resources import ResourceTarget, resource_targets
+from forge.app.readiness.wait_steps import last_waits
 from forge.app.readiness.waits import Awaited, Waits
 from forge.app.readiness.workloads import WorkloadTarget
 from forge.app.restarts.once_ready import OnceReady
@@ -57,7 +58,7 @@ class Operands:
     def resources(
         self, waits: Waits, desired: Mapping[Key, Desired], reaction_s: float, timeout_s: float
     ) -> Iterator[Awaited]:
-        """Yield the applied custom resources.
+        """Yield the objects that are judged by their status, such as custom resources.
 
         An operator gets *reaction_s* to act after a write, and again after a changed workload has come up,
         since that may be the operator. It gets the same after each workload that it has made, since it may
@@ -66,26 +67,25 @@ class Operands:
         """
         timeout_at = time.time() + timeout_s  # an operator may never stop making Jobs
 
-        def settled_at(ref: ObjectRef, record: Recorded) -> float:
-            moments = [min(part.progressed_at, timeout_at) for part in self._resources[ref.uid].parts]
-            if record.key in self._changed:
-                moments.append(record.at)
+        def settled_at(target: ResourceTarget, records: Mapping[Key, Recorded]) -> float:
+            moments = [min(part.progressed_at, timeout_at) for part in self._resources[target.ref.uid].parts]
+            steps = [target.owner, *(target.wait.followers if target.wait else ())]
+            moments += [records[step].at for step in steps if step in self._changed and step in records]
             return max(waits.workload_ready_at, *moments) + reaction_s if moments else 0.0
 
         def has_parts(ref: ObjectRef) -> bool:
             return bool(self._resources[ref.uid].parts)
 
-        for records in self._steps.values():
-            last_writer: dict[ObjectRef, Recorded] = {}
-            for record in records:
-                last_writer |= dict.fromkeys(resources_of(record), record)
-            for ref, record in last_writer.items():
-                target = ResourceTarget(
-                    self._lab, record.key, ref, desired, has_parts=partial(has_parts, ref)
-                )
-                expected = self._expected(record.key)
+        for cluster, steps in self._steps.items():
+            records = {step.key: step for step in steps}
+            for target in resource_targets(
+                self._lab, steps, last_waits(self._lab, cluster, desired, records)
+            ):
+                ref = target.ref
+                target.has_parts = partial(has_parts, ref)
+                expected = self._expected(target.owner)
                 if expected.may_fail:
-                    target.settled_at = partial(settled_at, ref, record)
+                    target.settled_at = partial(settled_at, target, records)
                 self._resources[ref.uid] = Awaited(target, expected, is_changed=False)
                 yield self._resources[ref.uid]
 

@@ -13,6 +13,7 @@ from forge.errors import OperationFailed, Unhealthy
 from forge.plan.objects import Object
 from forge.spec.fields import Duration, Label, NonBlank, field_error
 from forge.stack.conditions import InvalidCondition, WaitState, parse_condition
+from forge.stack.custom_resources import is_custom
 from forge.stack.deleted_jobs import LookupWithDeletedJobs, names_jobs
 from forge.stack.inputs import StepInput
 from forge.stack.jobs import has_finished
@@ -54,8 +55,13 @@ class WaitStep(WaitingStep):
     def inputs(self) -> Iterable[StepInput]:
         return ()
 
-    def awaited_condition(self) -> tuple[str, str]:
-        return self.resource, self.condition
+    def awaited_condition(self) -> str:
+        return self.condition
+
+    def awaited_resources(self, view: ObjectLookup) -> tuple[Object, ...]:
+        if not any(is_custom(ref.api_version) for ref in view.resolve(self.resource, self.namespace)):
+            return ()
+        return tuple(filter(_counts_as_match, view.find(self.resource, self.namespace, self.selector or "")))
 
     def run(self, task: StepTask) -> StepResult:
         """Wait for a condition. Raises Unhealthy FG0736 on timeout, FG0737 on a permanent failure."""

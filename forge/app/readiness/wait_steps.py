@@ -1,0 +1,114 @@
+"""Find the last `wait` step of each custom resource, which says what ready means for it.
+
+A lab may also wait for a passing state, such as `Pending`, which a later step ends. Forge cannot tell that
+from the steps, so it looks: a wait that other steps follow binds once a run has ended with its state intact.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from threading import Event
+
+from forge.app.workloads import ref_of, unless_refused
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.objects import ObjectRef
+from forge.plan.resources import StepResource
+from forge.plan.values import Desired, Key, Recorded
+from forge.stack.cluster_view import ClusterView
+from forge.stack.conditions import InvalidCondition, parse_condition
+from forge.stack.custom_resources import AwaitedState
+from forge.stack.expand import rendered_so_far
+from forge.stack.inventory import Identity
+from forge.stack.step import StepType
+from forge.stack.step_drift import steps_of
+
+
+@dataclass(frozen=True, slots=True)
+class LastWait:
+    """A resource and its last `wait` step.
+
+    Attributes:
+        is_met: As it was found.
+        is_applied: A step applied the resource, and not a command or an operator.
+        followers: The later steps that do more than wait.
+    """
+
+    step: Key
+    ref: ObjectRef
+    state: AwaitedState
+    is_met: bool
+    is_applied: bool
+    followers: frozenset[Key]
+
+
+def last_waits(
+    lab: LabAdapters, cluster: str, desired: Mapping[Key, Desired], records: Mapping[Key, Recorded]
+) -> dict[Identity, LastWait]:
+    steps = steps_of(cluster, desired)
+    parts = list(_parts(steps))
+    if not any(part.awaited_condition() for _, part in parts):
+        return {}
+    view = ClusterView(next(iter(steps.values())), lab, lab.kube(cluster), records, Event())
+    applied = _written_by(steps, records)
+    found: dict[Identity, LastWait] = {}
+    for position, (key, part) in enumerate(parts):
+        try:
+            condition = parse_condition(part.awaited_condition() or "exists")
+        except InvalidCondition:
+            continue  # the step reports it
+        if condition.type == "exists" or key not in records:
+            continue
+        for live in unless_refused(partial(part.awaited_resources, view)) or ():
+            ref = ref_of(live)
+            if condition.type == "deleted" or not (part.await_ready and steps[key].step.await_ready):
+                found.pop(ref.identity, None)
+                continue
+            followers = frozenset(later for later, step in parts[position:] if not step.ONLY_WAITS)
+            is_rewritten = ref.identity in _written_by(followers - {key}, records)
+            has_lasted = ref.uid in records[key].lasting and not is_rewritten
+            state = AwaitedState(condition, is_lasting=has_lasted or not followers)
+            found[ref.identity] = LastWait(
+                key, ref, state, state.is_met_by(live), ref.identity in applied, followers
+            )
+    return found
+
+
+def before_run(
+    waits: Iterable[LastWait], planned: Collection[Key], records: Mapping[Key, Recorded]
+) -> list[Recorded]:
+    """Return the waits' records without the states that hold now, and that a planned step may end."""
+    changed: dict[Key, Recorded] = {}
+    for wait in waits:
+        if wait.is_met and not wait.followers.isdisjoint(planned):
+            record = changed.get(wait.step, records[wait.step])
+            lasting = tuple(uid for uid in record.lasting if uid != wait.ref.uid)
+            changed[wait.step] = replace(record, lasting=lasting)
+    return list(changed.values())
+
+
+def after_run(waits: Iterable[LastWait], records: Mapping[Key, Recorded]) -> list[Recorded]:
+    """Return the waits' records with the states that have outlasted the later steps."""
+    lasting: dict[Key, list[str]] = {}
+    for wait in waits:
+        if wait.is_met or wait.state.is_lasting:
+            lasting.setdefault(wait.step, []).append(wait.ref.uid)
+    return [replace(records[step], lasting=tuple(sorted(uids))) for step, uids in lasting.items()]
+
+
+def _parts(steps: Mapping[Key, StepResource]) -> Iterator[tuple[Key, StepType]]:
+    """Yield the steps in order, with the waits rendered."""
+    for key, resource in steps.items():
+        leaves = resource.step.leaves()
+        if any(leaf.awaited_condition() for leaf in leaves):
+            leaves = [rendered.step for rendered in rendered_so_far(resource)]
+        yield from ((key, leaf) for leaf in leaves)
+
+
+def _written_by(steps: Iterable[Key], records: Mapping[Key, Recorded]) -> set[Identity]:
+    written: set[Identity] = set()
+    for record in filter(None, map(records.get, steps)):
+        written.update(ref.identity for ref in record.objects)
+        written.update(edit.ref.identity for edit in record.edits)
+    return written
