@@ -53,7 +53,7 @@ def awaiting_edits(
         planned: The records of the run's steps, as the run found them.
         steps: Those in forge.yaml. A command that has moved is done once another has changed its object.
     """
-    edited_at = {}
+    edited_at: dict[str, float] = {}
     for record in sorted(now.values(), key=lambda record: record.at):
         edited_at |= {edit.ref.uid: record.at for edit in record.edits}
     uids = set()
@@ -93,7 +93,7 @@ class EditWatch:
         self._key = key
         self._own_edits = records[step].edits if step in records else ()
         steps = [records[one] for one in earlier if one in records]
-        applied = {}
+        applied: dict[Identity, tuple[str, ObjectRef]] = {}
         for record in steps:
             applied |= {ref.identity: (str(record.key), ref) for ref in record.objects}
         now = observe_objects(kube, [ref for _, ref in applied.values()])

@@ -45,7 +45,7 @@ def build_overlay(
             "FG0740",
             f"{sources.name}: kubectl kustomize failed",
             why=f"it exited with code {result.exit_code}",
-            hint="check the step's `patches` and `images`; `patch-1` is its first patch, and `base` its objects",
+            hint="check the step's `patches` and `images`; kustomize calls the first patch `patch-1`",
             changed=False,
             detail=tuple(_QUOTED_CONTENT.sub(rf"\1{MASK}", "\n".join(result.lines)).splitlines()[-20:]),
         )

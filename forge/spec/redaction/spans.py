@@ -17,7 +17,7 @@ SECRET_KEYS = frozenset(
 )
 """Keys whose nested values are masked. Nested keys stay visible."""
 
-SECRET_LISTS = frozenset({"env", "stdin", "data", "password"})
+SECRET_LISTS = frozenset({"env", "stdin", "data", "password", "patch"})
 """Keys that hold only strings, all masked. A nested collection is a mistake and is masked entirely."""
 
 COMMAND_KEYS = frozenset({"args", "command", "entrypoint", "unless", "undo", "process"})

@@ -9,13 +9,14 @@ from dataclasses import dataclass, replace
 from forge import delete
 from forge.errors import ToolMissing
 from forge.plan.interfaces.clusters import ClusterAccess
+from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import HelmRelease, Object
 from forge.stack.commands import command_failed
 from forge.stack.helm.handover import ReleaseObjects
-from forge.stack.helm.storage import release_objects
+from forge.stack.helm.storage import record_ref, release_objects, with_status
 from forge.stack.other_labs import other_lab
 
 
@@ -42,6 +43,13 @@ class HelmClient:
     def status(self) -> Object | None:
         output = self.run("status", "--output", "json")
         return None if output is None else dict(json.loads(output))
+
+
+def set_status(release: Object, status: str, kube: Kube) -> None:
+    address = record_ref(release).address
+    if secret := kube.get(*address):
+        data = {"release": with_status(secret["data"]["release"], status)}
+        kube.patch(*address, {"metadata": {"labels": {"status": status}}, "data": data})
 
 
 def uninstall(release: HelmRelease, cluster: str, context: ApplyContext) -> None:

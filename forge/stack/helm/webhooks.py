@@ -11,15 +11,18 @@ from functools import partial
 from forge.errors import OperationFailed
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.tools import CommandResult
-from forge.plan.objects import HelmRelease, Object
+from forge.plan.objects import Object
 from forge.retry import Deadline, poll_until
 from forge.stack.handover import HELM_MANAGER
+from forge.stack.helm.client import HelmClient, set_status
 from forge.stack.task import StepTask
 
 WEBHOOK_DOWN = "failed calling webhook"
 WEBHOOK_HINT = "check the webhook's pods; if they only start slowly, put a `wait` step before this one"
 _DENIED = "denied the request"
 _PATIENCE_S = 120.0
+_FAILED_INSTALL = ('Release "', "failed pre-install", "failed post-install")
+"""How helm's description of a failed installation begins. That of an upgrade begins with `Upgrade`."""
 
 
 def is_webhook_down(result: CommandResult) -> bool:
@@ -29,22 +32,33 @@ def is_webhook_down(result: CommandResult) -> bool:
 
 
 def outlast_webhooks(
-    task: StepTask, release: HelmRelease, result: CommandResult, run_again: Callable[[], CommandResult]
+    task: StepTask, client: HelmClient, upgrade: Callable[..., CommandResult], *flags: str, owned: bool
 ) -> CommandResult:
-    """Return helm's first result that is not about a silent webhook, or else its last."""
+    """Call *upgrade* with the flags until no webhook is silent, or time is up. Return its last result."""
+    result = upgrade(*flags)
     patience = Deadline(task.deadline, _PATIENCE_S)
     pause_s = 0.5  # for a hook's objects, which the dry runs lack
     while is_webhook_down(result) and not patience.wait(pause_s):
         task.context.progress("waiting for a webhook that does not answer yet")
-        for manifest in task.view.chart(release) or ():
+        for manifest in task.view.chart(client.release) or ():
             if poll_until(partial(_silent_webhook, manifest, task.kube), patience, slowest_s=2.0):
                 break
-        if not patience.is_set():
-            result = run_again()
+        if patience.is_set():
+            break
+        if owned:
+            _forget_failed_install(client, task.kube)
+        result = upgrade(*flags, "--history-max=0")  # failed attempts must not displace good revisions
         pause_s *= 2
     if is_webhook_down(result) and task.context.cancel.is_set():
         raise task.stopped()
     return result
+
+
+def _forget_failed_install(client: HelmClient, kube: Kube) -> None:
+    """Make the next attempt an installation too. An upgrade would skip the chart's `post-install` hooks."""
+    last = client.status()
+    if last and last["info"].get("description", "").startswith(_FAILED_INSTALL):
+        set_status(last, "uninstalled", kube)
 
 
 def _silent_webhook(manifest: Object, kube: Kube) -> str:

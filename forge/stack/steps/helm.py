@@ -6,6 +6,7 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from operator import not_
 from typing import Any, Literal, Self, final
 
@@ -25,10 +26,9 @@ from forge.stack.directories import list_files
 from forge.stack.embedded_limits import unserved_kinds
 from forge.stack.helm.chart import ChartOptions, chart_arguments, local_chart, render
 from forge.stack.helm.chart_build import may_have_crds, needs_download
-from forge.stack.helm.client import HelmClient
+from forge.stack.helm.client import HelmClient, set_status
 from forge.stack.helm.crds import apply_crds
 from forge.stack.helm.handover import ReleaseObjects, is_known, reset_adopted, take_into_chart
-from forge.stack.helm.storage import record_ref, with_status
 from forge.stack.helm.tracking import track_foreign, track_own
 from forge.stack.helm.webhooks import WEBHOOK_DOWN, WEBHOOK_HINT, is_webhook_down, outlast_webhooks
 from forge.stack.ignored_fields import DriftCheckedStep
@@ -47,8 +47,6 @@ _CONFLICT = "Apply failed with"
 _NOT_ADOPTED = "cannot be imported"
 _NOT_PATCHED = "cannot patch"
 _REPAIRED = (_CONFLICT, _NOT_ADOPTED, _NOT_PATCHED, WEBHOOK_DOWN)
-_FAILED_INSTALL = ('Release "', "failed pre-install", "failed post-install")
-"""How helm's description of a failed installation begins. That of an upgrade begins with `Upgrade`."""
 _RECOVERY = {
     "pending-install": "uninstalled",
     "uninstalling": "uninstalled",
@@ -144,7 +142,7 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         _check_dropped_data(task, self, objects)
         if before and (status := _RECOVERY.get(before["info"]["status"])):
             context.progress(f"release {release.name} was interrupted; running helm again")
-            _set_status(before, status, task.kube)
+            set_status(before, status, task.kube)
         for ref in objects.strays(()):
             delete_for_recreation(task, ref)
         crds = _apply_crds(task, self, release)
@@ -234,13 +232,6 @@ def _check_dropped_data(task: StepTask, step: HelmStep, objects: ReleaseObjects)
     delete.before_helm(dropped, task.cluster, task.context)
 
 
-def _set_status(release: Object, status: str, kube: Kube) -> None:
-    address = record_ref(release).address
-    if secret := kube.get(*address):
-        data = {"release": with_status(secret["data"]["release"], status)}
-        kube.patch(*address, {"metadata": {"labels": {"status": status}}, "data": data})
-
-
 def _apply_crds(task: StepTask, step: HelmStep, release: HelmRelease) -> list[Object] | None:
     """Return the CRDs that the release maintains, or None if the chart's are left to helm."""
     local = None if step.repo else local_chart(step.chart, task.files)
@@ -293,14 +284,7 @@ def _upgrade(
                 _explain_wait(stopped, release, task.kube)
             raise
 
-    def run(*flags: str) -> CommandResult:
-        def run_again() -> CommandResult:
-            if owned:
-                _forget_failed_install(client, task.kube)
-            return run_once(*flags, "--history-max=0")  # failed attempts must not displace good revisions
-
-        return outlast_webhooks(task, release, run_once(*flags), run_again)
-
+    run = partial(outlast_webhooks, task, client, run_once, owned=owned)
     result = run()
     if owned and _failed_with(result, _NOT_ADOPTED) and take_into_chart(task, release):
         result = run()
@@ -313,16 +297,8 @@ def _upgrade(
     if result.exit_code:
         lines = tuple(map(without_quoted_secrets, result.lines))
         error = command_failed(task.name, f"helm upgrade {step.release}", result.exit_code, lines)
-        if is_webhook_down(result):
-            error.hint = WEBHOOK_HINT
+        error.hint = WEBHOOK_HINT if is_webhook_down(result) else error.hint
         raise error
-
-
-def _forget_failed_install(client: HelmClient, kube: Kube) -> None:
-    """Make the next attempt an installation too. An upgrade would skip the chart's `post-install` hooks."""
-    last = client.status()
-    if last and last["info"].get("description", "").startswith(_FAILED_INSTALL):
-        _set_status(last, "uninstalled", kube)
 
 
 def _explain_wait(stopped: Interrupted, release: HelmRelease, kube: Kube) -> None:
