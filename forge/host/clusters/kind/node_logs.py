@@ -10,6 +10,8 @@ from forge.host.clusters.kind.nodes import Node
 from forge.host.engine import Engine
 
 _TIMEOUT_S = 30.0
+_STATIC_PODS = ("kube-apiserver", "etcd", "kube-controller-manager", "kube-scheduler")
+"""Their logs are read from the node's disk, because they matter most when the API does not answer."""
 
 
 def read_logs(engine: Engine, node: Node, tail: int) -> dict[str, str]:
@@ -17,12 +19,12 @@ def read_logs(engine: Engine, node: Node, tail: int) -> dict[str, str]:
     with command.start(engine.argv("logs", f"--tail={tail}", node.id)) as running:
         outputs = {"serial.log": running.output(None, _TIMEOUT_S)}
     if node.running and node.role != "external-load-balancer":
-        for name, script in _scripts(tail).items():
+        for name, script in _scripts(node, tail).items():
             outputs[name] = engine.exec(node.id, ["sh", "-c", script], _TIMEOUT_S)
     return {name: (output.out + output.err).rstrip("\n") for name, output in outputs.items()}
 
 
-def _scripts(tail: int) -> dict[str, str]:
+def _scripts(node: Node, tail: int) -> dict[str, str]:
     journal = f"journalctl --no-pager --lines={tail}"
     scripts = {
         "kubernetes-version.txt": "cat /kind/version",
@@ -33,4 +35,6 @@ def _scripts(tail: int) -> dict[str, str]:
         scripts[f"{unit}.log"] = (
             f"tail -n {tail} /var/log/{unit}.log 2>/dev/null || {journal} -u {unit}.service"
         )
+    for pod in _STATIC_PODS if node.role == "control-plane" else ():
+        scripts[f"{pod}.log"] = f"tail -n {tail} /var/log/pods/kube-system_{pod}-*/{pod}/*.log"
     return scripts

@@ -154,7 +154,10 @@ class TestKindClusters(ClustersContract):
         )
         found = look(make("east"))[EAST]
         assert found.phase is Phase.BROKEN
-        assert clusters.node_logs("east", 10)[f"{make('east').full_name}-control-plane/kubelet.log"]
+        logs = {Path(name).name: text for name, text in clusters.node_logs("east", 10).items()}
+        assert logs["kubelet.log"]
+        assert " stderr F " in logs["kube-apiserver.log"]
+        assert " stderr F " in logs["etcd.log"]
         clusters.remove(found, make("east").full_name, threading.Event())
         assert look(make("east")) == {}
         assert docker.get("/containers/json", {"all": True}) == []
