@@ -2,7 +2,6 @@
 
 import ast
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -12,6 +11,7 @@ from forge.errors import ForgeError, OperationFailed
 from forge.plan.deletion_policy import Deletion, DeletionPolicy
 from forge.plan.interfaces.kube import FORBIDDEN
 from forge.plan.objects import ObjectRef
+from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube, kube_with, manifest
 
 ROOT = Path(forge.__file__).parent
 ABOVE_THE_ADAPTERS = ("api", "app", "cli", "kinds", "plan", "render", "spec", "stack", "sweep", "ui")
@@ -105,9 +105,9 @@ def test_the_policy(policy, deletion, code):
 DATABASE = ObjectRef("example.com/v1", "Database", "shop", "db")
 
 
-def owned_by(kind):
-    owner = {"apiVersion": "example.com/v1", "kind": kind, "name": "db"}
-    return {"metadata": {"namespace": "shop", "ownerReferences": [owner]}}
+def owned_by(*kinds, kind="PersistentVolumeClaim", version="v1"):
+    owners = [{"apiVersion": "example.com/v1", "kind": owner, "name": "db"} for owner in kinds]
+    return manifest(version, kind, "shop", "db", ownerReferences=owners)
 
 
 @pytest.mark.parametrize(
@@ -115,28 +115,25 @@ def owned_by(kind):
     [("Database", [DATABASE]), ("StatefulSet", [DATABASE]), ("Pod", []), ("Backup", [])],
 )
 def test_an_object_holds_the_data_of_the_claims_that_go_with_it(claim_owner, holding):
-    by_kind = {"StatefulSet": owned_by("Database"), "Pod": owned_by("StatefulSet")}
-    kube = SimpleNamespace(
-        select=lambda *_: [owned_by(claim_owner)], get=lambda _version, kind, *_: by_kind.get(kind)
+    kube = kube_with(
+        owned_by(claim_owner),
+        owned_by("Database", kind="StatefulSet", version="example.com/v1"),
+        owned_by("StatefulSet", kind="Pod", version="example.com/v1"),
     )
     assert with_data([DATABASE], kube) == holding
 
 
-def failing_kube(code):
-    def select(*_):
-        raise OperationFailed(code, "cannot list the claims")
-
-    return SimpleNamespace(select=select)
+class ForbiddingKube(FakeKube):
+    def select(self, *_):
+        raise OperationFailed(FORBIDDEN, "cannot list the claims")
 
 
 def test_unreadable_claims_count_as_absent_only_if_they_are_forbidden():
-    assert with_data([DATABASE], failing_kube(FORBIDDEN)) == []
+    assert with_data([DATABASE], ForbiddingKube(FakeCluster())) == []
     with pytest.raises(OperationFailed):
-        with_data([DATABASE], failing_kube("FG0205"))
+        with_data([DATABASE], FakeKube(FakeCluster(down=True)))
 
 
 def test_every_owner_of_a_claim_counts():
-    claim = owned_by("Pod")
-    claim["metadata"]["ownerReferences"] += owned_by("Database")["metadata"]["ownerReferences"]
-    kube = SimpleNamespace(select=lambda *_: [claim], get=lambda *_: None)
+    kube = kube_with(owned_by("Pod", "Database"))
     assert with_data([DATABASE], kube) == [DATABASE]

@@ -114,6 +114,29 @@ def test_a_program_that_crashes_slowly_is_not_ready_until_it_stops_doing_so(lab)
     assert "was restarted" in lab("status").stdout
 
 
+@pytest.mark.long
+@pytest.mark.needs("kubectl")
+def test_a_workload_that_works_only_once_patched_is_not_awaited_before_its_patch(lab):
+    def patch(mode):
+        return {"type": "exec", "command": ["kubectl", "set", "env", "deployment/app", f"MODE={mode}"]}
+
+    for edit in ("first", "second"):
+        step = lab.manifest(
+            "app", f"test $MODE = on && {STAY} # {edit}", env=[{"name": "MODE", "value": "off"}]
+        )
+        lab.write(step, patch("on"), wait=True)
+        lab("up")
+        lab("plan", "--detailed-exitcode")
+    lab("stop")
+    lab("up")
+    lab("status")
+    lab("fault", "stop", "dev/default/deployment/app")
+    lab("fault", "restore", "--all")
+    lab("status")
+    lab.write(step, patch("wrong"), wait=True)
+    lab("up", check=6)
+
+
 def test_a_step_can_opt_out_and_a_second_up_does_not_pass_what_the_first_failed(lab):
     crashing = lab.manifest("app", "echo BOOT FAILED")
     lab.write(crashing)

@@ -46,7 +46,7 @@ from forge.stack.template import Scope
 _CONFLICT = "Apply failed with"
 _NOT_ADOPTED = "cannot be imported"
 _NOT_PATCHED = "cannot patch"
-_REPAIRED = (_CONFLICT, _NOT_ADOPTED, _NOT_PATCHED, WEBHOOK_DOWN)
+_REPAIRED = (_CONFLICT, _NOT_ADOPTED, _NOT_PATCHED, WEBHOOK_DOWN, "error occurred:", "errors occurred:")
 _RECOVERY = {
     "pending-install": "uninstalled",
     "uninstalling": "uninstalled",

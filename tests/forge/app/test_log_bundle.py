@@ -2,16 +2,18 @@
 
 from dataclasses import replace
 from functools import partial
-from types import SimpleNamespace
 
 import pytest
 
 from forge.app.logs import bundle
 from forge.app.logs.bundle import export_logs, workload_logs
-from forge.errors import OperationFailed
-from forge.plan.resources import Driver
+from forge.plan.objects import ObjectRef
+from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Key, Owner, Recorded, RecordPhase
 from forge.state.model import State
+from tests.forge.kit import fake_clusters
+from tests.forge.kit.fake_adapters import FakeAdapters
+from tests.forge.kit.fake_kube_api import FakeCluster, kube_with, manifest
 from tests.forge.kit.fake_lab import FakeLab, file
 
 pytestmark = pytest.mark.usefixtures("brief_uptime")
@@ -58,10 +60,8 @@ def test_a_pods_log_is_masked_before_a_fault_removes_the_pod_and_its_secrets(tmp
         "status": {"containerStatuses": [{"name": "app"}]},
     }
 
-    def select(resource, _namespace, **_):
-        return [pod] if resource == "pods" else []
-
-    kube = SimpleNamespace(select=select, find=select, pod_log=lambda *_, **__: ["got canary"])
+    kube = kube_with(manifest("v1", "Pod", "shop", "web-1") | pod)
+    kube.cluster.logs["shop", "web-1"] = ["got canary"]
     monkeypatch.setattr(bundle.Adapters, "kube", lambda *_: kube)
     lab = FakeLab(tmp_path)
     lab.write(file("name: a"))
@@ -74,12 +74,25 @@ def test_a_pods_log_is_masked_before_a_fault_removes_the_pod_and_its_secrets(tmp
     assert files["removed/east/shop/web-1/app.log"] == "got ***"
 
 
-def test_only_the_labs_namespaces_are_exported_from_an_existing_cluster():
-    kube = SimpleNamespace(find=lambda *_: [{"metadata": {"name": name}} for name in ("shop", "theirs")])
-    adapters = SimpleNamespace(clusters=SimpleNamespace(driver=Driver), kube=lambda _: kube)
-    state = SimpleNamespace(used_namespaces=lambda _: ["shop"])
-    assert bundle._namespaces(adapters, state, "existing") == ["shop"]
-    assert bundle._namespaces(adapters, state, "kind") == ["shop", "theirs"]
+def adapters_of(folder, driver, api):
+    lab = FakeLab(folder)
+    lab.write(file())
+    cluster = fake_clusters.FakeCluster(ClusterResource("dev", "lab-dev", driver), api.uid, None, "")
+    return FakeAdapters(lab.lab, fake_clusters.Fleet({"lab-dev": cluster}), {api.uid: api})
+
+
+@pytest.mark.parametrize(
+    ("driver", "exported"), [(Driver.EXISTING, {"shop"}), (Driver.KIND, {"shop", "theirs"})]
+)
+def test_only_the_labs_namespaces_are_exported_from_an_existing_cluster(tmp_path, driver, exported):
+    names = {"shop", "theirs"}
+    api = kube_with(*(manifest("v1", "Namespace", "", name) for name in names)).cluster
+    key = Key("step", "dev/app/01-manifest")
+    record = Recorded(key, RecordPhase.CREATED, objects=(ObjectRef("v1", "ConfigMap", "shop", "a"),))
+    state = State(Owner("", ""), resources={key: record})
+    assert (
+        names.intersection(bundle._namespaces(adapters_of(tmp_path, driver, api), state, "dev")) == exported
+    )
 
 
 @pytest.mark.parametrize(
@@ -90,15 +103,14 @@ def test_only_the_labs_namespaces_are_exported_from_an_existing_cluster():
         (RecordPhase.CREATING, False, True),
     ],
 )
-def test_a_kubelets_log_is_left_out_if_its_clusters_secrets_cannot_be_read(phase, has_steps, is_exported):
-    def unreachable(_):
-        raise OperationFailed("FG0706", "cannot access the cluster")
-
-    logs = {"dev/serial.log": "", "dev/kubelet.log": ""}
-    clusters = SimpleNamespace(driver=lambda _: Driver.KIND, node_logs=lambda *_: logs)
+def test_a_kubelets_log_is_left_out_if_its_clusters_secrets_cannot_be_read(
+    tmp_path, phase, has_steps, is_exported
+):
+    adapters = adapters_of(tmp_path, Driver.KIND, FakeCluster(down=True))
+    logs = ("main/serial.log", "main/kubelet.log")
     keys = [Key("cluster", "dev"), *([Key("step", "dev/app/01-helm")] if has_steps else [])]
     state = State(Owner("", ""), resources={key: Recorded(key, phase) for key in keys})
     found = bundle.LogBundle()
     with found.part("dev"):
-        bundle._collect_cluster(found, SimpleNamespace(clusters=clusters, kube=unreachable), state, "dev", 1)
+        bundle._collect_cluster(found, adapters, state, "dev", 1)
     assert [f"nodes/{name}" in found.files for name in logs] == [True, is_exported]

@@ -14,12 +14,13 @@ from forge.spec.redaction.origins import KnownValues
 from forge.stack.service_env import secret_path
 from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import Machine
+from tests.forge.kit.fake_kube_api import kube_with, manifest
 from tests.forge.kit.fake_lab import HEAD, FakeLab, file
 
 
-def secrets_in(**objects):
+def secrets_in(kind, content):
     known = KnownValues()
-    kube = SimpleNamespace(select=lambda resource, _namespace, **_: objects.get(resource, []))
+    kube = kube_with(manifest("v1", kind, "shop", "one") | content)
     add_cluster_secrets(known, kube, ["shop"])
     return known.secret
 
@@ -29,7 +30,7 @@ def secrets_in(**objects):
 )
 def test_which_entries_of_a_secret_are_secret(entry, is_secret):
     secret = {"data": {entry: base64.b64encode(b"canary").decode()}}
-    assert (b"canary" in secrets_in(secrets=[secret])) is is_secret
+    assert (b"canary" in secrets_in("Secret", secret)) is is_secret
 
 
 @pytest.mark.parametrize("group", ["containers", "initContainers"])
@@ -43,7 +44,7 @@ def test_which_entries_of_a_secret_are_secret(entry, is_secret):
 )
 def test_a_password_of_any_container_is_secret(group, given):
     pod = {"spec": {"containers": [], group: [{"image": "app:1", **given}]}}
-    assert b"canary" in secrets_in(pods=[pod])
+    assert b"canary" in secrets_in("Pod", pod)
 
 
 def test_a_generated_secret_may_be_missing_but_not_unreadable(tmp_path, monkeypatch):

@@ -203,6 +203,9 @@ class FakeClusters:
         """Like an engine's `exec`, these pass on stdin and no variable."""
         return tuple(NodeAccess(node, node != "main", ("env", "-i")) for node in ("main", "w1", "w2"))
 
+    def node_logs(self, name: str, tail: int) -> dict[str, str]:
+        return {"main/serial.log": "booted", "main/kubelet.log": "started"}
+
     def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
         self.fleet.began(f"pause_pods {name}")
 

@@ -189,7 +189,6 @@ class FakeKube:
         )
 
     def select(self, resource: str, namespace: str, *, fields: str = "") -> tuple[Object, ...]:
-        assert not fields or fields.startswith("type!="), "the only field selector that this fake knows"
         self._reach()
         known = self.cluster.index.resolve(resource)
         if known is None:
@@ -199,7 +198,7 @@ class FakeKube:
             for key, found in self.cluster.objects.items()
             if key[:2] == (known.api_version, known.kind)
             and namespace in ("", key[2])
-            and fields != f"type!={found.get('type')}"
+            and all(_has_field(found, term) for term in fields.split(",") if term)
         )
 
     def job_changes(self, namespace: str, cancel):
@@ -304,6 +303,28 @@ class FakeKube:
 def kube_opener(clusters: Mapping[str, FakeCluster]) -> Callable[[str], FakeKube]:
     """The KubeOpener over clusters by name."""
     return lambda name: FakeKube(clusters[name], name)
+
+
+def kube_with(*objects: Object) -> FakeKube:
+    """The adapter of a new cluster that holds these objects."""
+    cluster = FakeCluster()
+    for one in objects:
+        cluster.put(one)
+    return FakeKube(cluster)
+
+
+def manifest(api_version: str, kind: str, namespace: str, name: str, **metadata: Any) -> Object:
+    made = _object(api_version, kind, namespace, name, {})
+    made["metadata"] |= metadata
+    return made
+
+
+def _has_field(thing: Any, term: str) -> bool:
+    """Match one term of a field selector: `a.b=c` or `a.b!=c`."""
+    path, _, value = term.partition("=")
+    for name in path.removesuffix("!").split("."):
+        thing = thing.get(name, {})
+    return (thing == value) != path.endswith("!")
 
 
 def _object(api_version: str, kind: str, namespace: str, name: str, rest: Mapping[str, Any]) -> Object:

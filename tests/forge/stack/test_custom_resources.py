@@ -1,11 +1,10 @@
 """A custom resource is judged by the conventions of kstatus, and is ready only on evidence."""
 
 import pytest
-import yaml
 
 from forge.plan.patience import Clock, Decision, Expectation, decide
 from forge.stack.conditions import parse_condition
-from forge.stack.custom_resources import is_custom, judge_resource
+from forge.stack.custom_resources import AwaitedState, is_custom, judge_resource
 from tests.forge.kit.operands import database
 
 
@@ -74,18 +73,53 @@ def test_an_operator_that_has_just_come_up_gets_time_to_mend_a_failure(now, deci
 @pytest.mark.parametrize(
     "place", [lambda status: status, lambda status: {"parents": [status]}], ids=["its own", "by parent"]
 )
-def test_the_suggested_step_judges_the_conditions(place):
-    refused = database("db") | {"status": place(having(Accepted="True", Programmed="False"))}
-    working = database("db") | {"status": place(having(Accepted="True", Programmed="True"))}
-    remark = judge_resource(refused).remark
-    assert "Programmed is False" in remark
-    step = yaml.safe_load(remark.partition("such as ")[2])
-    assert step["resource"] == "database.example.test/db"
-    states = [
-        judge_resource(one, lambda _: [parse_condition(step["condition"])]).state
-        for one in (refused, working)
-    ]
-    assert states == ["not judged", "ready"]
+def test_every_condition_is_named_and_none_is_recommended(place):
+    status = having(NotReady="True", Programmed="False")
+    status["conditions"][0]["message"] = "unsupported version"
+    remark = judge_resource(database("db") | {"status": place(status) | {"phase": "New"}}).remark
+    assert remark == (
+        "not judged: it has no Ready condition; NotReady is True (unsupported version); Programmed is False; "
+        "its phase is New; add a `wait` step that says what ready means"
+    )
+
+
+BY_PARENT = 'jsonpath={.status.parents[0].conditions[?(@.type=="Accepted")].status}=True'
+
+
+@pytest.mark.parametrize(
+    ("condition", "status", "if_lasting", "otherwise"),
+    [
+        ("Programmed", having(Programmed="True"), "ready", "ready"),
+        ("Programmed", having(Programmed="False"), "not ready", "not judged"),
+        ("Programmed", true_at(Programmed=1), "not ready", "not judged"),
+        ("Programmed", None, "not ready", "not judged"),
+        ("Programmed", having(Programmed="False", Ready="True"), "not ready", "ready"),
+        ("Programmed", having(Programmed="True", Ready="False"), "not ready", "not ready"),
+        ("Programmed", having(Programmed="True", Stalled="True"), "failed", "failed"),
+        ("example.test/app-ready", having(**{"example.test/app-ready": "True"}), "ready", "ready"),
+        (BY_PARENT, {"parents": [true_at(Accepted=2, Other=1)]}, "ready", "ready"),
+        (BY_PARENT, {"parents": [true_at(Accepted=1, Other=2)]}, "not ready", "not judged"),
+        ("jsonpath={.metadata.generation}=2", None, "not judged", "not judged"),
+    ],
+    ids=str,
+)
+def test_a_status_beside_a_wait_step(condition, status, if_lasting, otherwise):
+    resource = database("db") | {"metadata": {"name": "db", "generation": 2}, "status": status}
+    states = [AwaitedState(parse_condition(condition), is_lasting) for is_lasting in (True, False)]
+    assert [judge_resource(resource, state).state for state in states] == [if_lasting, otherwise]
+
+
+@pytest.mark.parametrize(
+    ("path", "seen", "is_met"),
+    [(".status.size", 2, True), (".status.size", 1, False), (".spec.size", 1, True)],
+)
+def test_a_value_in_an_older_status_proves_nothing(path, seen, is_met):
+    resource = {
+        "metadata": {"generation": 2},
+        "spec": {"size": 3},
+        "status": {"size": 3, "observedGeneration": seen},
+    }
+    assert AwaitedState(parse_condition(f"jsonpath={{{path}}}=3")).is_met_by(resource) is is_met
 
 
 @pytest.mark.parametrize(

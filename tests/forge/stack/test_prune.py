@@ -1,82 +1,73 @@
 """Pruning deletes what a step has dropped, unless another step or another lab may need it."""
 
-from types import SimpleNamespace
+import json
+from dataclasses import replace
 
 import pytest
 
-from forge.plan.deletion_policy import DOWN, DeletionPolicy
 from forge.plan.interfaces.resource_kind import ApplyIntent
-from forge.plan.objects import FILE, HelmRelease, ObjectRef, StepOutput
+from forge.plan.objects import FILE, ObjectRef, StepOutput
 from forge.plan.ownership import APPLIED_BY, owner_labels
-from forge.plan.values import Key, RecordPhase
-from forge.stack.inventory import identities
+from forge.plan.values import Key, Recorded, RecordPhase
+from forge.stack.cluster_view import ClusterView
 from forge.stack.prune import prune
-from tests.forge.kit.plans import ME, OTHER
+from tests.forge.kit.fake_kube_api import kube_with, manifest
+from tests.forge.kit.plans import OTHER
+from tests.forge.stack.step_lab import OWNER, StepLab
 
-STEP = Key("step", "dev/app/01-manifest")
-NEXT_STEP = Key("step", "dev/app/02-manifest")
+STEP = Key("step", "east/base/01-manifest")
+NEXT_STEP = Key("step", "east/base/02-manifest")
 OTHER_CLUSTERS_STEP = Key("step", "west/app/01-manifest")
 NAMESPACE = ObjectRef("v1", "Namespace", "", "shop")
 CLAIM = ObjectRef("v1", "PersistentVolumeClaim", "shop", "db")
 OUTPUT = StepOutput(FILE, "out")
+DECLARING = "{type: manifest, path: claim.yaml}"
+UNREADABLE = "{type: manifest, path: missing.yaml}"
+CHART = "{type: helm, release: later, chart: repository/later}"
+WRITING = "{type: template-file, source: claim.yaml, target: out}"
 
 
-def fate(
-    dropped,
-    *,
-    owner=ME,
-    applied_by=STEP,
-    declared=(),
-    is_complete=True,
-    later_chart=(),
-    of_other_labs=(),
-    records=(),
-):
-    """Prune one object or file, and return "deleted", "tracked" (still recorded) or "forgotten"."""
-    deleted = []
-    metadata = {
-        "uid": "1",
-        "labels": owner_labels(owner) if owner else {},
-        "annotations": {APPLIED_BY: str(applied_by)},
-    }
-    kube = SimpleNamespace(
-        get=lambda *_: {"metadata": metadata},
-        patch=lambda *_: None,
-        delete=lambda refs, **_: deleted.extend(refs),
-        namespace_contents=lambda *_: of_other_labs,
-    )
-    view = SimpleNamespace(
-        kube=kube,
-        inventory=SimpleNamespace(
-            has=lambda ref: ref.identity in identities(declared), outputs=declared, is_complete=is_complete
-        ),
-        releases_after=lambda _: [HelmRelease("shop", "later")],
-        chart=lambda _: later_chart,
-        charted=lambda _: identities(later_chart or ()),
-    )
-    files = SimpleNamespace(exists=lambda _: True, remove=deleted.append)
-    context = SimpleNamespace(
-        owner=ME,
-        deletions=DeletionPolicy(DOWN),
-        kube=lambda _: kube,
-        files=SimpleNamespace(within=lambda _: files),
-        records=lambda: {record.key: record for record in records},
-        progress=print,
-        cancel=None,
-    )
-    kept = prune(STEP, dropped, SimpleNamespace(cluster="dev"), view, context)
-    if deleted:
+class ViewWithChart(ClusterView):
+    """Has the objects of every chart without helm; None if they cannot be rendered."""
+
+    in_chart = ()
+
+    def chart(self, release):
+        return self.in_chart and [manifest(*ref.address) for ref in self.in_chart]
+
+
+@pytest.fixture
+def fate(tmp_path):
+    def fate(dropped, *, owner=OWNER, applied_by=STEP, then=CHART, later_chart=(), tenant=OWNER, records=()):
+        """Prune one object or file, and return "deleted", "tracked" (still recorded) or "forgotten"."""
+        marks = {"labels": owner_labels(owner) if owner else {}, "annotations": {APPLIED_BY: str(applied_by)}}
+        kube = kube_with(
+            manifest("v1", "ConfigMap", "shop", "tenant", labels=owner_labels(tenant)),
+            *(manifest(*ref.address, **marks) for ref in dropped.objects),
+        )
+        lab = StepLab(tmp_path, lambda _: kube)
+        lab.write("empty.yaml", "")
+        lab.write("claim.yaml", json.dumps(manifest(*CLAIM.address)))
+        lab.write(OUTPUT.name, "written")
+        step = lab.settled(lab.spec("{type: manifest, path: empty.yaml}", then), STEP).resource
+        view = ViewWithChart(step, lab, kube, {}, lab.cancel)
+        view.in_chart = later_chart
+        context = replace(lab.site(), records=lambda: {record.key: record for record in records})
+        kept = prune(STEP, dropped, step, view, context)
+        if lab.files.exists(OUTPUT.name) and all(kube.get(*ref.address) for ref in dropped.objects):
+            return "tracked" if kept else "forgotten"
         assert kept is None
         return "deleted"
-    return "tracked" if kept else "forgotten"
+
+    return fate
 
 
 @pytest.mark.parametrize(
     ("ref", "situation", "expected"),
     [
         pytest.param(CLAIM, {}, "deleted", id="nothing declares it"),
-        pytest.param(CLAIM, {"declared": [CLAIM]}, "tracked", id="another step declares it"),
-        pytest.param(CLAIM, {"is_complete": False}, "tracked", id="a step cannot be rendered yet"),
+        pytest.param(CLAIM, {"then": DECLARING}, "tracked", id="another step declares it"),
+        pytest.param(CLAIM, {"then": UNREADABLE}, "tracked", id="a step cannot be rendered yet"),
         pytest.param(CLAIM, {"later_chart": [CLAIM]}, "tracked", id="a later chart has it"),
         pytest.param(CLAIM, {"later_chart": [NAMESPACE]}, "deleted", id="a later chart lacks it"),
         pytest.param(CLAIM, {"later_chart": None}, "tracked", id="a later chart cannot be rendered yet"),
@@ -84,25 +75,25 @@ def fate(
         pytest.param(CLAIM, {"owner": OTHER}, "forgotten", id="another lab's"),
         pytest.param(CLAIM, {"owner": None}, "forgotten", id="the user's"),
         pytest.param(NAMESPACE, {}, "deleted", id="a namespace that only this lab uses"),
-        pytest.param(NAMESPACE, {"of_other_labs": [CLAIM]}, "forgotten", id="a shared namespace"),
+        pytest.param(NAMESPACE, {"tenant": OTHER}, "forgotten", id="a shared namespace"),
     ],
 )
-def test_a_dropped_object(ref, situation, expected):
-    assert fate(ApplyIntent("dev", (ref,)), **situation) == expected
+def test_a_dropped_object(fate, ref, situation, expected):
+    assert fate(ApplyIntent("east", (ref,)), **situation) == expected
 
 
 @pytest.mark.parametrize(
-    ("recorded_by", "phase", "declared", "expected"),
+    ("recorded_by", "phase", "then", "expected"),
     [
-        (STEP, RecordPhase.CREATED, [], "deleted"),
-        (STEP, RecordPhase.CREATED, [OUTPUT], "tracked"),
-        (NEXT_STEP, RecordPhase.CREATED, [], "forgotten"),
-        (NEXT_STEP, RecordPhase.REMOVING, [], "deleted"),
-        (OTHER_CLUSTERS_STEP, RecordPhase.CREATED, [], "forgotten"),
+        (STEP, RecordPhase.CREATED, CHART, "deleted"),
+        (STEP, RecordPhase.CREATED, WRITING, "tracked"),
+        (NEXT_STEP, RecordPhase.CREATED, CHART, "forgotten"),
+        (NEXT_STEP, RecordPhase.REMOVING, CHART, "deleted"),
+        (OTHER_CLUSTERS_STEP, RecordPhase.CREATED, CHART, "forgotten"),
     ],
     ids=str,
 )
-def test_a_dropped_file(recorded_by, phase, declared, expected):
-    record = SimpleNamespace(key=recorded_by, phase=phase, outputs=[OUTPUT])
-    dropped = ApplyIntent("dev", (), (), (OUTPUT,))
-    assert fate(dropped, declared=declared, records=[record]) == expected
+def test_a_dropped_file(fate, recorded_by, phase, then, expected):
+    record = Recorded(recorded_by, phase, outputs=(OUTPUT,))
+    dropped = ApplyIntent("east", (), (), (OUTPUT,))
+    assert fate(dropped, then=then, records=[record]) == expected

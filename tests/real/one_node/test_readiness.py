@@ -64,6 +64,23 @@ def write_objects(lab, *objects, then=()):
     lab.put("objects.json", operands.listed(*objects))
 
 
+@pytest.mark.long
+def test_a_bare_pod_on_an_earlier_build_is_not_called_healthy(kind_workload):
+    lab = kind_workload
+    container = {
+        "name": "app",
+        "image": f"{lab.name}/app:dev",
+        "command": ["python3", "-c", "import time; time.sleep(9999)"],
+    }
+    spec = {"containers": [container], "terminationGracePeriodSeconds": 0}
+    write_objects(lab, {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "bare"}, "spec": spec})
+    lab.forge("up", "--wait")
+    assert "not judged" not in lab.forge("status").stdout
+    lab.put("app/src/main.py", SOURCE.replace("MISTAKE", "# for the bare pod"))
+    lab.forge("up")
+    assert "not judged: it runs an earlier build" in lab.forge("status").stdout
+
+
 def test_a_ttl_changes_nothing_about_a_job(kind_workload):
     lab = kind_workload
     write_objects(lab, operands.job("brief", "exit 1", backoffLimit=0, ttlSecondsAfterFinished=0))

@@ -1,7 +1,6 @@
 """What `start` does to the nodes of a cluster that booted long ago, and whose API has missed a read."""
 
 import threading
-from types import SimpleNamespace
 
 import pytest
 
@@ -10,7 +9,9 @@ from forge.host.clusters.kind import driver
 from forge.host.clusters.kind.boot import NodeBoot
 from forge.host.clusters.kind.nodes import Node
 from forge.host.clusters.state_files import ClusterDirectory
+from forge.host.clusters.targets import ClusterTarget
 from forge.plan.resources import ClusterResource, Driver
+from forge.plan.values import Key
 
 
 class BusyApi:
@@ -44,7 +45,14 @@ def test_a_cluster(tmp_path, monkeypatch, state, silence_s, actions):
     monkeypatch.setattr(driver, "ClusterApi", BusyApi)
     monkeypatch.setattr(driver.restart, "release_stale_leases", lambda *_: True)
     monkeypatch.setattr(driver.KindClusters, "_refresh_kubeconfig", lambda *_: None)
-    target = SimpleNamespace(full_name="lab-dev", folder=ClusterDirectory(tmp_path, "dev"))
+    target = ClusterTarget(
+        Key("cluster", "dev"),
+        "lab-dev",
+        Driver.KIND,
+        ClusterDirectory(tmp_path, "dev"),
+        None,
+        is_recorded=True,
+    )
 
     wanted = ClusterResource("dev", "lab-dev", Driver.KIND)
     driver.KindClusters(tmp_path, None).start(target, wanted, print, threading.Event())
