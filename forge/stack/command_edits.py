@@ -58,10 +58,9 @@ def awaiting_edits(
         edited_at |= {edit.ref.uid: record.at for edit in record.edits}
     uids = set()
     for record in planned:
-        if record.key not in now or now[record.key].at != record.at:
-            continue  # it has run
+        is_to_run = record.key in steps and record.key in now and now[record.key].at == record.at
         for edit in record.edits:
-            if record.key in steps or edited_at[edit.ref.uid] == record.at:
+            if is_to_run or edited_at.get(edit.ref.uid, 0.0) <= record.at:
                 uids.add(edit.ref.uid)
     return uids
 
