@@ -101,9 +101,14 @@ spec:
       description: every step there is
       after: []
       steps:
-        - {type: url, url: "https://x/{{ cluster.properties.region }}", sha256: "@SHA@", retries: 2, timeout: 1m, when: "{{ cluster.name }} == east"}
-        - {type: manifest, path: .forge/a.yaml, ignoreDifferences: [{group: apps, kind: Deployment, namespace: n, name: d, jsonPointers: [/spec/replicas]}]}
-        - {type: kustomize, path: .forge/k}
+        - {type: url, images: [], patches: [], url: "https://x/{{ cluster.properties.region }}", sha256: "@SHA@", retries: 2, timeout: 1m, when: "{{ cluster.name }} == east"}
+        - {type: manifest, path: .forge/a.yaml, images: [], patches: [], ignoreDifferences: [{group: apps, kind: Deployment, namespace: n, name: d, jsonPointers: [/spec/replicas]}]}
+        - type: kustomize
+          path: .forge/k
+          images: [{name: a, newName: b, newTag: c, digest: "sha256:@SHA@"}]
+          patches:
+            - {path: .forge/p.yaml, options: {allowNameChange: true, allowKindChange: true}}
+            - {patch: "[]", target: {group: apps, version: v1, kind: Deployment, name: d, namespace: n, labelSelector: a=b, annotationSelector: c=d}}
         - {type: helm, release: r, chart: charts/x, repo: "https://x.test", wait: true, plainHttp: true, skipCrds: true, valuesFiles: [v.yaml], version: "1", namespace: n, values: {a: {b: [1, "{{ stack.name }}", null]}}}
         - {type: deployment, replicas: 2, name: d, image: i, namespace: n, args: [x], labels: {a: b}, annotations: {a: b c}}
         - {type: service, name: d, port: 80, namespace: n, labels: {a: b}, annotations: {a: b c}}
@@ -116,7 +121,7 @@ spec:
         - {type: metallb-auto-pool, name: pool}
         - {type: core-dns-forward, zone: lab.test, upstreams: ["10.0.0.2:53"]}
         - {type: capture, resource: svc/d, namespace: n, jsonpath: "{.spec.clusterIP}", key: ip, secret: true, timeout: 30s, interval: 1s}
-        - {type: template-manifest, path: .forge/t.yaml}
+        - {type: template-manifest, path: .forge/t.yaml, images: [], patches: []}
         - {type: template-file, source: .forge/t, target: .forge/o}
         - {type: configmap, name: c, labels: {a: b}, annotations: {a: b c}, namespace: n, data: {k: "{{ network.pool }}"}, files: {f: .forge/f}}
         - {type: secret, name: s, labels: {a: b}, annotations: {a: b c}, namespace: n, secretType: Opaque, overwrite: true, data: {k: v}, files: {f: .forge/f}, secrets: {key: key}}

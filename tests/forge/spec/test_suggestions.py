@@ -28,6 +28,8 @@ def test_known_keys_are_found_through_lists_mappings_and_step_types() -> None:
     assert keys_at(("spec", "stacks", "any", "steps", 0, "steps", 1), "manifest") == [
         "awaitReady",
         "ignoreDifferences",
+        "images",
+        "patches",
         "path",
         "retries",
         "timeout",

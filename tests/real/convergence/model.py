@@ -99,9 +99,10 @@ NOT_VARIED = {
     "exec": ("secrets", "stdin", "nodes", "unless", "undo", "capture", "secret", "reads", "writes"),
     "capture": ("secret",),
     "wait": ("selector",),
+    **dict.fromkeys(("manifest", "template-manifest", "kustomize", "url"), ("images", "patches")),
     **dict.fromkeys(("configmap", "secret", "deployment", "service"), ("labels", "annotations")),
 }
-"""Fields that tests/forge/app/test_exec.py, test_late_cluster.py and test_hub_spoke_kind.py cover instead."""
+"""Fields that test_exec.py, test_overlay.py, test_late_cluster.py and test_hub_spoke_kind.py cover instead."""
 PROPERTIES = {"few": ["d"], "many": ["d", "e"]}
 
 
