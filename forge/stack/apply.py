@@ -27,9 +27,9 @@ from forge.stack.handover import with_metadata
 from forge.stack.helm.handover import take_from_chart
 from forge.stack.ignored_fields import DriftCheckedStep, may_have_placeholders
 from forge.stack.inputs import File, StepInput
+from forge.stack.kustomized import build_kustomized, unused_images
 from forge.stack.manifests import ManifestDocument, read
 from forge.stack.other_labs import other_lab, taken
-from forge.stack.overlay import build_overlay, unused_images
 from forge.stack.recreate import delete_for_recreation
 from forge.stack.step import StepSources
 from forge.stack.string_data import data_claim, with_data_only, without_quoted_secrets
@@ -69,10 +69,10 @@ class ManifestFilesStep(ApplyStep):
     def manifests(self, sources: StepSources) -> Iterable[tuple[str, bytes]]:
         """Each manifest's name in errors, and its content before `images` and `patches`."""
 
-    def overlaid(self, sources: StepSources) -> bytes:
+    def kustomized(self, sources: StepSources) -> bytes:
         """Its objects after `images` and `patches`."""
         objects = [one.object for one in read(self.manifests(sources))]
-        return build_overlay(objects, self.images, self.patches, sources)
+        return build_kustomized(objects, self.images, self.patches, sources)
 
     def inputs(self) -> Iterable[StepInput]:
         for index, patch in enumerate(self.patches):
@@ -96,7 +96,7 @@ class ManifestFilesStep(ApplyStep):
 
     def _final_manifests(self, sources: StepSources) -> Iterable[tuple[str, bytes]]:
         if self.images or self.patches:
-            return [("the result of `images` and `patches`", self.overlaid(sources))]
+            return [("the result of `images` and `patches`", self.kustomized(sources))]
         return self.manifests(sources)
 
 

@@ -15,8 +15,8 @@ from forge.stack.apply import ManifestFilesStep
 from forge.stack.commands import command_failed
 from forge.stack.directories import list_files
 from forge.stack.inputs import StepInput
+from forge.stack.kustomized import build_kustomized
 from forge.stack.manifests import KUSTOMIZATION_FILES
-from forge.stack.overlay import build_overlay
 from forge.stack.step import StepSources
 from forge.stack.template import Scope
 
@@ -48,9 +48,9 @@ class KustomizeStep(ManifestFilesStep):
             raise command_failed(sources.name, "kubectl kustomize", result.exit_code, result.lines)
         yield f"{self.path} (built)", result.output
 
-    def overlaid(self, sources: StepSources) -> bytes:
+    def kustomized(self, sources: StepSources) -> bytes:
         """Build on the folder itself, so that a patch may use an object's name from before `namePrefix`."""
-        return build_overlay(sources.files.path(self.path), self.images, self.patches, sources)
+        return build_kustomized(sources.files.path(self.path), self.images, self.patches, sources)
 
     def may_install_cni(self) -> bool:
         return True

@@ -102,7 +102,7 @@ NOT_VARIED = {
     **dict.fromkeys(("manifest", "template-manifest", "kustomize", "url"), ("images", "patches")),
     **dict.fromkeys(("configmap", "secret", "deployment", "service"), ("labels", "annotations")),
 }
-"""Fields that test_exec.py, test_overlay.py, test_late_cluster.py and test_hub_spoke_kind.py cover instead."""
+"""Fields that test_exec.py, test_kustomized.py, test_late_cluster.py and test_hub_spoke_kind.py cover instead."""
 PROPERTIES = {"few": ["d"], "many": ["d", "e"]}
 
 

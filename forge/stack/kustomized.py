@@ -1,4 +1,4 @@
-"""Apply a step's `images` and `patches` with `kubectl kustomize`, in an overlay outside the user's folder."""
+"""Apply a step's `images` and `patches` with `kubectl kustomize`, outside the user's folder."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _QUOTED_CONTENT = re.compile(r"(node contents:|in object |invalid map key:|map\[
 """From here on, an error of kustomize's quotes an object or a patch, which may be a Secret's."""
 
 
-def build_overlay(
+def build_kustomized(
     base: Path | Sequence[Object],
     images: Iterable[ImageOverride],
     patches: Iterable[Patch],
