@@ -11,7 +11,7 @@ from edge.config.load import parse
 from edge.config.values import split_address
 from grid.contract import inference
 from grid.reconcile.settings import read_settings
-from tests.grid.kit.chart_sites import admin
+from tests.grid.kit.chart_sites import admin, render
 from tests.kit import release
 from tests.kit.guides import ROOT
 from tests.real.charts import of_kind, pod_environment, rendered
@@ -286,3 +286,20 @@ def test_an_old_edge_upgrades_to_shared_keys_on_lasting_volumes(cluster):
     assert files == [f"{volume}/api-keys.json", f"{volume}/usage.db"]
     assert config["filter_chains"][0]["filters"][-3]["spend_path"] == "/v1/spend"
     assert config["store"] == store | {"keys_import_file": "/etc/praxis/keys/api-keys.json"}
+
+
+def test_every_object_names_its_namespace(tmp_path):
+    """Or `helm template | kubectl apply` would put it in kubectl's."""
+    admin(tmp_path, "init east")
+    on = {"enabled": True}
+    monitored = {"serviceMonitor": on, "prometheusRule": on}
+    values = {"operator": monitored, "edge": monitored | {"autoscaling": on}, "certManager": on}
+    objects = render(tmp_path, "east", values)
+    without = {kind for (kind, _), each in objects.items() if "namespace" not in each["metadata"]}
+    assert without == {
+        "ClusterRole",
+        "ClusterRoleBinding",
+        "CustomResourceDefinition",
+        "GridNetwork",
+        "GridSite",
+    }

@@ -5,7 +5,7 @@
 {{- if lt (int $scaling.maxReplicas) (int .Values.replicas) }}{{ fail "autoscaling.maxReplicas must be at least replicas" }}{{ end }}
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
-metadata: {name: {{ include "gateway.name" . | quote }}}
+metadata: {name: {{ include "gateway.name" . | quote }}, namespace: {{ quote $.Release.Namespace }}}
 spec:
   scaleTargetRef: {apiVersion: apps/v1, kind: {{ include "gateway.kind" . }}, name: {{ include "gateway.name" . | quote }}}
   minReplicas: {{ .Values.replicas }}

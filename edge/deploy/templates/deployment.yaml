@@ -9,7 +9,7 @@
 {{- range .Values.credentialSecrets }}{{ $_ := set $secrets (print "credentials/" .) . }}{{ end }}
 apiVersion: apps/v1
 kind: {{ include "gateway.kind" . }}
-metadata: {name: {{ quote $name }}}
+metadata: {name: {{ quote $name }}, namespace: {{ quote $.Release.Namespace }}}
 spec:
   {{- if not (.Values.autoscaling).enabled }}
   replicas: {{ .Values.replicas }}
@@ -128,7 +128,7 @@ spec:
 {{- include "praxis.customize" (dict "Values" .Values "deployment" $deployment) }}
 apiVersion: v1
 kind: ConfigMap
-metadata: {name: {{ quote $name }}}
+metadata: {name: {{ quote $name }}, namespace: {{ quote $.Release.Namespace }}}
 data:
   praxis.yaml: | {{- include "gateway.praxis" . | nindent 4 }}
 ---
@@ -136,7 +136,7 @@ data:
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata: {name: {{ quote $name }}}
+metadata: {name: {{ quote $name }}, namespace: {{ quote $.Release.Namespace }}}
 spec:
   maxUnavailable: 1
   selector: {matchLabels: {grid.praxis-proxy.io/gateway: {{ quote $name }}}}

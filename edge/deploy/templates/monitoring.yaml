@@ -3,6 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: "{{ include "gateway.name" . }}-metrics"
+  namespace: {{ quote $.Release.Namespace }}
   labels: {grid.praxis-proxy.io/metrics: "{{ include "gateway.name" . }}"}
 spec:
   clusterIP: None
@@ -13,6 +14,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: "{{ include "gateway.name" . }}"
+  namespace: {{ quote $.Release.Namespace }}
   labels: {{ toJson .Values.serviceMonitor.labels }}
 spec:
   selector: {matchLabels: {grid.praxis-proxy.io/metrics: "{{ include "gateway.name" . }}"}}

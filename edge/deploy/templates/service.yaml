@@ -3,6 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ include "gateway.name" . | quote }}
+  namespace: {{ quote $.Release.Namespace }}
   annotations: {{ toJson .Values.service.annotations }}
 spec:
   type: {{ .Values.service.type | default ($consumer | ternary "ClusterIP" "LoadBalancer") }}
@@ -18,7 +19,7 @@ spec:
 # Its own Service, so that a public load balancer does not get the port.
 apiVersion: v1
 kind: Service
-metadata: {name: "{{ include "gateway.name" . }}-status"}
+metadata: {name: "{{ include "gateway.name" . }}-status", namespace: {{ quote $.Release.Namespace }}}
 spec:
   # An unready gateway still has spend and a reason to report.
   publishNotReadyAddresses: true
@@ -28,7 +29,7 @@ spec:
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata: {name: {{ include "gateway.name" . | quote }}}
+metadata: {name: {{ include "gateway.name" . | quote }}, namespace: {{ quote $.Release.Namespace }}}
 spec:
   podSelector: {matchLabels: {grid.praxis-proxy.io/gateway: {{ include "gateway.name" . | quote }}}}
   policyTypes: [Ingress]

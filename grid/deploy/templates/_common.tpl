@@ -65,6 +65,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ quote .name }}
+  namespace: {{ quote .root.Release.Namespace }}
   labels: {{ toJson ($values.labels | default .root.Values.serviceMonitor.labels) }}
 spec: {{- dict "groups" $groups | toYaml | nindent 2 }}
 {{- end }}

@@ -3,6 +3,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: "grid-operator-metrics"
+  namespace: {{ quote $.Release.Namespace }}
   labels: {grid.praxis-proxy.io/metrics: "grid-operator"}
 spec:
   clusterIP: None
@@ -13,6 +14,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: "grid-operator"
+  namespace: {{ quote $.Release.Namespace }}
   labels: {{ toJson .Values.serviceMonitor.labels }}
 spec:
   selector: {matchLabels: {grid.praxis-proxy.io/metrics: "grid-operator"}}

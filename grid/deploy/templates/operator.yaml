@@ -28,12 +28,12 @@
 ---
 apiVersion: v1
 kind: ConfigMap
-metadata: {name: grid-operator-env}
+metadata: {name: grid-operator-env, namespace: {{ quote $.Release.Namespace }}}
 data: {{ toJson $env }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata: {name: grid-operator}
+metadata: {name: grid-operator, namespace: {{ quote $.Release.Namespace }}}
 spec:
   maxUnavailable: 1
   selector: {{ toJson $deployment.spec.selector }}

@@ -19,7 +19,7 @@
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata: {name: grid-operator}
+metadata: {name: grid-operator, namespace: {{ quote $.Release.Namespace }}}
 spec:
   podSelector: {matchLabels: {app.kubernetes.io/name: grid-operator}}
   policyTypes: [Ingress]

@@ -8,7 +8,7 @@
 {{- if $secrets }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
-metadata: {name: grid-operator-discovery}
+metadata: {name: grid-operator-discovery, namespace: {{ quote $.Release.Namespace }}}
 rules:
   - apiGroups: [""]
     resources: [secrets]
@@ -17,7 +17,7 @@ rules:
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
-metadata: {name: grid-operator-discovery}
+metadata: {name: grid-operator-discovery, namespace: {{ quote $.Release.Namespace }}}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: grid-operator-discovery}
 subjects:
   - {kind: ServiceAccount, name: grid-operator, namespace: {{ quote .Release.Namespace }}}
