@@ -7,14 +7,18 @@ from __future__ import annotations
 
 import contextlib
 import os
+import sys
 import tempfile
 from pathlib import Path
 
+ACL = "system.posix_acl_access"
 
-def write(path: Path, data: bytes, mode: int, owner: tuple[int, int] | None = None) -> None:
+
+def write(path: Path, data: bytes, mode: int, owner: tuple[int, int] | None = None, acl: bytes = b"") -> None:
     """Replace a file durably, with exactly this mode. Raises OSError, leaving the old content.
 
     owner: the user and group ID to give it, as far as this process may.
+    acl: on Linux, its access control list, as the extended attribute has it.
     """
     descriptor, temporary = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
     try:
@@ -22,9 +26,10 @@ def write(path: Path, data: bytes, mode: int, owner: tuple[int, int] | None = No
             file.write(data)
             file.flush()
             os.fsync(file.fileno())
-        for ids in ((owner[0], -1), (-1, owner[1])) if owner else ():
-            with contextlib.suppress(PermissionError):
-                os.chown(temporary, *ids)
+            if acl and sys.platform == "linux":
+                os.setxattr(file.fileno(), ACL, acl)
+            if owner:
+                give_to(file.fileno(), *owner)
         Path(temporary).chmod(mode)
         Path(temporary).rename(path)
     except BaseException:
@@ -36,3 +41,10 @@ def write(path: Path, data: bytes, mode: int, owner: tuple[int, int] | None = No
         os.fsync(folder)
     finally:
         os.close(folder)
+
+
+def give_to(descriptor: int, user_id: int, group_id: int) -> None:
+    """Set an open file's user and group, each as far as this process may."""
+    for ids in ((user_id, -1), (-1, group_id)):
+        with contextlib.suppress(PermissionError):
+            os.chown(descriptor, *ids)

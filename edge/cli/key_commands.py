@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from edge.cli.output import print_text
 from edge.cli.reports import key_report
+from edge.keys.file_access import reader_at_risk
 from edge.keys.key_store import (
     KeysUnchanged,
     configured_key_file,
@@ -35,11 +36,13 @@ class _Outcome(NamedTuple):
         is_shared: A configuration asks for sharing.
         failure: Why it did not work; empty if it did.
         warnings: What the operator should know although it worked.
+        has_other_secret: Some gateway signs its records with another secret, and so ignores ours.
     """
 
     is_shared: bool
     failure: str = ""
     warnings: tuple[str, ...] = ()
+    has_other_secret: bool = False
 
 
 def edit_keys(args: argparse.Namespace, config: Path) -> int:
@@ -47,6 +50,12 @@ def edit_keys(args: argparse.Namespace, config: Path) -> int:
     file = args.keys_file or configured_key_file(config, os.environ)
     if args.action == "list":
         return print_text(key_report(list_keys(file), time.time(), as_json=args.json, names=read_names(file)))
+    reader = reader_at_risk(file)
+    if reader is not None:
+        raise KeysUnchanged(
+            f"no key was changed, because {reader} could no longer read {file}, and a gateway that runs as "
+            "that would keep the old keys: run this as the gateway's user, or as root"
+        )
     folder = file.absolute().parent
     configs = (
         config,
@@ -59,7 +68,10 @@ def edit_keys(args: argparse.Namespace, config: Path) -> int:
     is_new = awaits_first_sync(file)
     key = create_key(file, args.tenant, expires, args.models)
     sys.stderr.write(f"Added the key's hash to {file}. The key itself cannot be shown again.\n")
-    failure = _share(file, configs, is_new=is_new).failure
+    outcome = _share(file, configs, is_new=is_new)
+    if outcome.has_other_secret:
+        _warn("a gateway with another store.keys_secret_file will not get this key")
+    failure = outcome.failure
     if failure:
         _warn(f"{failure}; other gateways get the key once this one reaches the store")
     if args.models:
@@ -84,6 +96,10 @@ def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> 
     if after.failure:
         advice = "revoke it there too, or repeat this when the store is back"
         sys.stderr.write(f"praxis-edge: {after.failure}, so other gateways still accept the key: {advice}\n")
+        return 1
+    if after.has_other_secret:
+        advice = "give all gateways the same secret, and then delete those records in the store"
+        sys.stderr.write(f"praxis-edge: a gateway with another secret still accepts the key: {advice}\n")
         return 1
     if not after.is_shared and any(may_have_other_edges(each, os.environ) for each in configs):
         _warn("other edges keep accepting the key: revoke it there too, or set store.keys_secret_file")
@@ -111,7 +127,8 @@ async def _sync(plan: StorePlan, file: Path, *, is_new: bool) -> _Outcome:
 
     shared = SharedKeys(plan, file)
     try:
-        return _Outcome(is_shared=True, warnings=tuple(await shared.sync(is_new=is_new)))
+        warnings = tuple(await shared.sync(is_new=is_new))
+        return _Outcome(is_shared=True, warnings=warnings, has_other_secret=shared.has_other_secret)
     except StoreFailure as error:
         return _Outcome(is_shared=True, failure=f"the store cannot be reached ({error.describe()})")
     finally:

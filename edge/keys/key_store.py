@@ -9,7 +9,6 @@ import fcntl
 import hashlib
 import os
 import secrets
-import stat
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -27,11 +26,11 @@ from edge.filters.api_key_auth.key_file import parse_keys, read_revoked, render_
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES, ApiKey, parse_time
 from edge.filters.context import FilterConfigError, SecretReader
 from edge.filters.grid_route.options import Options as RouteOptions
+from edge.keys.file_access import replace_like
 from edge.keys.names import names_file, read_names, render_names
 from edge.store.plan import StoreConfigError, plan_store
 from edge.store.settings import StorePlan
 from forge import durations
-from grid import atomic
 
 
 class KeysUnchanged(Exception):
@@ -196,7 +195,7 @@ def merge_names(file: Path, others: dict[str, str]) -> dict[str, str]:
         return own
     with _editing(file):
         names = others | read_names(file)
-        _replace(names_file(file), render_names(names), like=file)
+        replace_like(names_file(file), render_names(names), like=file)
     return names
 
 
@@ -219,26 +218,17 @@ def _editing(file: Path) -> Iterator[tuple[list[ApiKey], set[str]]]:
             yield keys, revoked
             if revoked != revoked_before:
                 lines = "".join(f"{digest}\n" for digest in sorted(revoked))
-                _replace(revocations_file(target), lines.encode(), like=target)
+                replace_like(revocations_file(target), lines.encode(), like=target)
             kept = [key for key in keys if key.sha256 not in revoked]
             if kept == keys_before:
                 return
             content = render_keys(kept)
             if len(content) > MAX_FILE_BYTES:
                 raise KeysUnchanged(f"{file} would be larger than {MAX_FILE_BYTES} bytes: revoke unused keys")
-            _replace(target, content, like=target)
+            replace_like(target, content, like=target)
         finally:
             os.close(folder)
     except FilterConfigError as unusable:
         raise KeysUnchanged(unusable.why) from None
     except OSError as error:
         raise KeysUnchanged(f"{file} cannot be written: {error.strerror}") from None
-
-
-def _replace(file: Path, content: bytes, like: Path) -> None:
-    """Write with the owner and mode of *like*, as the gateway may run as another user, or else privately."""
-    if like.exists():
-        old = like.stat()
-        atomic.write(file, content, stat.S_IMODE(old.st_mode), (old.st_uid, old.st_gid))
-    else:
-        atomic.write(file, content, 0o600)

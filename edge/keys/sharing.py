@@ -61,6 +61,7 @@ class SharedKeys:
         file: The key file.
         import_file: A read-only key file. Its keys are added only together with the store's revocations.
         revoked: The digests of the revoked keys in the store, even if the file could not be written.
+        has_other_secret: At the last sync, the store had records with another signature.
     """
 
     def __init__(self, plan: StorePlan, file: Path) -> None:
@@ -71,6 +72,7 @@ class SharedKeys:
         import_file = plan.settings.options.keys_import_file
         self.import_file = None if import_file is None else Path(import_file)
         self.revoked: set[bytes] = set()
+        self.has_other_secret = False
         self._secret = plan.settings.keys_secret
         self._key = plan.key("keys")
         self._connection = StoreConnection(plan.settings)
@@ -143,6 +145,7 @@ class SharedKeys:
 
     def _verify(self, records: bytes) -> _Stored:
         stored = _Stored()
+        self.has_other_secret = False
         for line in sorted(records.split(b"\n")):
             signature, _, record = line.partition(b" ")
             kind, _, value = record.partition(b" ")
@@ -150,6 +153,7 @@ class SharedKeys:
                 continue
             if not hmac.compare_digest(signature, self._sign(record)):
                 stored.ignored += 1
+                self.has_other_secret = True
             elif kind == b"revoked":
                 stored.revoked.add(value.decode())
             elif kind == b"name":

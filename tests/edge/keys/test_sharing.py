@@ -85,6 +85,7 @@ async def test_a_record_with_another_signature_grants_nothing(store, difference)
         await gateway.sync(is_new=True)
     for (warning,) in (await gateway.sync(), await gateway.sync(is_new=True)):
         assert "ignoring 1 of the records" in warning
+    assert gateway.has_other_secret
     assert tenants(gateway) == ["alice"]
 
 
@@ -94,6 +95,7 @@ async def test_a_later_releases_records_grant_nothing(store):
     await gateway._send([f"key {limited}", f"invited {json.dumps(BOB)}", f"suspended {json.dumps(BOB)}"])
     (warning,) = await gateway.sync()
     assert ("ignoring 1 of" in warning, tenants(gateway)) == (True, [])
+    assert not gateway.has_other_secret
 
 
 @pytest.mark.parametrize(
