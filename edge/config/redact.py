@@ -1,6 +1,7 @@
 """Redact secrets from a configuration for `praxis-edge -T` and `/config`.
 
-Values are redacted by key name (key hashes, key paths, secret-like names) and by header name. Backend
+Whatever the operator may fill freely is hidden by its position: the strings in request parameters, and the
+values of headers and queries. Our own settings are hidden by name, such as key hashes and key paths. Backend
 credentials never appear in the configuration, which holds only their paths.
 """
 
@@ -11,38 +12,38 @@ from collections.abc import Mapping
 
 REDACTED = "[REDACTED]"
 _SECRET_KEY = re.compile(r"(^|_)(api_key|key_path|password|secret|secret_file|sha256|token|database_url)$")
-_SECRET_HEADER = re.compile(r"authorization|cookie|token|secret|api-?key|password", re.IGNORECASE)
-_SECRET_HEADER_ENDING = re.compile(r"(auth|authentication|credentials?|jwt|key)$", re.IGNORECASE)
+_FREE_FORM = ("set_params", "default_params", "fixed_params")
+_HEADER_LISTS = ("headers", "request_add", "request_set", "response_add", "response_set")
+_QUERY_VALUE = re.compile(r"=[^&]*")
 
 
 def redact(value: object) -> object:
     """Return a copy of *value* with secrets redacted."""
     if isinstance(value, Mapping):
-        return _redact_mapping(value)
+        return {key: _redact_setting(str(key), inner) for key, inner in value.items()}
     if isinstance(value, list | tuple):
         return [redact(item) for item in value]
     return value
 
 
-def _redact_mapping(fields: Mapping[object, object], *, are_headers: bool = False) -> dict[object, object]:
-    shown: dict[object, object] = {}
-    for key, value in fields.items():
-        sets_secret_header = key == "value" and _is_secret_header(fields.get("name"))
-        matches_secret_header = are_headers and _is_secret_header(key)
-        if _is_secret(str(key), value) or sets_secret_header or matches_secret_header:
-            shown[key] = REDACTED
-        elif key == "headers" and isinstance(value, Mapping):
-            shown[key] = _redact_mapping(value, are_headers=True)
-        else:
-            shown[key] = redact(value)
-    return shown
+def _redact_setting(name: str, value: object) -> object:
+    if isinstance(value, str):
+        if name == "query":
+            return _QUERY_VALUE.sub(f"={REDACTED}", value)
+        return REDACTED if _SECRET_KEY.search(name) else value
+    if name in _HEADER_LISTS and isinstance(value, list | tuple):
+        return [_hide_strings(header, shown="name") for header in value]
+    if name == "params" and isinstance(value, Mapping):
+        return {model: _hide_strings(changes, shown="drop") for model, changes in value.items()}
+    if name == "headers" or name in _FREE_FORM:
+        return _hide_strings(value)
+    return redact(value)
 
 
-def _is_secret_header(name: object) -> bool:
-    return isinstance(name, str) and bool(_SECRET_HEADER.search(name) or _SECRET_HEADER_ENDING.search(name))
-
-
-def _is_secret(key: str, value: object) -> bool:
-    return isinstance(value, str) and (
-        _SECRET_KEY.search(key) is not None or _SECRET_HEADER.fullmatch(key) is not None
-    )
+def _hide_strings(value: object, shown: str | None = None) -> object:
+    """Hide every string in *value*, except under its own key *shown*. Keys, numbers and booleans stay."""
+    if isinstance(value, Mapping):
+        return {key: inner if key == shown else _hide_strings(inner) for key, inner in value.items()}
+    if isinstance(value, list | tuple):
+        return [_hide_strings(item) for item in value]
+    return REDACTED if isinstance(value, str) else value

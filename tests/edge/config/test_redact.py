@@ -19,18 +19,7 @@ from edge.config.redact import REDACTED, redact
         pytest.param({"key_path": "/k"}, {"key_path": REDACTED}, id="where a key lies"),
         pytest.param({"token_file": "/t"}, {"token_file": "/t"}, id="a setting that is no header"),
         pytest.param({"cert_path": "/c"}, {"cert_path": "/c"}, id="where a certificate lies"),
-        pytest.param(
-            {"name": "X-Api-Key", "value": "x"}, {"name": "X-Api-Key", "value": REDACTED}, id="a header"
-        ),
-        pytest.param(
-            {"name": "X-Frame", "value": "x"}, {"name": "X-Frame", "value": "x"}, id="a harmless header"
-        ),
         pytest.param({"key": "session"}, {"key": "session"}, id="what a balancer hashes"),
-        pytest.param(
-            {"headers": {"X-Auth-User": "x", "X-Key-Id": "y"}},
-            {"headers": {"X-Auth-User": "x", "X-Key-Id": "y"}},
-            id="headers about a secret",
-        ),
         pytest.param([{"a": {"password": "x"}}], [{"a": {"password": REDACTED}}], id="deep inside"),
         pytest.param(
             {"headers": {"Authorization": "x"}}, {"headers": {"Authorization": REDACTED}}, id="a condition"
@@ -44,26 +33,22 @@ def test_redaction(value: object, shown: object) -> None:
     assert redact(value) == shown
 
 
-@pytest.mark.parametrize(
-    "name",
-    [
-        "Proxy-Authorization",
-        "Cookie",
-        "X-Api-Key",
-        "apikey",
-        "X-Auth-Token",
-        "X-Secret",
-        "X-Password",
-        "X-Auth",
-        "Authentication",
-        "X_API_KEY",
-        "X-Jwt",
-        "X-Credential",
-        "Ocp-Apim-Subscription-Key",
-    ],
-)
-def test_a_secret_header_is_hidden_where_it_is_set_and_where_it_is_matched(name):
-    def config(value):
-        return [{"headers": [{"name": name, "value": value}]}, {"headers": {name: value, "X-Env": "prod"}}]
+def sources(text):
+    return {"data_sources": [{"authentication": {"key": text, "name": text}}], "drop": text, "top_k": 4}
 
-    assert redact(config("x")) == config(REDACTED)
+
+POSITIONS = {
+    "a header that is set": lambda text: {"request_set": [{"name": "X-Team", "value": text}]},
+    "a response's header": lambda text: {"headers": [{"name": "X-Team", "value": text}]},
+    "a header that is matched": lambda text: {"headers": {"X-Team": text, "name": text}},
+    "a query": lambda text: {"query": f"code={text}&sig={text}"},
+    "a rewrite": lambda text: {
+        "params": {"m": {"set": sources(text), "default": sources(text), "drop": ["n"]}}
+    },
+    "a tariff": lambda text: {"model": "m", "fixed_params": sources(text), "default_params": sources(text)},
+}
+
+
+@pytest.mark.parametrize("config", POSITIONS.values(), ids=POSITIONS)
+def test_free_form_text_is_hidden_whatever_its_name(config):
+    assert redact([config("canary")]) == [config(REDACTED)]
