@@ -39,10 +39,12 @@ class UsageConnection:
 
     Attributes:
         name: A random name, which changes whenever the file is opened.
+        found_no_books: The last transaction began on a file without tables.
     """
 
     def __init__(self, file: Path, *, leaves_log: bool = True) -> None:
         self.name = ""
+        self.found_no_books = False
         self._file = file
         self._leaves_log = leaves_log
         self._database: sqlite3.Connection | None = None
@@ -71,6 +73,7 @@ class UsageConnection:
 
     def _begin(self) -> sqlite3.Connection:
         if self._database is not None and self._begin_again(self._database):
+            self.found_no_books = False
             return self._database
         self._close()
         try:
@@ -84,7 +87,9 @@ class UsageConnection:
         self._database = database
         self._is_log_empty = False
         self.name = secrets.token_hex(8)
-        _is_set_up(database, self._file)  # another program's file must stay as it is
+        self.found_no_books = not _is_set_up(
+            database, self._file
+        )  # another program's file must stay as it is
         with suppress(database.OperationalError):  # it is in use, so the next transaction tries again
             database.execute("PRAGMA journal_mode = WAL")
         write_ahead_log.copy_permissions(self._file, self._status)
@@ -257,6 +262,11 @@ def _is_set_up(database: sqlite3.Connection, file: Path) -> bool:
         return True
     if version == 0 and tables == 0:
         return False
+    if version == 0 and schema.has_table(database, "usage") and schema.has_table(database, "spending"):
+        raise UsageFileError(
+            f"{file} has no version, as when it is rebuilt from a dump: "
+            f"if so, run sqlite3 {file} 'PRAGMA user_version = {schema.VERSION}'"
+        )
     raise UsageFileError(f"{file} is not a usage file of this version: move it away, or name another file")
 
 

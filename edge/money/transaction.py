@@ -79,7 +79,7 @@ class CommitResult:
         spend: The spend of each upstream and account, and of the batch's tenants.
         estimated: The part of `spend` that no API reported.
         verdicts: The decision on each claim.
-        is_new_file: The transaction had to create the usage file.
+        is_new_file: The transaction found no usage file, or one without tables.
         unpriced: This month's unpriced requests today and earlier, for the tenants who asked.
         cost_reporters: The upstreams that have reported a cost above 0 this month.
         held: This process's reservations, for running requests and for places in a queue.
@@ -119,6 +119,7 @@ def commit(
     month = batch.today[:7]
     try:
         with writing(file) if connection is None else connection.transaction() as database:
+            is_new_file |= connection is not None and connection.found_no_books
             if is_first or is_new_file:
                 start_run(database, month, read_books(database, month, batch.payees))
                 if sharing is not None:

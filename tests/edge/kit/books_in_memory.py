@@ -10,6 +10,7 @@ class MemoryConnection:
     """In place of a UsageConnection. It never commits, so `clear` empties it for the next test."""
 
     name = "this process"
+    found_no_books = False
 
     def __init__(self):
         self.database = sqlite3.connect(":memory:")

@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shutil
 import sqlite3
 import subprocess
@@ -24,11 +23,12 @@ from edge.money.shares import Item, Share, Sharing
 from edge.money.tariffs import Payee, Payer, Tariff
 from edge.money.transaction import Batch, commit, commit_past_month
 from edge.money.usage_file import Amounts, UsageFileError, UsageKey, read_totals
-from tests.kit.release import ROOT
+from tests.kit.guides import blocks
 
 TODAY = "2027-01-28"
 PAYEE = Payee("m", "api")
 NOBODY = 65534
+BACK_UP, RESTORE = blocks("docs/guides/gateway/operations.md#usage", "sh")
 
 
 class Books:
@@ -167,13 +167,11 @@ def test_the_files_own_log_may_change_its_schema(books, sql, logged_requests, is
 
 @pytest.mark.needs("sqlite3")
 def test_the_guides_backup_and_restore_work_beside_an_old_log(books, tmp_path):
-    guide = (ROOT / "docs/guides/gateway/operations.md").read_text()
-    back_up, restore = re.findall(r"^.*sqlite3 .*backup\.db.*$", guide, re.MULTILINE)
     books.buy()
-    subprocess.run(back_up, shell=True, cwd=tmp_path, check=True)
+    subprocess.run(BACK_UP, shell=True, cwd=tmp_path, check=True)
     books.buy()
     buy_and_stop_beside_a_viewer(books, has_open_query=True)
-    subprocess.run(restore, shell=True, cwd=tmp_path, check=True)
+    subprocess.run(RESTORE, shell=True, cwd=tmp_path, check=True)
     assert books.buy().spend[PAYEE].month == usd(books.file) == 2
 
 
@@ -277,3 +275,49 @@ def test_a_report_counts_the_past_of_two_copies_once_or_refuses(books, tmp_path,
         assert [(row["requests"], row["usd"]) for row in json.loads(out)["usage"]] == [(3, 3)]
     else:
         assert (code, out, "these files are copies" in err) == (1, "", True)
+
+
+@pytest.mark.needs("sqlite3")
+@pytest.mark.parametrize("written_blocks", [0, 8, 66])
+def test_a_killed_backup_harms_neither_the_last_nor_the_next(books, tmp_path, written_blocks):
+    books.buy()
+    subprocess.run(BACK_UP, shell=True, cwd=tmp_path, check=True)
+    books.buy()
+    assert subprocess.call(f"ulimit -c 0; ulimit -f {written_blocks}; {BACK_UP}", shell=True, cwd=tmp_path)
+    assert usd(tmp_path / "backup.db") == 1
+    subprocess.run(BACK_UP, shell=True, cwd=tmp_path, check=True)
+    assert usd(tmp_path / "backup.db") == 2
+
+
+@pytest.mark.needs("sqlite3")
+@pytest.mark.parametrize(
+    "damage",
+    [
+        "rm backup.db",
+        ": > backup.db",
+        "truncate -s 32768 backup.db",
+        "sqlite3 backup.db 'DELETE FROM usage'",
+        """rm backup.db; ulimit -c 0; ulimit -f 66; ! sqlite3 praxis.usage.db "VACUUM INTO 'backup.db'" """,
+    ],
+)
+def test_the_guides_restore_refuses_an_unsound_backup(books, tmp_path, damage):
+    books.buy()
+    books.close()
+    subprocess.run(BACK_UP + damage, shell=True, cwd=tmp_path, check=True)
+    assert subprocess.call(RESTORE, shell=True, cwd=tmp_path)
+    assert usd(books.file) == 1
+
+
+def test_a_file_without_tables_is_new(books):
+    books.file.touch()
+    assert [books.buy().is_new_file for _ in range(2)] == [True, False]
+
+
+@pytest.mark.needs("sqlite3")
+def test_a_file_from_a_dump_opens_after_the_errors_advice(books, tmp_path):
+    books.buy()
+    subprocess.run("sqlite3 praxis.usage.db .dump | sqlite3 new.db", shell=True, cwd=tmp_path, check=True)
+    with pytest.raises(UsageFileError) as refused:
+        usd(tmp_path / "new.db")
+    subprocess.run(str(refused.value).partition(", run ")[2], shell=True, check=True)
+    assert usd(tmp_path / "new.db") == 1
