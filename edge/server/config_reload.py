@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -227,9 +227,9 @@ class ConfigReloader:
             yield_on_timeout=True,
             watch_filter=None,  # an event that is filtered out would postpone the timeout
         )
-        async for change in changes:
+        async for _ in changes:
             await self._warn_of_deleted_files()
-            if _may_matter(change) or await self._differs():
+            if await self._differs():
                 self.requested.set()
             if watched_folders(self._files) != folders:
                 return
@@ -244,11 +244,6 @@ class ConfigReloader:
     async def _differs(self) -> bool:
         """Detect a change that produced no event, ignoring content that was already rejected."""
         return self._has_changed(*await self._read_digests())
-
-
-def _may_matter(changes: Iterable[tuple[object, str]]) -> bool:
-    """Leave out the usage file, which the gateway itself writes every second."""
-    return any(not path.endswith((".db", ".db-journal")) for _, path in changes)
 
 
 def _deleted_files(files: frozenset[Path]) -> frozenset[Path]:

@@ -86,7 +86,8 @@ class GridFolder:
         self.create(name, data)
         if self.read(name, bytes, "delete it") != data:
             self.report(
-                f"{self.root / name} differs from these options; edit it, or delete it and run this again"
+                f"{self.root / name} differs from these options, and was kept. That is expected if you have "
+                "edited it; otherwise edit it, or move it away and run this again"
             )
 
     def write(self, name: str, data: bytes) -> None:

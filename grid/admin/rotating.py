@@ -41,6 +41,7 @@ def _still_held(revoked: str, site_folder: Path) -> str:
         "  - the store's password and keys.secret, if the edges share a store: replace both at every edge\n"
         "  - its API key, if the edges share keys: after that, run "
         f"`praxis-edge key revoke admin --id {revoked} -c {config}`, and check `key list` for others\n"
+        "    (if it joined under 0.7.0 or earlier, its key has no name: give --id its ID from `key list`)\n"
         "  - the gossip and affinity keys: see `grid-admin rotate-gossip --help`\n"
         "  - any key to a paid API that it was given: replace it at the vendor\n"
         'The manual has the steps under "Revoke a site"'

@@ -61,7 +61,8 @@ class Tracing(_FilterMetadata):
             import_module("edge.telemetry.otlp")
         except ImportError:
             raise FilterConfigError(
-                "tracing needs the OpenTelemetry SDK: reinstall with the extra, as in pip install '.[otlp]'"
+                "tracing needs the OpenTelemetry SDK: in a checkout, run pipx install --force '.[otlp]', "
+                "or in a virtualenv pip install '.[otlp]'"
             ) from None
         if options.ca_path is not None:
             context.files.read(options.ca_path, "ca_path")

@@ -321,4 +321,4 @@ def test_without_the_extra_the_error_says_how_to_install_it(tmp_path) -> None:
     argv = [sys.executable, "-c", code, "-t", "-c", str(config(tmp_path))]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 1
-    assert "pip install '.[otlp]'" in done.stderr
+    assert "pipx install --force '.[otlp]'" in done.stderr
