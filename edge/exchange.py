@@ -21,7 +21,7 @@ __all__ = ["Attempt", "Exchange", "Hooks", "NextUpstream", "refuse"]
 
 log = logging.getLogger("edge.chain")
 
-_READ_STATUSES: Final = (400, 403, 404, 429, 503, 529)
+REFUSAL_STATUSES: Final = frozenset((*range(400, 500), 501, 503, 529))
 _SESSION_HEADER: Final = b"x-praxis-session-id"
 _NO_RETRY: Final = (b"x-should-retry", b"false")
 
@@ -49,10 +49,13 @@ class Exchange(RequestState):
     __slots__ = (
         "_chain",
         "_checkpoint",
+        "_is_amended",
         "_proceed",
         "_resume_at",
         "_skip_fault",
+        "amend",
         "configuration",
+        "holds_streams",
         "on_left",
         "spending_stop",
         "take_back",
@@ -69,6 +72,9 @@ class Exchange(RequestState):
         self.on_left: Callable[[Exchange], None] | None = None  # grid_route: see `outlive_client`
         self.spending_stop: LocalFault | None = None  # usage: see `skip_paid_api`
         self.take_back: Callable[[Exchange, Reply], bool] | None = None  # grid_route: see `takes_back`
+        self.holds_streams = False  # grid_route: `take_back` also judges a stream's first event
+        self.amend: Callable[[Exchange, Reply], bool] | None = None  # usage: see `takes_back`
+        self._is_amended = False
 
     @property
     def chain(self) -> Hooks:
@@ -161,8 +167,11 @@ class Exchange(RequestState):
 
     def outlive_client(self) -> bool:
         """Return whether the answer is to be read although the client has left. No attempt follows then."""
-        if not self.outlives_client or not self.is_forwarded:
+        if not self.is_forwarded:
             return False
+        if not self.outlives_client and not (self.usage is not None and self.usage.is_report_next()):
+            return False
+        self.amend = None
         self.take_back = None
         self.next_upstream = None
         if self.on_left is not None:
@@ -176,6 +185,7 @@ class Exchange(RequestState):
         self._checkpoint = self.next_upstream = self.upstream = self.candidate = self.credential = None
         self.trusts_unsent, self.rewriter, self.take_back = False, None, None
         self.is_external = self.is_unjudged = False
+        self.holds_streams = False
         self._end_attempt()
 
     def _end_attempt(self) -> None:
@@ -231,6 +241,11 @@ class Exchange(RequestState):
 
     def on_unsent(self, fault: RemoteFault) -> Response | Cluster:
         """Fail over to the next candidate, or respond with 502, 503 or 504."""
+        if self._is_amended and self.upstream is not None:
+            self._is_amended = False
+            self.excerpt = b""
+            return self.upstream
+        self.amend = None
         self.fault = fault
         try:
             outcome = self._next_attempt(fault)
@@ -263,10 +278,16 @@ class Exchange(RequestState):
         """Hold the responses whose meaning depends on their text, and those that may be taken back."""
         status = reply.status
         if status == 200:
-            return self.take_back is not None and is_event_stream(reply.get(b"content-type"))
-        return self.is_unjudged and status in _READ_STATUSES
+            may_move = self.holds_streams and self.take_back is not None
+            return may_move and is_event_stream(reply.get(b"content-type"))
+        return (self.is_unjudged or self.amend is not None) and status in REFUSAL_STATUSES
 
     def takes_back(self, reply: Reply) -> bool:
+        """Return whether a refused request is sent again: amended to the same upstream, or to another."""
+        if self.amend is not None and self.amend(self, reply):
+            self.amend = None
+            self._is_amended = True
+            return True
         return self.take_back is not None and self.take_back(self, reply)
 
     def early_fields(self) -> list[tuple[bytes, bytes]]:
@@ -332,6 +353,7 @@ class Exchange(RequestState):
                 log.exception("filter failed at the end")
         # These refer back to this exchange. Clear them so that no request needs the cycle collector.
         self.next_upstream = self.record = self.rewriter = None
+        self.take_back = None
 
 
 class Hooks:

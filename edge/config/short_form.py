@@ -58,11 +58,12 @@ class Server(StrictModel):
         `genai-prices` knows has the prices listed there.
     set_params: top-level fields that replace the client's, except in requests that only count tokens. An
         output limit such as `max_tokens` is a ceiling, and is sent under the name that the request's API has.
+    default_params: top-level fields that are added where the client sent none, or null. An output limit
+        is sent under the name that the request's API has.
     drop_params: top-level fields that are removed from JSON requests to it.
     request_usage: ask it for the usage of streams, which is otherwise estimated if it reports none. If
         unset, true for your `http://` servers, OpenAI, OpenRouter, DeepSeek, Azure's v1 API and whatever
-        has a price, except at Mistral and Databricks. Azure's versions before 2024-09-01 are asked only
-        with `spending` or a budget.
+        has a price. A request that is refused for this is sent again without it.
     forward_headers: further client headers to pass on. A fallback, or a server with a key, gets only
         the APIs' own.
     proxy: for `https://`, the `http://` proxy to tunnel through, `environment` or `none`. If unset,
@@ -80,6 +81,7 @@ class Server(StrictModel):
     retry_when_busy: bool = False
     spending: Spending | None = None
     set_params: SetParams = Field(default_factory=dict)
+    default_params: SetParams = Field(default_factory=dict)
     drop_params: DropParams = Field(default_factory=list)
     request_usage: bool | None = None
     forward_headers: list[HeaderName] = Field(default_factory=list, max_length=100)
@@ -172,6 +174,7 @@ class ShortForm(StrictModel):
         numbers by tenant with a `default`. Null in that mapping is unlimited.
     accounts: caps by name, each for all servers and fallbacks whose `spending` names that `account`.
     fallback_when_busy: also use a fallback while all servers are full, slow to start streams or shed load.
+    fallback_when_too_long: also use a fallback for a prompt that does not fit in the servers' context.
     prefix_affinity: prefer the server that has the opening of a request's prompt in its cache. If unset,
         it applies to requests of 1 KiB or more; `true` includes shorter ones.
     prefix_scopes: a scope's name for each tenant that may share cached prompts with the others of that scope.
@@ -199,6 +202,7 @@ class ShortForm(StrictModel):
     usd_per_month: Budgets = None
     accounts: dict[Name, Caps] = Field(default_factory=dict, max_length=1024)
     fallback_when_busy: bool = False
+    fallback_when_too_long: bool = False
     prefix_affinity: bool | None = None
     prefix_scopes: dict[AnyTenant, TenantName] = Field(default_factory=dict)
     timeout_secs: Annotated[int, Field(ge=1, le=3600)] = TIMEOUT_S
@@ -262,8 +266,9 @@ def conflicts(short: ShortForm) -> Iterator[tuple[Path, str]]:
             yield (name,), "needs keys_file, whose keys identify the tenants, or jwt"
         if limits is not None and "default" not in limits:
             yield (name,), "needs a default for the other tenants; null is unlimited"
-    if short.fallback_when_busy and not any(model.fallback for model in short.models):
-        yield ("fallback_when_busy",), "needs a model with a fallback"
+    for name in ("fallback_when_busy", "fallback_when_too_long"):
+        if getattr(short, name) and not any(model.fallback for model in short.models):
+            yield (name,), "needs a model with a fallback"
     if short.prefix_scopes and (short.prefix_affinity is False or not has_tenants):
         yield (
             ("prefix_scopes",),

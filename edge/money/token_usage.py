@@ -91,6 +91,7 @@ class UsageReader(BodyObserver):
         self._text_bytes = 0  # in the events since the last report
         self._text_events = 0
         self._awaits_error_data = False
+        self._has_finish_reason = False
         self._room = _BATCH_BYTES
         self._unread = b""  # an unfinished body or line
         self._scanner: UsageScanner | None = None
@@ -113,6 +114,13 @@ class UsageReader(BodyObserver):
         if self.reported_usd:
             return True
         return (is_external or self.is_priced_upstream) and not self.is_free_upstream
+
+    def is_report_next(self) -> bool:
+        """Return whether a priced stream has finished its text, so that only its usage is still to come."""
+        if not self.is_priced_upstream or self.is_batch:
+            return False
+        self.catch_up()
+        return self._has_finish_reason and not (self.has_final_report or self.is_done or self.has_failed)
 
     def catch_up(self) -> None:
         """Read the pieces that have been collected so far."""
@@ -225,6 +233,8 @@ class UsageReader(BodyObserver):
             self._keep(text)
             self._report(event.usage)
             self.is_running_total = any(choice.finish_reason is None for choice in event.choices)
+        elif event.choices and event.choices[0].finish_reason:
+            self._has_finish_reason = True
 
     def _report_scanned(self, scanner: UsageScanner) -> None:
         if scanner.found:

@@ -100,6 +100,14 @@ def exclusions(
     return avoiding_unconfirmed + preferred + last_resorts
 
 
+def dead_ends(
+    route: Route, query: RouteQuery, policy: SelectionPolicy, registry: HealthRegistry, now: float
+) -> StableIds:
+    """Return the candidates that a refused request may not or need not try."""
+    forbidden = exclusions(route, query, policy, registry, now)[-1]
+    return forbidden + _find_troubles(route, query, registry, now).unable
+
+
 def _may_still_work(troubles: _Troubles, query: RouteQuery, policy: SelectionPolicy) -> StableIds:
     """Return the candidates whose trouble is no reason to pay.
 
@@ -121,7 +129,9 @@ def _find_troubles(route: Route, query: RouteQuery, registry: HealthRegistry, no
     for candidate in route.candidates:
         key = candidate.stable_id
         state = registry.avoided_as(candidate.cluster, now)
-        if state is State.SERVING and not registry.wants_opinion_of(key, query.tenant):
+        if state is State.SERVING and registry.refuses_another_route(key, query.path):
+            continue
+        if state is State.SERVING:
             state = registry.avoided_as(key, now)
         failure = registry.unconfirmed_failure(key, query.tenant, now)
         if failure is not None and failure.is_final and state is not State.DOWN:

@@ -40,6 +40,13 @@ _NO_MODEL: Final = re.compile(
 _MODEL_IS_GONE: Final = re.compile(
     rb'(?:^|(?<=")(?<!\\"))(?:the )?model(?: \S{1,300})? (?:is )?not (?:loaded|found)', re.IGNORECASE
 )
+_TOO_LONG: Final = re.compile(
+    rb"\(\d+ tokens\) (?:exceeds the available|is larger than the max) context size"  # llama.cpp
+    rb"|exceed_context_size_error|the request exceeds the available context size"
+    rb"|maximum (?:context|model) length (?:is |of |\()\d+|context length is only \d+"  # vLLM, SGLang
+    rb"|\(\d+ tokens\) (?:is longer than the model|exceeds the maximum allowed length)"  # SGLang
+    rb"|prompt is too long|context_length_exceeded"  # SGLang's images, Anthropic, OpenAI
+)
 _BLAMES_A_FIELD: Final = re.compile(rb'"param"\s*:\s*"(?!model"|None"|")')
 _LOADING: Final = re.compile(rb"loading model|model is (?:currently |still )?loading", re.IGNORECASE)
 _CODE: Final = re.compile(rb'"code"\s*:\s*"?([45][0-9][0-9])\b')
@@ -83,6 +90,11 @@ def _bad_request_result(status: int, text: bytes, request_body: bytes | bytearra
 def says_model_is_gone(text: bytes, request_body: bytes | bytearray) -> bool:
     """Return whether an error opens with the lack of the model, as llama.cpp's 400 does."""
     return not _BLAMES_A_FIELD.search(text) and _says(_MODEL_IS_GONE, text, request_body)
+
+
+def says_prompt_is_too_long(text: bytes, request_body: bytes | bytearray) -> bool:
+    """Return whether an error says that the request does not fit in the model's context."""
+    return any(words not in request_body for words in _TOO_LONG.findall(text))
 
 
 def may_lack_path(status: int, text: bytes) -> bool:

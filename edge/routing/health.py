@@ -10,10 +10,9 @@ suspect, and the gateway's own probe decides. Where no probe can be sent, it cou
 met it. Until then the state does not change, and only the tenant that met it prefers other servers. If the
 gateway has no other tenant, nothing more can be learned, so that tenant may go to a paid API too.
 
-A refusal that blames the request, such as a 400 or 404, never counts against a server, however many tenants
-meet it. It can only start a probe. A sound server may refuse the probe too, so that counts only where the
-same probe has passed before, or where the server also refuses requests that cannot be at fault. If it
-refuses every request that the gateway can think of in the clients' words, those clients go elsewhere.
+A refusal that blames the request, such as a 400, starts a probe of its route. If that is refused in the same
+words, however it is put, the server is failing there. It may still want something that only its clients know,
+so unless the probe used to pass, they go on trying it. A request that is refused as such a trial moves on.
 
 A server that has claimed to be busy for a while, with nothing running there, is suspect as well.
 
@@ -28,16 +27,17 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from edge.routing.refusals import BadRequests, RefusalRun
+from edge.routing.refusals import RefusalRun, RouteRecord
 
 # Grid notices a failure within 3 s; a recovered provider should get traffic almost at once.
 BRIEFLY_S: Final = 1.0
 _AFTER_ERRORS_S: Final = 5.0
 _AFTER_SILENCE_S: Final = 10.0
-_AFTER_CONTROLS_S: Final = 30.0
 _MAX_TRIAL_S: Final = 10.0
 _ERRORS_IN_A_ROW: Final = 5
 _ABANDONED_IN_A_ROW: Final = 3
+_REFUSED_IN_A_ROW: Final = 3
+_MAX_ROUTES: Final = 64
 
 
 class State(StrEnum):
@@ -76,6 +76,9 @@ class AttemptReport:
     can_probe: the gateway can test the server with a request of its own.
     retry_after_s: the wait that the server asked for; 0 if none.
     is_only_tenant: the gateway has seen no other tenant.
+    is_priced: the server is a first choice that bills, so leaving it does not begin the paying.
+    path: the route.
+    wording: that of a refusal; empty if it cannot be about the server.
     """
 
     result: Result
@@ -87,6 +90,9 @@ class AttemptReport:
     retry_after_s: float = 0.0
     is_only_tenant: bool = False
     may_be_working: bool = False
+    is_priced: bool = False
+    path: bytes = b""
+    wording: bytes = b""
 
 
 @dataclass(slots=True)
@@ -110,7 +116,8 @@ class ServerHealth:
     is_circuit_open: an open circuit keeps requests away, so only a probe can notice that it is unreachable.
     refuses_probes: it takes the probe for a bad request, so clients' requests have to decide.
     passed_probes: the paths at which it has ever answered a probe.
-    good_path: the path at which it last succeeded, and so where a probe goes.
+    good_paths, good_path: the paths at which it has ever answered a client, and the latest of them.
+    refusal, refused_path: the wording in which it refuses everybody, and where; empty if it does not.
     avoid_until: when it may be tried again.
     listed_at: since when Grid had reported it as up, at its last failure.
     progress_at: when it last began or completed an answer.
@@ -126,7 +133,10 @@ class ServerHealth:
         self.is_circuit_open = False
         self.refuses_probes = False
         self.passed_probes: set[bytes] = set()
+        self.good_paths: set[bytes] = set()
         self.good_path = b""
+        self.refusal = b""
+        self.refused_path = b""
         self.avoid_until = 0.0
         self.listed_at = 0.0
         self.progress_at = -math.inf
@@ -135,13 +145,12 @@ class ServerHealth:
         self._probe_refused_at = -math.inf
         self._avoid_s = 0.0
         self._asked_for_time = False
-        self._errors = 0
         self._abandoned = 0
-        self._erring_tenant: str | None = None
-        self._several_tenants_erred = False
         self._refusals = RefusalRun()
-        self._bad_requests = BadRequests()
-        self._has_one_witness = False
+        self._routes: dict[bytes, RouteRecord] = {}
+        # Unlike the state, these two last until it answers, however rarely clients ask.
+        self._has_failed = False
+        self._witnesses: set[str | None] = set()
 
     @property
     def is_troubled(self) -> bool:
@@ -154,14 +163,19 @@ class ServerHealth:
             return False
         return self.suspicion not in (Result.ABANDONED, Result.REFUSED, Result.CIRCUIT_OPEN)
 
-    @property
-    def awaits_client(self) -> bool:
-        """Whether it is failing for refused control requests, which a client's success may yet refute."""
-        return self._bad_requests.include_controls and self.state is State.FAILING
+    def route(self, path: bytes) -> RouteRecord:
+        """Return the record of *path*. All routes that have never worked share one."""
+        return self._routes.setdefault(path if path in self.good_paths else b"", RouteRecord())
 
-    def wants_opinion_of(self, tenant: str | None) -> bool:
-        """Whether it is failing only for the refusals of another tenant, which was the only one then."""
-        return self._has_one_witness and self.awaits_client and tenant not in self._bad_requests.tenants
+    def refuses_another_route(self, path: bytes) -> bool:
+        """Whether its failure is that of one route that used to work, and says nothing about *path*."""
+        return bool(self.refusal) and path != self.refused_path and self.refused_path in self.good_paths
+
+    def is_known_to_refuse(self, result: Result, wording: bytes, tenant: str | None) -> bool:
+        """Whether a refusal only repeats what is known, so that its request was a trial."""
+        if result is Result.REFUSED:
+            return wording == self.refusal
+        return self._has_failed or tenant in self._witnesses
 
     def unconfirmed_failure(self, tenant: str | None, now: float) -> UnconfirmedFailure | None:
         failure = self.unconfirmed.get(tenant)
@@ -175,7 +189,7 @@ class ServerHealth:
         self.is_circuit_open = result is Result.CIRCUIT_OPEN
         self._count_refusal(report, now)
         if result is Result.SUCCESS:
-            self.progress(report.sent_at, now, is_complete=True)
+            self.progress(report.sent_at, now, is_complete=True, path=report.path)
         elif self._refuses_everything(report, now):
             self._suspect(report, now, _AFTER_SILENCE_S)
         elif result is Result.REFUSED:
@@ -197,23 +211,23 @@ class ServerHealth:
         elif self.progress_at <= report.sent_at:  # otherwise only this request was slow
             self._observe_no_answer(report, now)
 
-    def progress(self, sent_at: float, now: float, *, is_complete: bool) -> None:
+    def progress(self, sent_at: float, now: float, *, is_complete: bool, path: bytes = b"") -> None:
         """Note a good answer or its start. One that was asked for before a failure does not undo it."""
         self.progress_at = now
         self.is_circuit_open = False
         self._abandoned = 0
         if is_complete:
-            self._errors = 0
-            self._refusals.reset()
-            self._bad_requests.restart_count()
-            self.suspicion = None
-            self.refuses_probes = False
-            self._bad_requests.refute()
-        if self.unconfirmed:
-            self.drop_unconfirmed(sent_at)
-        if self.state is State.SERVING:
+            self._note_answer(path)
+        if self.refuses_another_route(path):
             return
         is_newer = sent_at >= self._failed_at
+        if is_complete and is_newer:
+            self._forget_failure()
+        if self.unconfirmed:
+            self.drop_unconfirmed(sent_at)
+            self._witnesses.intersection_update(self.unconfirmed)
+        if self.state is State.SERVING:
+            return
         if self.state is not State.BUSY:
             if is_newer and is_complete:  # an error may yet follow a good start
                 self.restore("answered")
@@ -234,30 +248,26 @@ class ServerHealth:
     def probe_passed(self, path: bytes) -> None:
         self.passed_probes.add(path)
         self._refusals.reset()
-        self.refuses_probes = False
-        self._bad_requests.refute()
+        self._forget_failure()
         self.clear("passed a probe")
 
-    def controls_refused(self, failure: AttemptReport, now: float) -> None:
-        """Avoid a server that seems to refuse everybody. One witness among several moves only itself."""
-        if not self._bad_requests.tenants:  # it has answered meanwhile
-            return
-        self.refuses_probes = True
-        self._bad_requests.include_controls = True
-        if failure.is_only_tenant or len(self._bad_requests.tenants) > 1:
-            self.unconfirmed.clear()
-            self._avoid(State.FAILING, failure, now, _AFTER_CONTROLS_S)
-            self._has_one_witness = len(self._bad_requests.tenants) == 1
-            return
-        for tenant in self._bad_requests.tenants:
+    def refuses_everybody(self, report: AttemptReport, now: float) -> None:
+        """Take it as failing at a route, but keep away only the tenants that it has just refused there."""
+        if not self.refuses_another_route(report.path):
+            self.refused_path = report.path
+        self._avoid(State.FAILING, report, now, 0.0)
+        self.refusal = report.wording
+        tenants = self.route(report.path).tenants
+        for tenant in tenants:
             self.unconfirmed[tenant] = UnconfirmedFailure(
-                now, now + _AFTER_SILENCE_S, _AFTER_SILENCE_S, is_final=True
+                now, now + _AFTER_ERRORS_S, _AFTER_ERRORS_S, is_final=True
             )
+        tenants.clear()
 
     def probe_failed(self, failure: AttemptReport, now: float) -> None:
         """Take the failure of the gateway's own probe, which no client can have caused."""
         if failure.result is Result.REFUSED:
-            self._probe_refused(now)
+            self._probe_refused(failure, now)
             return
         self._end_suspicion()
         self.avoid_until = now
@@ -265,6 +275,8 @@ class ServerHealth:
             self._avoid(State.BUSY, failure, now, BRIEFLY_S)
         else:
             self._avoid(State.FAILING, failure, now, _AFTER_ERRORS_S)
+            self.refusal = failure.wording
+            self.refused_path = failure.path
 
     def drop_unconfirmed(self, until: float) -> None:
         """Forget the unconfirmed failures that arose up to the time *until*."""
@@ -290,11 +302,28 @@ class ServerHealth:
         self.cause = cause
         self.avoid_until = 0.0
 
+    def _note_answer(self, path: bytes) -> None:
+        self.good_path = path
+        if len(self.good_paths) < _MAX_ROUTES:
+            self.good_paths.add(path)
+        if self._routes:
+            self._routes.pop(path, None)
+            self._routes.pop(b"", None)
+        self._refusals.reset()
+        self.suspicion = None
+
+    def _forget_failure(self) -> None:
+        self.refuses_probes = False
+        self.refusal = b""
+        self._has_failed = False
+        self._witnesses.clear()
+
     def _end_suspicion(self) -> None:
         self.suspicion = None
         self.unconfirmed.clear()
-        self._errors = 0
         self._abandoned = 0
+        for route in self._routes.values():
+            route.errors = 0
 
     def _count_refusal(self, report: AttemptReport, now: float) -> None:
         result = report.result
@@ -311,21 +340,27 @@ class ServerHealth:
 
     def _observe_bad_request(self, report: AttemptReport, now: float) -> None:
         """Ask for a probe after several in a row, since the server may be refusing everybody."""
-        self._bad_requests.add(report.tenant)
-        if self._bad_requests.include_controls:
-            self.controls_refused(report, now)
+        if not report.wording:
             return
-        if self.refuses_probes and now - self._probe_refused_at < _AFTER_ERRORS_S:
-            return
-        if report.can_probe and self.suspicion is None and self._bad_requests.call_for_probe:
-            self._bad_requests.restart_count()
-            self.suspicion = Result.REFUSED
+        route = self.route(report.path)
+        route.refusals += 1
+        route.add_witness(report.tenant, report.wording)
+        should_work = report.path in self.good_paths or not self.good_paths
+        is_shared = should_work and route.refusals >= _ERRORS_IN_A_ROW and len(route.tenants) > 1
+        was_just_probed = self.refuses_probes and now - self._probe_refused_at < _AFTER_ERRORS_S
+        if report.wording == self.refusal or (report.is_priced and is_shared):
+            self.refuses_everybody(report, now)
+        elif report.can_probe and route.refusals >= _REFUSED_IN_A_ROW and not was_just_probed:
+            route.refusals = 0
+            self.suspicion = self.suspicion or Result.REFUSED
 
-    def _probe_refused(self, now: float) -> None:
+    def _probe_refused(self, failure: AttemptReport, now: float) -> None:
         """Leave the judgement to clients' requests, since this server has never accepted the probe."""
         self.suspicion = None
-        if self.state is State.FAILING and not self.refuses_probes:
+        if self.state is State.FAILING and (self.refusal or not self.refuses_probes):
             self.avoid_until = now
+            self.refusal = failure.wording
+            self.refused_path = failure.path
         self.refuses_probes = True
         self._probe_refused_at = now
 
@@ -348,7 +383,7 @@ class ServerHealth:
         if not report.can_probe or self.suspicion is not None or self.state is State.FAILING:
             return
         has_recent_news = now - max(self.progress_at, self._probed_at) < _AFTER_ERRORS_S
-        if self._errors > 0:
+        if any(route.errors for route in self._routes.values()):
             self.suspicion = Result.ERROR
         elif not has_recent_news:
             self.suspicion = Result.CIRCUIT_OPEN
@@ -357,18 +392,14 @@ class ServerHealth:
         self._probed_at = now
 
     def _observe_error(self, report: AttemptReport, now: float) -> None:
-        if self._errors == 0:
-            self._erring_tenant = report.tenant
-            self._several_tenants_erred = False
-        elif report.tenant != self._erring_tenant:
-            self._several_tenants_erred = True
-        self._errors += 1
-        keeps_failing = self._errors >= _ERRORS_IN_A_ROW or self.state is State.FAILING
-        if not keeps_failing:
+        route = self.route(report.path)
+        route.errors += 1
+        route.add_witness(report.tenant, b"")
+        if route.errors < _ERRORS_IN_A_ROW and self.state is not State.FAILING:
             return
-        if report.can_probe or report.is_only_tenant:
+        if report.can_probe or report.is_only_tenant or report.is_priced:
             self._suspect(report, now, _AFTER_ERRORS_S)
-        elif self._several_tenants_erred:
+        elif len(route.tenants) > 1:
             self._avoid(State.FAILING, report, now, _AFTER_ERRORS_S)
 
     def _observe_no_answer(self, report: AttemptReport, now: float) -> None:
@@ -381,10 +412,11 @@ class ServerHealth:
 
     def _suspect(self, report: AttemptReport, now: float, avoid_s: float) -> None:
         """Take a failure that the request itself may have caused."""
-        has_other_witness = any(tenant != report.tenant for tenant in self.unconfirmed)
-        is_final = report.is_only_tenant and not report.can_probe
+        if not report.can_probe:
+            self._witnesses.add(report.tenant)
+        is_final = (report.is_only_tenant or report.is_priced) and not report.can_probe
         is_everyone = is_final and report.tenant is None  # without keys, all clients are one tenant
-        is_confirmed = has_other_witness or is_everyone or self.state is State.FAILING
+        is_confirmed = len(self._witnesses) > 1 or is_everyone or self._has_failed
         if is_confirmed and not report.can_probe:
             self.unconfirmed.clear()
             self._avoid(State.FAILING, report, now, avoid_s)
@@ -395,7 +427,8 @@ class ServerHealth:
             self.suspicion = report.result
 
     def _avoid(self, state: State, report: AttemptReport, now: float, default_s: float) -> None:
-        self._has_one_witness = False
+        self.refusal = b""
+        self._has_failed |= state is State.FAILING
         self._asked_for_time = report.retry_after_s > 0
         self._avoid_s = report.retry_after_s or default_s
         self._failed_at = now

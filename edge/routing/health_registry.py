@@ -101,9 +101,9 @@ class HealthRegistry:
         server = self.troubled.get(key)
         return None if server is None else server.unconfirmed_failure(tenant, now)
 
-    def wants_opinion_of(self, key: str, tenant: str | None) -> bool:
+    def refuses_another_route(self, key: str, path: bytes) -> bool:
         server = self.troubled.get(key)
-        return server is not None and server.wants_opinion_of(tenant)
+        return server is not None and server.refuses_another_route(path)
 
     def holds_requests(self, key: str) -> bool:
         server = self.troubled.get(key)

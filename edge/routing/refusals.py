@@ -5,11 +5,15 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 _REFUSALS_IN_A_ROW: Final = 3
 _REFUSING_FOR_S: Final = 2.0
 _REFUSALS_EXPIRE_S: Final = 300.0
+_WORD: Final = re.compile(rb"[A-Za-z0-9_-]+|[\x80-\xff]+")
+_DIGIT: Final = re.compile(rb"[0-9]")
+_COMPARED_BYTES: Final = 512
 
 
 class RefusalRun:
@@ -34,33 +38,30 @@ class RefusalRun:
         return self._count >= _REFUSALS_IN_A_ROW and now - self._first_at >= _REFUSING_FOR_S
 
 
-class BadRequests:
-    """The refusals that blamed a client's request.
+def wording(status: int, text: bytes) -> bytes:
+    """Reduce an error to what is the same each time: no IDs or times, nor the path that a 404 may name."""
+    words = [] if status == 404 else _WORD.findall(text[:_COMPARED_BYTES])
+    return b" ".join([b"%d" % status, *[word for word in words if not _DIGIT.search(word)]])
+
+
+class RouteRecord:
+    """What clients have met at one route of a server since its last answer there.
 
     Attributes:
-        tenants: The first two tenants that met one, which tells whether there are several.
-        include_controls: The gateway's control requests were refused in the same words.
+        errors: The errors that blamed the server.
+        refusals: The refusals that blamed the request, since the last probe.
+        wording: That of the last such refusal.
+        tenants: Who met the errors, or the refusals in that wording.
     """
 
     def __init__(self) -> None:
+        self.errors = 0
+        self.refusals = 0
+        self.wording = b""
         self.tenants: set[str | None] = set()
-        self.include_controls = False
-        self._since_probe = 0
 
-    @property
-    def call_for_probe(self) -> bool:
-        return self._since_probe >= _REFUSALS_IN_A_ROW
-
-    def add(self, tenant: str | None) -> None:
-        self._since_probe += 1
-        if len(self.tenants) < 2:
-            self.tenants.add(tenant)
-
-    def restart_count(self) -> None:
-        self._since_probe = 0
-
-    def refute(self) -> None:
-        """Note that the server has answered somebody."""
-        if self.tenants:
+    def add_witness(self, tenant: str | None, words: bytes) -> None:
+        if words != self.wording:
+            self.wording = words
             self.tenants.clear()
-        self.include_controls = False
+        self.tenants.add(tenant)

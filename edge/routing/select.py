@@ -77,8 +77,8 @@ class RouteQuery:
     load, prefix: inputs of least-request spreading.
     may_rebind: this request made the session's binding, and no provider has served it yet.
     declined: those of `tried` that only refused the request, which does not show that they are unable.
-    circuit_open: those of `tried` whose breaker is open after failures that requests may have caused.
-    tenant: whose request it is.
+    circuit_open: those of `tried` whose failure requests may have caused: an open breaker, or a trial.
+    tenant, path: whose request it is, and for which route.
     """
 
     kind: str
@@ -93,6 +93,7 @@ class RouteQuery:
     declined: Collection[str] = ()
     circuit_open: Collection[str] = ()
     tenant: str | None = None
+    path: bytes = b""
 
 
 ANYWHERE: Final = SelectionPolicy()

@@ -22,6 +22,11 @@ REFUSALS = {
 each_refusal = pytest.mark.parametrize("refusal", REFUSALS.values(), ids=REFUSALS)
 
 
+@pytest.fixture(params=[0, pytest.param(60, marks=pytest.mark.long)], ids=["busy", "one a minute"])
+def pause_s(request):
+    return request.param
+
+
 async def start(office, answer):
     server = await office.enter_async_context(backend(answer))
     office.model["servers"] = [f"http://127.0.0.1:{server.port}"]
@@ -32,8 +37,10 @@ async def start(office, answer):
 
 @each_refusal
 @in_virtual_time
-async def test_an_upstream_that_refuses_everything_is_avoided_until_it_answers(tmp_path, caplog, refusal):
-    async with Office(tmp_path) as office:
+async def test_an_upstream_that_refuses_everything_is_avoided_until_it_answers(
+    tmp_path, pause_s, caplog, refusal
+):
+    async with Office(tmp_path, pause_s) as office:
         server, paid = await start(office, refusal)
         statuses = [(await office.ask()).status for _ in range(10)]
         server.answer = lambda _, wire: wire.send(OK)
@@ -46,11 +53,11 @@ async def test_an_upstream_that_refuses_everything_is_avoided_until_it_answers(t
 
 @each_refusal
 @in_virtual_time
-async def test_one_clients_header_takes_no_server_out_of_service(tmp_path, refusal):
+async def test_one_clients_header_takes_no_server_out_of_service(tmp_path, pause_s, refusal):
     async def answer(request, wire):
         await wire.send(refusal if b"anthropic-beta" in request.fields else OK)
 
-    async with Office(tmp_path) as office:
+    async with Office(tmp_path, pause_s) as office:
         bob = create_key(tmp_path / "keys.json", "bob")
         _, paid = await start(office, answer)
         for _ in range(8):
@@ -92,19 +99,21 @@ UNKNOWN_WORDS = {
 )
 @pytest.mark.parametrize("pieces", UNKNOWN_WORDS.values(), ids=UNKNOWN_WORDS)
 @in_virtual_time
-async def test_a_server_that_refuses_everything_is_failing_in_any_words(tmp_path, pieces, delay_s, tenants):
+async def test_a_server_that_refuses_everything_is_failing_in_any_words(
+    tmp_path, pause_s, pieces, delay_s, tenants
+):
     async def answer(_, wire):
         for piece in pieces:
             await asyncio.sleep(delay_s / len(pieces))
             await wire.send(piece)
 
-    async with Office(tmp_path) as office:
+    async with Office(tmp_path, pause_s) as office:
         keys = [office.key, create_key(tmp_path / "keys.json", "bob")]
         server, paid = await start(office, answer)
         asks = []
         for count in range(40):
             asks.append(office.later(key=keys[count % tenants]))
-            await asyncio.sleep(0.2)
+            await asyncio.sleep(pause_s or 0.2)
         await asyncio.gather(*asks)
         assert len(prompts(paid)) >= 25
         server.answer = lambda _, wire: wire.send(OK)
@@ -115,16 +124,16 @@ async def test_a_server_that_refuses_everything_is_failing_in_any_words(tmp_path
 
 @pytest.mark.parametrize("status", [429, 503])
 @in_virtual_time
-async def test_a_server_that_refuses_beside_one_long_request_is_only_busy(tmp_path, status):
+async def test_a_server_that_refuses_beside_one_long_request_is_only_busy(tmp_path, pause_s, status):
     async def answer(request, wire):
         if b"long" in request.body:
             await wire.until_closed()
         await wire.send(response(status, body=b"not now"))
 
-    async with Office(tmp_path) as office:
+    async with Office(tmp_path, pause_s) as office:
         _, paid = await start(office, answer)
         running = office.later("long")
-        for _ in range(30):
+        for _ in range(8 if pause_s else 30):  # within the long request's timeout
             await asyncio.sleep(0.5)
             assert (await office.ask()).status == status
         running.cancel()
@@ -135,12 +144,12 @@ async def test_a_server_that_refuses_beside_one_long_request_is_only_busy(tmp_pa
 @pytest.mark.parametrize("status", [400, 404, 501])
 @pytest.mark.parametrize("refuses_probes", [False, True])
 @in_virtual_time
-async def test_bad_requests_move_nobody(tmp_path, refuses_probes, status, path):
+async def test_bad_requests_move_nobody(tmp_path, pause_s, refuses_probes, status, path):
     async def answer(request, wire):
         is_bad = b"bad" in request.body or (refuses_probes and b'"hi"' in request.body)
         await wire.send(response(status, body=b"This model has no such API.") if is_bad else OK)
 
-    async with Office(tmp_path) as office:
+    async with Office(tmp_path, pause_s) as office:
         bob = create_key(tmp_path / "keys.json", "bob")
         _, paid = await start(office, answer)
         for key in [office.key, bob] * 6:
@@ -154,11 +163,11 @@ async def test_bad_requests_move_nobody(tmp_path, refuses_probes, status, path):
     ("earlier", "status"), [("bad", 422), ("good", 404)], ids=["the probe has passed", "the path has worked"]
 )
 @in_virtual_time
-async def test_a_server_that_refuses_what_it_used_to_accept_is_failing(tmp_path, earlier, status):
+async def test_a_server_that_refuses_what_it_used_to_accept_is_failing(tmp_path, pause_s, earlier, status):
     async def answer(request, wire):
         await wire.send(response(400) if b"bad" in request.body else OK)
 
-    async with Office(tmp_path) as office:
+    async with Office(tmp_path, pause_s) as office:
         server, paid = await start(office, answer)
         for prompt in (earlier, "later"):
             for _ in range(6):
@@ -169,14 +178,14 @@ async def test_a_server_that_refuses_what_it_used_to_accept_is_failing(tmp_path,
 
 
 @in_virtual_time
-async def test_chat_requests_to_a_new_speech_server_move_nobody(tmp_path):
+async def test_chat_requests_to_a_new_speech_server_move_nobody(tmp_path, pause_s):
     async def answer(request, wire):
         if b"/audio/speech" not in request.line:
             await wire.send(response(404))
         else:
             await wire.send(OK if b"good" in request.body else response(422))
 
-    async with Office(tmp_path) as office:
+    async with Office(tmp_path, pause_s) as office:
         _, paid = await start(office, answer)
         for _ in range(8):
             await office.ask()
@@ -196,14 +205,14 @@ async def ask_in_turn(office, keys, prompt, times):
 @pytest.mark.parametrize("status", [400, 405, 409, 422])
 @pytest.mark.parametrize(("served", "asking"), [(0, 1), (0, 2), (2, 1), (2, 2)])
 @in_virtual_time
-async def test_a_server_without_its_model_loses_its_traffic(tmp_path, status, served, asking):
+async def test_a_server_without_its_model_loses_its_traffic(tmp_path, pause_s, status, served, asking):
     async def unloaded(request, wire):
         if b"/images/" in request.line:
             await wire.send(response(404))
         else:
             await wire.send(OK if request.line.startswith(b"GET") else response(status, body=b"not loaded"))
 
-    async with Office(tmp_path) as office:
+    async with Office(tmp_path, pause_s) as office:
         keys = [office.key, create_key(tmp_path / "keys.json", "bob")]
         server, paid = await start(office, OK)
         await ask_in_turn(office, keys, "earlier", served)
@@ -219,18 +228,18 @@ async def test_a_server_without_its_model_loses_its_traffic(tmp_path, status, se
     ("accepts", "erring", "wait_s"),
     [
         pytest.param(lambda body: b'"hi"' in body and b"max_" not in body, 2, 0, id="it takes no limit"),
-        pytest.param(lambda body: b'"documents"' in body, 2, 0, id="it has another API"),
+        pytest.param(lambda body: b'"documents"' in body, 1, 0, id="it has another API"),
         pytest.param(lambda _: False, 1, 0, id="only a client knows what it takes"),
-        pytest.param(lambda _: False, 2, 31, id="and everybody has erred, so a client must refute that"),
+        pytest.param(lambda _: False, 2, 6, id="and everybody has erred, so a client must refute that"),
     ],
 )
 @in_virtual_time
-async def test_a_sound_server_with_one_wording_for_all_errors(tmp_path, accepts, erring, wait_s):
+async def test_a_sound_server_with_one_wording_for_all_errors(tmp_path, pause_s, accepts, erring, wait_s):
     async def answer(request, wire):
         is_good = request.line.startswith(b"GET") or b"good" in request.body or accepts(request.body)
         await wire.send(OK if is_good else response(400, body=b"Bad request"))
 
-    async with Office(tmp_path) as office:
+    async with Office(tmp_path, pause_s) as office:
         keys = [office.key, create_key(tmp_path / "keys.json", "bob")]
         _, paid = await start(office, answer)
         await ask_in_turn(office, keys, "good", 2)
@@ -240,18 +249,18 @@ async def test_a_sound_server_with_one_wording_for_all_errors(tmp_path, accepts,
     assert "good" not in prompts(paid)
 
 
-@pytest.mark.parametrize(("is_sound", "first", "paid_for"), [(True, 200, 0), (False, 400, 3)])
+@pytest.mark.parametrize(("is_sound", "paid_for"), [(True, 0), (False, 4)])
 @in_virtual_time
-async def test_a_second_tenant_tries_the_server_that_refused_the_first(tmp_path, is_sound, first, paid_for):
+async def test_a_second_tenant_tries_the_server_that_refused_the_first(tmp_path, pause_s, is_sound, paid_for):
     async def answer(request, wire):
         is_good = request.line.startswith(b"GET") or (is_sound and b"good" in request.body)
         await wire.send(OK if is_good else response(400, body=b"Bad request"))
 
-    async with Office(tmp_path) as office:
+    async with Office(tmp_path, pause_s) as office:
         bob = create_key(tmp_path / "keys.json", "bob")
         _, paid = await start(office, answer)
         await ask_in_turn(office, [office.key], "bad", 6)
-        assert await ask_in_turn(office, [bob], "good", 4) == [first, 200, 200, 200]
+        assert await ask_in_turn(office, [bob], "good", 4) == [200] * 4
     assert prompts(paid).count("good") == paid_for
 
 
@@ -290,8 +299,10 @@ async def test_an_error_never_shows_the_providers_key(tmp_path, echo):
     [(400, "project_closed"), (400, "my account is closed"), (404, "model x not found"), (404, "model x")],
 )
 @in_virtual_time
-async def test_an_echo_of_the_clients_words_moves_nobody_on_a_route_without_probes(tmp_path, status, words):
-    async with Office(tmp_path) as office:
+async def test_an_echo_of_the_clients_words_moves_nobody_on_a_route_without_probes(
+    tmp_path, pause_s, status, words
+):
+    async with Office(tmp_path, pause_s) as office:
         bob = create_key(tmp_path / "keys.json", "bob")
         _, paid = await start(office, response(status, body=f"Voice '{words}' not found".encode()))
         for key in [office.key, bob] * 4:
@@ -310,8 +321,10 @@ async def test_an_echo_of_the_clients_words_moves_nobody_on_a_route_without_prob
     ],
 )
 @in_virtual_time
-async def test_a_speech_server_is_believed_that_its_model_is_gone(tmp_path, message, voice, paid_for):
-    async with Office(tmp_path) as office:
+async def test_a_speech_server_is_believed_that_its_model_is_gone(
+    tmp_path, pause_s, message, voice, paid_for
+):
+    async with Office(tmp_path, pause_s) as office:
         bob = create_key(tmp_path / "keys.json", "bob")
         _, paid = await start(office, response(400, body=b'{"error": {"message": "%b"}}' % message.encode()))
         for key in [office.key, bob] * 4:

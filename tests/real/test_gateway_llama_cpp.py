@@ -2,8 +2,10 @@
 
 import asyncio
 import subprocess
+from functools import partial
 
 import anthropic
+import httpx
 import openai
 import pytest
 
@@ -102,7 +104,7 @@ def router(tmp_path, llama_cpp):
             eventually(lambda: is_healthy(server))
             yield server
         finally:
-            process.kill()
+            process.terminate()  # so that it stops the models that it has loaded
 
 
 async def test_a_server_whose_model_is_not_loaded_loses_its_traffic(tmp_path, router):
@@ -114,3 +116,46 @@ async def test_a_server_whose_model_is_not_loaded_loses_its_traffic(tmp_path, ro
         while not prompts(paid):
             await office.ask()
         assert [(await office.ask()).status for _ in range(5)] == [200] * 5
+
+
+async def set_loaded(router, *, is_loaded):
+    action, state = ("load", "loaded") if is_loaded else ("unload", "unloaded")
+    async with httpx.AsyncClient(base_url=router.url, trust_env=False, timeout=60) as client:
+        (await client.post(f"/models/{action}", json={"model": "llama"})).raise_for_status()
+    listed = partial(httpx.get, f"{router.url}/models", trust_env=False)
+    await asyncio.to_thread(eventually, lambda: listed().json()["data"][0]["status"]["value"] == state)
+
+
+@pytest.mark.long
+async def test_a_slow_client_follows_a_model_that_is_unloaded_and_loaded_again(tmp_path, router):
+    async with Office(tmp_path) as office:
+        office.model["servers"] = [router.url]
+        paid = await office.add_fallback()
+        await office.start()
+        await set_loaded(router, is_loaded=True)
+        assert (await office.ask(max_tokens=1)).status == 200
+        await set_loaded(router, is_loaded=False)
+        assert [(await office.ask()).status for _ in range(3)] == [400] * 3
+        office.pause_s = 12
+        assert [(await office.ask("away")).status for _ in range(3)] == [200] * 3
+        await set_loaded(router, is_loaded=True)
+        assert (await office.ask(max_tokens=1)).status == 200
+        office.pause_s = 0.5
+        for _ in range(6):
+            assert (await office.ask(messages="no list")).status == 400
+            assert (await office.ask(path=b"/v1/embeddings", input="hi")).status == 501
+        assert (await office.ask(max_tokens=1)).status == 200
+    assert prompts(paid) == ["away"] * 3
+
+
+async def test_a_prompt_that_is_too_long_goes_to_the_fallback(tmp_path, llama_cpp):
+    async with Office(tmp_path) as office:
+        (tmp_path / "token").write_text(llama_cpp.token)
+        office.model["servers"] = [{"url": llama_cpp.url, "api_key_file": "token"}]
+        paid = await office.add_fallback()
+        await office.start(fallback_when_too_long=True)
+        for path in (b"/v1/chat/completions", b"/v1/messages"):
+            for stream in (False, True):
+                assert (await office.ask("word " * 3000, path=path, stream=stream)).status == 200
+        assert (await office.ask(max_tokens=1, stream=True)).status == 200
+    assert prompts(paid) == ["word " * 3000] * 4

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 from typing import Final
 
-from edge.chain import Exchange, Response, refuse
+from edge.chain import Exchange, Reply, Response, refuse
+from edge.exchange import REFUSAL_STATUSES
 from edge.filters.failure_policy import BY_CAUSE
 from edge.filters.grid_route.budget import over_budget, within_budget
 from edge.filters.grid_route.in_force import move_to_current_config
@@ -20,15 +21,19 @@ from edge.filters.grid_route.targets import (
     RouteTarget,
 )
 from edge.filters.model_field import replace_model
+from edge.money.token_usage import read_answer
 from edge.routing.attempts import AttemptBudget
+from edge.routing.avoidance import dead_ends
 from edge.routing.bindings import BindingOutcome
 from edge.routing.decision import Reason
+from edge.routing.error_text import says_prompt_is_too_long
 from edge.routing.health import Result
 from edge.routing.placement import Session
 from edge.routing.select import RouteQuery, select
 from edge.routing.snapshot import Snapshot
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.pool import Cluster
+from edge.wire.sse import first_event
 from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 from grid.contract.overlay import Candidate
 
@@ -51,6 +56,7 @@ class RequestFailover:
         "_is_renamed",
         "_is_retry",
         "_model",
+        "_moves_on",
         "_outcome",
         "_routing",
         "_session",
@@ -80,6 +86,7 @@ class RequestFailover:
         self._turn = -1
         self._is_renamed = self._is_retry = False
         self._is_pinned = False
+        self._moves_on = False
         self._circuit_open: tuple[str, ...] = ()
         self._declined: tuple[str, ...] = ()
         self._unreached: tuple[str, ...] = ()
@@ -156,15 +163,20 @@ class RequestFailover:
         failed, now = self._target.candidate, routing.now()
         policy, budget = BY_CAUSE[fault.cause], routing.retry_budget
         routing.outliers.on_unsent(self._exchange, fault)
+        moves_on, self._moves_on = self._moves_on, False
+        is_declined = fault.cause is Cause.DECLINED and not moves_on
         if routing.outliers.awaits_proof(self._exchange, fault):
             self._circuit_open += (failed.stable_id,)
-        elif fault.cause is Cause.DECLINED or fault.cause is Cause.FULL or fault.is_limited:
+        elif is_declined or fault.cause is Cause.FULL or fault.is_limited:
             self._declined += (failed.stable_id,)
         elif policy.result is Result.UNREACHABLE:
             self._unreached += (failed.stable_id,)
         before = self._attempts or AttemptBudget(
             max_attempts=routing.max_attempts, until=self._began_at + routing.within_s
         )
+        if moves_on:  # its refusal is already dropped, so no limit may stop it
+            before = AttemptBudget(before.tried, before.max_attempts + 1, now + routing.within_s)
+            budget = None
         self._exchange.max_clusters = before.max_attempts
         self._attempts = before.failed(failed.stable_id)
         if not self._attempts.may_try(now):
@@ -181,6 +193,39 @@ class RequestFailover:
             return self._without_candidate(reason, now)
         routing.metrics.failovers.add(failed.name, failed.site, fault.cause)
         return self._routing.clusters.get(self._target.cluster)
+
+    def _take_back(self, exchange: Exchange, reply: Reply) -> bool:
+        """Return whether the request goes to another candidate, in place of getting this refusal."""
+        outliers = self._routing.outliers
+        if exchange.cluster in self._routing.retried_clusters and outliers.did_no_work(exchange, reply):
+            return True
+        if exchange.mcp is not None or exchange.says_unsent(reply):
+            return False
+        if self._moves_long_prompts() and _is_too_long(exchange, reply):
+            self._session = None  # its shorter prompts stay where they are
+            self._moves_on = self._has_alternative()
+        elif reply.status in REFUSAL_STATUSES and outliers.was_trial(exchange, reply):
+            self._circuit_open += (self.candidate.stable_id,)
+            self._moves_on = self._has_alternative()
+        return self._moves_on
+
+    def _moves_long_prompts(self) -> bool:
+        return (
+            self._routing.moves_long_prompts and self._exchange.mcp is None and not self._exchange.is_external
+        )
+
+    def _has_alternative(self) -> bool:
+        """Return whether a candidate other than the current one could serve the request, now or soon."""
+        routing, policy, query = self._routing, self._routing.rules.policy, self._query()
+        query.tried = (*query.tried, self.candidate.stable_id)
+        query.circuit_open = self._circuit_open
+        route = self._snapshot.routes[query.kind, query.name]
+        query.tried = (
+            *query.tried,
+            *dead_ends(route, query, policy, routing.outliers.registry, routing.now()),
+        )
+        decision = select(self._snapshot, query, policy, usable=routing.serves(self._snapshot))
+        return decision.candidate is not None or decision.reason is _FULL
 
     def _catch_up(self) -> Response | None:
         """Take the identity, configuration and overlay that hold now. Return any refusal by them."""
@@ -244,6 +289,7 @@ class RequestFailover:
         routing, model = self._routing, self._model
         query = RouteQuery(INFERENCE_MODEL if self._exchange.mcp is None else MCP_TOOL, model)
         query.tenant = self._exchange.tenant
+        query.path = self._exchange.probe_path or self._exchange.request.path
         if self._attempts is not None:
             query.tried = self._attempts.tried
             query.declined = self._declined
@@ -295,9 +341,8 @@ class RequestFailover:
         exchange.on_left = routing.outliers.on_left
         exchange.probe_path = exchange.request.path
         exchange.is_external = target.candidate.external is True
-        if routing.retried_clusters or exchange.take_back is not None:
-            may_retry = target.cluster in routing.retried_clusters and not self._is_pinned
-            exchange.take_back = routing.outliers.did_no_work if may_retry else None
+        exchange.take_back = None if self._is_pinned else self._take_back
+        exchange.holds_streams = target.cluster in routing.retried_clusters or self._moves_long_prompts()
         exchange.request.fields.pop(b"origin", None)  # Ollama and Anthropic refuse requests from web pages
         if exchange.is_external and not target.is_hop:
             for name in CLIENT_DETAILS:
@@ -309,3 +354,9 @@ class RequestFailover:
             for name in (CANDIDATE, GRID, REQUEST_ID, REVISION):
                 fields.pop(name, None)
         self._is_retry = True
+
+
+def _is_too_long(exchange: Exchange, reply: Reply) -> bool:
+    """Some servers say so in the first event of a stream."""
+    error = exchange.excerpt if reply.status >= 300 else read_answer(first_event(exchange.excerpt)).error
+    return says_prompt_is_too_long(error, exchange.request.body)

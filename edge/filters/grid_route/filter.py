@@ -336,6 +336,7 @@ def _build_state(
         RetryBudget(budget.percent, budget.min_retries_per_second) if budget else None,
         options.model_header.lower().encode(),
         frozenset(options.retry_when_busy),
+        options.fallback_when_too_long,
         overlays=overlays,
     )
 

@@ -241,6 +241,8 @@ class Options(StrictModel):
     context_lengths: the tokens that fit in each model's context, which `/v1/models` tells clients.
     sites: restricts the sites that may serve requests.
     spread: how requests without a session are distributed among equal candidates.
+    fallback_when_too_long: a prompt that does not fit in a server's context goes on to the next candidate,
+        including an `external` one.
     spill_to_external: let load alone send requests to providers outside the grid.
     prefix_affinity: prefer the provider that has the opening of a request's prompt in its cache.
     prefix_min_bytes: route a request with a smaller body by load alone.
@@ -274,6 +276,7 @@ class Options(StrictModel):
     context_lengths: dict[Text, Annotated[int, Field(ge=1, le=10**9)]] = Field(default_factory=dict)
     sites: list[Text] | None = None
     spread: Literal["deterministic", "round_robin", "rendezvous", "least_request"] = "deterministic"
+    fallback_when_too_long: bool = False
     spill_to_external: bool = False
     prefix_affinity: bool = False
     prefix_min_bytes: Annotated[int, Field(ge=0)] = 0

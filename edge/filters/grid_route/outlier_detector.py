@@ -7,17 +7,23 @@ from typing import Final
 
 from edge.chain import Chain, Exchange, Reply
 from edge.filters.failure_policy import BY_CAUSE, final_result, has_begun_well, parse_retry_after
-from edge.filters.grid_route.blanket_refusal import read_refusal
 from edge.filters.grid_route.probe_request import ProbeTarget, api_of
 from edge.filters.grid_route.prober import Prober
 from edge.money.token_usage import read_answer
 from edge.routing.avoidance import is_own
-from edge.routing.error_text import event_result, may_lack_path, says_model_is_gone, status_result
+from edge.routing.error_text import (
+    event_result,
+    may_lack_path,
+    says_model_is_gone,
+    says_prompt_is_too_long,
+    status_result,
+)
 from edge.routing.health import AttemptReport, Result, State
 from edge.routing.health_registry import HealthRegistry
 from edge.routing.load import Load
 from edge.routing.overlay_store import OverlayStore, OverlayView
 from edge.routing.recent_outcomes import ANY_MODEL, RecentOutcomes
+from edge.routing.refusals import wording
 from edge.routing.restrictions import Restrictions
 from edge.telemetry.model_calls import is_free, runs_model
 from edge.wire.faults import Cause, RemoteFault
@@ -115,9 +121,7 @@ class OutlierDetector:
         if self.registry.troubled:
             self.registry.restore(exchange.cluster or "", "answered")
         if reply.status >= 300:
-            self._record_refusal(
-                exchange, reply, status_result(reply.status, exchange.excerpt, exchange.request.body)
-            )
+            self._record_refusal(exchange, reply, self._result_of(exchange, reply))
 
     def _note_own_refusal(self, exchange: Exchange, status: int) -> None:
         """Count a filter's 5xx against the models that could have served the request."""
@@ -165,33 +169,46 @@ class OutlierDetector:
         elif exchange.fault is not None:
             self._record(exchange, result, exchange.fault.cause.value)
         else:
-            self._record(exchange, result, "error event")
+            self._record(exchange, result, "error event", words=b"error event")
 
     def did_no_work(self, exchange: Exchange, reply: Reply) -> bool:
         """Return whether the response proves that the server did not start on the request, and judge it."""
-        if reply.status >= 300:
-            result = status_result(reply.status, exchange.excerpt, exchange.request.body)
-        else:
-            error = read_answer(first_event(exchange.excerpt)).error
-            result = event_result(error) if error else Result.SUCCESS
+        result = self._result_of(exchange, reply)
         if result not in (Result.SHED, Result.NOT_READY, Result.NO_CREDIT):
             return False
         self._record_refusal(exchange, reply, result)
         return True
 
-    def _record_refusal(self, exchange: Exchange, reply: Reply, result: Result) -> None:
+    def was_trial(self, exchange: Exchange, reply: Reply) -> bool:
+        """Judge a refusal, and return whether its server was already known to refuse like that."""
+        server = self.registry.server(exchange.candidate or "", exchange.cluster or "", exchange.model or "")
+        result = self._result_of(exchange, reply)
+        is_known = server.is_known_to_refuse(result, wording(reply.status, exchange.excerpt), exchange.tenant)
+        self._record_refusal(exchange, reply, result)
+        return is_known
+
+    def _result_of(self, exchange: Exchange, reply: Reply) -> Result:
+        text, body = exchange.excerpt, exchange.request.body
+        if reply.status < 300:
+            error = read_answer(first_event(text)).error
+            return event_result(error) if error else Result.SUCCESS
         if reply.status == 404 and exchange.mcp is not None:  # it is about a session
-            result = Result.REFUSED
-        elif reply.status == 400 and result is Result.REFUSED and _lacks_media_model(exchange):
-            result = Result.ERROR
+            return Result.REFUSED
+        # Where no probe can go, only the server's words can show that it is at fault.
+        has_no_probe = not api_of(exchange.probe_path) or _is_priced(exchange) or exchange.is_external
+        is_believed = has_no_probe and runs_model(exchange.request, exchange.model)
+        if reply.status == 400 and is_believed and says_model_is_gone(text, body):
+            return Result.ERROR
+        return status_result(reply.status, text, body)
+
+    def _record_refusal(self, exchange: Exchange, reply: Reply, result: Result) -> None:
         retry_after_s = parse_retry_after(reply.get(b"retry-after") or b"", self._wall())
         cause = f"status {reply.status}" if reply.status >= 300 else "error event"
         if may_lack_path(reply.status, exchange.excerpt):
             self._note_path_miss(exchange)
-        self._record(exchange, result, cause, retry_after_s or 0.0)
-        prober = self._memory.probers.get(exchange.candidate or "")
-        if prober is not None and result is Result.REFUSED and runs_model(exchange.request, exchange.model):
-            prober.clients_refusal = read_refusal(reply.status, exchange.excerpt)
+        is_too_long = says_prompt_is_too_long(exchange.excerpt, exchange.request.body)
+        words = b"" if is_too_long else wording(reply.status, exchange.excerpt)
+        self._record(exchange, result, cause, retry_after_s or 0.0, words)
 
     def _note_path_miss(self, exchange: Exchange) -> None:
         """Count for `/status` what no probe will check, as at a model's only server. Routing ignores it."""
@@ -208,15 +225,19 @@ class OutlierDetector:
             return
         server = self.registry.server(key, exchange.cluster or "", exchange.model or "")
         self.registry.note_tenant(exchange.tenant)
-        server.progress(exchange.sent_at, self._now(), is_complete=is_complete)
+        server.progress(exchange.sent_at, self._now(), is_complete=is_complete, path=exchange.probe_path)
         if self.registry.troubled:
             self.registry.publish(key, server)
         if is_complete:
-            server.good_path = exchange.probe_path
             self._memory.outcomes.note_answer(key, self._wall())
 
     def _record(
-        self, exchange: Exchange, result: Result | None, cause: str, retry_after_s: float = 0.0
+        self,
+        exchange: Exchange,
+        result: Result | None,
+        cause: str,
+        retry_after_s: float = 0.0,
+        words: bytes = b"",
     ) -> None:
         cluster, key = exchange.cluster, exchange.candidate
         is_unjudged, exchange.is_unjudged = exchange.is_unjudged, False
@@ -240,6 +261,9 @@ class OutlierDetector:
             retry_after_s=retry_after_s,
             is_only_tenant=len(self.registry.tenants) == 1,
             may_be_working=self._may_be_working(exchange, result),
+            is_priced=_is_priced(exchange),
+            path=exchange.probe_path,
+            wording=words,
         )
         server.observe(report, self._now())
         server.listed_at = self._overlays.listed_at.get(key, 0.0)
@@ -283,13 +307,17 @@ class OutlierDetector:
         if key is None or self._outbound.connector is None or not self._may_probe(exchange):
             return b""
         server = self.registry.server(key, exchange.cluster or "", exchange.model or "")
-        path = server.good_path or exchange.probe_path
+        path = exchange.probe_path
+        if server.refusal:
+            path = server.refused_path
+        elif path not in server.good_paths or not api_of(path):
+            path = server.good_path or path
         return path if api_of(path) else b""
 
     def _may_probe(self, exchange: Exchange) -> bool:
-        """Only an own model server is probed, and only if the request has an alternative to it."""
+        """Only a free server of our own is probed, and only if the request has an alternative to it."""
         snapshot = self._view.snapshot
-        if snapshot is None or exchange.mcp is not None:
+        if snapshot is None or exchange.mcp is not None or _is_priced(exchange):
             return False
         route = snapshot.routes.get((INFERENCE_MODEL, exchange.model or ""))
         if route is None:
@@ -317,8 +345,8 @@ def _client_can_cause_404(exchange: Exchange) -> bool:
     return api_of(exchange.probe_path) in (b"", b"/responses")
 
 
-def _lacks_media_model(exchange: Exchange) -> bool:
-    """Routes for audio and images have no probe, so only the server's words can show that it is at fault."""
-    if api_of(exchange.probe_path) or not runs_model(exchange.request, exchange.model):
-        return False
-    return says_model_is_gone(exchange.excerpt, exchange.request.body)
+def _is_priced(exchange: Exchange) -> bool:
+    """Return whether the attempt's server is listed among our own, but bills."""
+    return (
+        not exchange.is_external and exchange.usage is not None and exchange.usage.is_paid(is_external=False)
+    )

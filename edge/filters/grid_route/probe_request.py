@@ -13,19 +13,17 @@ from edge.chain import Chain, Exchange, Request
 from edge.filters.grid_route.targets import RouteTarget
 from edge.wire.handler import Peer
 from edge.wire.pool import Cluster
+from grid.contract.inference import INFERENCE_PATHS
 
-MODELS: Final = b"/models"
 NO_SUCH_PATH: Final = (404, 405, 501)
 _LIMITS: Final = ("max_tokens", "max_output_tokens")
-_CHAT: Final = b"/chat/completions"
-_EMBEDDINGS: Final = b"/embeddings"
 _ONE_TOKEN: Final = {"messages": [{"role": "user", "content": "hi"}], "max_tokens": 1}
 _BODIES: Final[dict[bytes, dict[str, object]]] = {
-    _CHAT: _ONE_TOKEN,
+    b"/chat/completions": _ONE_TOKEN,
     b"/completions": {"prompt": "hi", "max_tokens": 1},
     b"/messages": _ONE_TOKEN,
     b"/responses": {"input": "hi", "max_output_tokens": 16, "store": False},
-    _EMBEDDINGS: {"input": "hi"},
+    b"/embeddings": {"input": "hi"},
     b"/rerank": {"query": "hi", "documents": ["hi"]},
 }
 _FORWARDING_FILTERS: Final = ("headers", "credential_inject", "upstream_rewrite", "load_balancer")
@@ -67,10 +65,12 @@ class ProbeTarget:
         found = self.find()
         return found is not None and found.is_hop
 
-    def paths(self) -> list[bytes]:
-        """Return `path`, then the paths to try if the server does not have that one."""
-        base = self.path.removesuffix(api_of(self.path))
-        return list(dict.fromkeys((self.path, base + _CHAT, base + _EMBEDDINGS)))
+
+def all_routes(path: bytes, given: Input) -> list[bytes]:
+    """Return the inference routes beside *path* for which such a body can be built."""
+    base = path.removesuffix(api_of(path))
+    routes = [base + each.removeprefix("/v1").encode() for each in INFERENCE_PATHS]
+    return [each for each in routes if given is Input.NONE or api_of(each)]
 
 
 def api_of(path: bytes) -> bytes:
@@ -107,7 +107,4 @@ def build_probe(
     for hook in (*forwarding.head, *forwarding.body):
         if hook(exchange) is not None:
             return None
-    if path.endswith(MODELS):  # only now, since the filters rename the model in a body
-        request.method = b"GET"
-        request.body = b""
     return None if exchange.upstream is None else (exchange.upstream, request)

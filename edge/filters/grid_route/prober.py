@@ -1,4 +1,8 @@
-"""Probe a suspect server, and keep probing a failing one, so that no client's request has to find out."""
+"""Probe a suspect server, and keep probing a failing one, so that no client's request has to find out.
+
+A sound server may refuse the probe. If its words are those that clients get, variants follow: without input,
+and without a limit on tokens. A sound server answers one of them, or at least objects in other words.
+"""
 
 from __future__ import annotations
 
@@ -10,13 +14,13 @@ from typing import Final
 
 from edge.chain import Chain
 from edge.filters.failure_policy import BY_CAUSE
-from edge.filters.grid_route.blanket_refusal import ControlRequests, Finding, Refusal, read_refusal
-from edge.filters.grid_route.probe_request import NO_SUCH_PATH, ProbeTarget, build_probe
+from edge.filters.grid_route.probe_request import NO_SUCH_PATH, Input, ProbeTarget, all_routes, build_probe
 from edge.money.token_usage import read_answer
 from edge.routing.error_text import event_result, status_result
 from edge.routing.health import BRIEFLY_S, AttemptReport, Result, ServerHealth, State
 from edge.routing.health_registry import HealthRegistry
 from edge.routing.load import Load
+from edge.routing.refusals import wording
 from edge.wire.faults import Cause
 from edge.wire.own_request import Outbound, OwnRequest
 
@@ -31,7 +35,6 @@ class Prober:
 
     load: None unless the filter routes by least-request.
     streams: otherwise, a live view of the open streams' stable IDs.
-    clients_refusal: the last refusal there that blamed a client's request.
     """
 
     def __init__(
@@ -44,7 +47,6 @@ class Prober:
     ) -> None:
         self.target = target
         self.load: Load | None = None
-        self.clients_refusal: Refusal | None = None
         self._key = target.stable_id
         self._registry = registry
         self._streams = streams
@@ -54,7 +56,8 @@ class Prober:
         self._current: OwnRequest | None = None
         # A late probe stays open, because Ollama stops loading a model when its client leaves.
         self._late: OwnRequest | None = None
-        self._controls: ControlRequests | None = None
+        self._refused: AttemptReport | None = None
+        self._variants: dict[bytes, OwnRequest] = {}
         self._sent_at = 0.0
         self._count = 0
         self._pause_s = BRIEFLY_S
@@ -96,26 +99,23 @@ class Prober:
         if server.state is State.FAILING and not server.refuses_probes:
             server.avoid_until = max(server.avoid_until, self._sent_at + patience_s + BRIEFLY_S)
         self._timer = asyncio.get_running_loop().call_later(patience_s, self._on_late)
-        self._send(self.target.paths(), None)
-
-    def _send(self, paths: list[bytes], first_failure: AttemptReport | None) -> None:
-        connector = self._outbound.connector
-        built = build_probe(self.target, paths[0], self._now)
-        if connector is None or built is None:
+        path = self.target.path
+        self._current = self._request(path, Input.SMALLEST, partial(self._on_outcome, self._count, path))
+        if self._current is None:
             self._conclude(None, "could not be probed")
-            return
-        on_outcome = partial(self._on_outcome, self._count, paths, first_failure)
-        self._current = OwnRequest(connector, built[0], built[1], on_outcome)
-        self._current.start()
+        else:
+            self._current.start()
 
-    def _on_outcome(
-        self,
-        count: int,
-        paths: list[bytes],
-        first_failure: AttemptReport | None,
-        outcome: int | Cause,
-        body: bytes,
-    ) -> None:
+    def _request(
+        self, path: bytes, given: Input, then: Callable[[int | Cause, bytes], None]
+    ) -> OwnRequest | None:
+        connector = self._outbound.connector
+        built = build_probe(self.target, path, self._now, given)
+        if connector is None or built is None:
+            return None
+        return OwnRequest(connector, built[0], built[1], then)
+
+    def _on_outcome(self, count: int, path: bytes, outcome: int | Cause, body: bytes) -> None:
         if isinstance(outcome, int):  # it can be reached, so it is no longer down for any of its models
             self._registry.restore(self.target.cluster, "answered a probe")
         has_good_status = isinstance(outcome, int) and outcome < 300
@@ -124,53 +124,62 @@ class Prober:
         if count != self._count:  # a late probe
             self._late = None
             if is_answered:
-                self._pass(paths[0])
+                self._pass(path)
             return
         self._current = None
         if is_answered:
-            self._pass(paths[0])
+            self._pass(path)
         elif isinstance(outcome, Cause):
             self._on_fault(outcome)
-        elif outcome in NO_SUCH_PATH or first_failure is not None:
-            failure = first_failure or self._judge_refusal(paths[0], outcome, body)
-            if len(paths) > 1:
-                self._send(paths[1:], failure)
-            else:
-                self._on_refused(failure, read_refusal(outcome, body))
         else:
-            failure = self._judge_refusal(paths[0], outcome, error or body)
-            self._on_refused(failure, read_refusal(outcome, body))
+            failure = self._judge_refusal(path, outcome, error or body)
+            if failure.result is Result.REFUSED and not self._server.refusal and self._clients_get(failure):
+                self._send_variants(failure, Input.NONE)
+            else:
+                self._conclude(failure)
 
-    def _on_refused(self, failure: AttemptReport, refusal: Refusal) -> None:
-        """Conclude, unless control requests can show that the server refuses everything."""
-        connector = self._outbound.connector
-        is_shared = failure.result is Result.REFUSED and refusal.resembles(self.clients_refusal)
-        if not is_shared or self._server.awaits_client or connector is None:
-            self._conclude(failure)
-            return
-        on_done = partial(self._on_controls, failure)
-        self._controls = ControlRequests(refusal, self.target, connector, self._now, on_done)
-        self._controls.start()
+    def _clients_get(self, refused: AttemptReport) -> bool:
+        return bool(refused.wording) and refused.wording == self._server.route(refused.path).wording
 
-    def _on_controls(self, failure: AttemptReport, finding: Finding) -> None:
-        if finding is Finding.PROVEN:
-            failure = replace(failure, result=Result.ERROR)
-        elif finding is Finding.LIKELY:
-            is_only_tenant = len(self._registry.tenants) == 1
-            self._server.controls_refused(replace(failure, is_only_tenant=is_only_tenant), self._now())
-        self._conclude(failure)
+    def _send_variants(self, refused: AttemptReport, given: Input) -> None:
+        """Ask the refused route again. A server that has never answered may have any other."""
+        self._refused = refused
+        for path in [refused.path] if self._server.good_paths else all_routes(refused.path, given):
+            request = self._request(path, given, partial(self._on_variant, refused, given, path))
+            if request is not None:
+                self._variants[path] = request
+        for request in list(self._variants.values()):
+            if self._variants:  # an earlier one may have failed at once
+                request.start()
+
+    def _on_variant(
+        self, refused: AttemptReport, given: Input, path: bytes, outcome: int | Cause, body: bytes
+    ) -> None:
+        del self._variants[path]
+        is_alike = isinstance(outcome, int) and wording(outcome, body) == refused.wording
+        if not (is_alike or outcome in NO_SUCH_PATH) or not self._clients_get(refused):
+            self._conclude(refused)
+        elif not self._variants and given is Input.NONE:
+            self._send_variants(refused, Input.WITHOUT_LIMIT)
+        elif not self._variants:
+            self._server.refuses_everybody(refused, self._now())
+            self._conclude(refused)
 
     def _judge_refusal(self, path: bytes, status: int, text: bytes) -> AttemptReport:
         """Classify an error. One that blames the probe counts only if the server used to accept it."""
-        server = self._server
-        is_event = status < 300
-        result = event_result(text) if is_event else status_result(status, text)
-        has_lost_path = status in NO_SUCH_PATH and path == server.good_path
-        if status == _FORBIDDEN:
-            result = Result.NOT_READY
-        elif result is Result.REFUSED and (path in server.passed_probes or has_lost_path):
-            result = Result.ERROR
-        return self._failure(result, "error event" if is_event else f"status {status}")
+        if status < 300:
+            result = event_result(text)
+            failure = self._failure(result, "error event")
+        else:
+            result = Result.NOT_READY if status == _FORBIDDEN else status_result(status, text)
+            failure = self._failure(result, f"status {status}")
+        if result is Result.REFUSED:
+            failure.path = path
+            failure.wording = wording(status, text) if status >= 300 else b""
+            has_lost_path = status in NO_SUCH_PATH and path in self._server.good_paths
+            if has_lost_path or path in self._server.passed_probes:
+                failure.result = Result.ERROR
+        return failure
 
     def _pass(self, path: bytes) -> None:
         self._server.probe_passed(path)
@@ -186,8 +195,8 @@ class Prober:
             self._conclude(None, "could not be probed")
 
     def _on_late(self) -> None:
-        if self._controls is not None:
-            self._controls.give_up()
+        if self._refused is not None:
+            self._conclude(self._refused)
             return
         if self._late is None:
             self._late, self._current = self._current, None
@@ -232,9 +241,9 @@ class Prober:
         if self._current is not None:
             self._current.cancel()
             self._current = None
-        if self._controls is not None:
-            self._controls.cancel()
-            self._controls = None
+        self._refused = None
+        while self._variants:
+            self._variants.popitem()[1].cancel()
         if failure is None and self._late is not None:
             self._late.cancel()
             self._late = None

@@ -63,6 +63,7 @@ class RoutingState:
     overlays: has never accepted one if the candidates are static.
     turns: the round-robin counter per model.
     retried_clusters: those after whose refusal a request may go elsewhere.
+    moves_long_prompts: so may a prompt that is too long for one of our servers.
     """
 
     rules: PlacementRules
@@ -84,6 +85,7 @@ class RoutingState:
     retry_budget: RetryBudget | None = None
     model_header: bytes = b"x-model"
     retried_clusters: frozenset[str] = frozenset()
+    moves_long_prompts: bool = False
     shared: SharedBindings | None = None
     balancing: Balancing | None = None
     overlays: OverlayStore = field(default_factory=OverlayStore)

@@ -33,10 +33,11 @@ def prompts(server):
 
 
 class Office(AsyncExitStack):
-    """Add servers, then start. The model is `llama`, and `key` is alice's."""
+    """Add servers, then start. The model is `llama`, and `key` is alice's. pause_s: before each `ask`."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, pause_s=0):
         super().__init__()
+        self.pause_s = pause_s
         self.folder = folder
         folder.mkdir(exist_ok=True)
         self.key = create_key(folder / "keys.json", "alice")
@@ -67,6 +68,8 @@ class Office(AsyncExitStack):
         assert await self.edge.reloader.reload()
 
     async def ask(self, prompt="hi", *headers, key=None, path=b"/v1/chat/completions", **fields):
+        if self.pause_s:
+            await asyncio.sleep(self.pause_s)
         body = {"model": "llama", "messages": [{"role": "user", "content": prompt}], **fields}
         return await self.send(raw_http.post(json.dumps(body).encode(), path, self._auth(key), *headers))
 

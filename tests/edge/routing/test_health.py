@@ -45,10 +45,17 @@ PROBED_ERROR = seen(Result.ERROR, can_probe=True)
         pytest.param([seen(Result.ABANDONED)] * 50, State.SERVING, False, id="hang-ups, without probes"),
     ],
 )  # fmt: skip
-def test_what_the_evidence_amounts_to(reports, state, is_suspect):
-    server = ServerHealth("own", "llama")
-    for each in reports:
-        server.observe(each, 1.0)
+@pytest.mark.parametrize("pause_s", [0.0, 60.0])
+def test_what_the_evidence_amounts_to(reports, pause_s, state, is_suspect):
+    registry = HealthRegistry()
+    server = registry.server("id", "own", "llama")
+    for count, each in enumerate(reports):
+        now = 1.0 + count * pause_s
+        registry.expire({}, now)
+        server.observe(each, now)
+        registry.publish("id", server)
+    if pause_s and reports[-1].result is Result.CIRCUIT_OPEN:  # a success a minute ago is no news
+        is_suspect = True
     assert (server.state, server.suspicion is not None) == (state, is_suspect)
 
 

@@ -12,7 +12,9 @@ ALONE = {"is_only_tenant": True}
 
 
 def report(result, at, **more):
-    return AttemptReport(Result(result), result, **{"sent_at": at, "tenant": "alice", **more})
+    return AttemptReport(
+        Result(result), result, **{"sent_at": at, "tenant": "alice", "wording": b"400", **more}
+    )
 
 
 def met(result, at=100.0, **more):
@@ -24,15 +26,17 @@ def began(at, sent_at):
 
 
 def probe(result, at=100.0):
-    return lambda server: server.probe_failed(report(result, at), at)
+    return lambda server: server.probe_failed(
+        report(result, at, wording=b"400" if result == "refused" else b""), at
+    )
 
 
 def probe_passed(server):
     server.probe_passed(b"/v1/chat/completions")
 
 
-def controls_refused(**more):
-    return lambda server: server.controls_refused(report("refused", 100.0, **more), 100.0)
+def refuses_everybody(server):
+    server.refuses_everybody(report("refused", 100.0), 100.0)
 
 
 def trial(at):
@@ -53,8 +57,7 @@ SILENCE = met("silence", **PROBES)
 SHED_TWICE = [met("shed", 98.0)] * 2
 SHED = met("shed", **PROBES)
 ASKED_FOR_TIME = met("shed", retry_after_s=60.0)
-REFUSES_ALICE = [REFUSED, controls_refused(**ALONE)]
-REFUSES_BOTH = [REFUSED, met("refused", tenant="bob"), controls_refused()]
+REFUSES_ALICE = [REFUSED, refuses_everybody]
 
 
 @pytest.mark.parametrize(
@@ -90,12 +93,11 @@ REFUSES_BOTH = [REFUSED, met("refused", tenant="bob"), controls_refused()]
         pytest.param([*SHED_TWICE, SHED, probe("shed")], "failing", 105, id="a shed probe at an idle server"),
         pytest.param([probe("refused")], "serving", 0, id="a refused probe proves nothing"),
         pytest.param([SHED, probe("refused")], "busy", 101, id="nor does it end a busy spell"),
-        pytest.param([probe("error"), probe("refused", 101.0), probe("refused", 102.0)], "failing", 101, id="it lets clients try once"),
-        pytest.param(REFUSES_ALICE, "failing", 130, id="refuses its only tenant"),
-        pytest.param(REFUSES_BOTH, "failing", 130, id="refuses two tenants"),
-        pytest.param([REFUSED, controls_refused()], "serving", 0, id="refuses one of several"),
-        pytest.param([REFUSED, controls_refused(), met("refused", tenant="bob")], "failing", 130, id="and then another"),
-        pytest.param([REFUSED, met("success"), controls_refused(**ALONE)], "serving", 0, id="answered meanwhile"),
+        pytest.param([probe("error"), probe("refused", 101.0), probe("refused", 102.0)], "failing", 102, id="it lets clients try"),
+        pytest.param(REFUSES_ALICE, "failing", 100, id="refuses everybody, so others may try it"),
+        pytest.param([*REFUSES_ALICE, probe("refused", 200.0)], "failing", 200, id="which each probe renews"),
+        pytest.param([met("success"), *REFUSES_ALICE, met("success", path=b"/other")], "failing", 100, id="another route answers"),
+        pytest.param([*REFUSES_ALICE, met("success", path=b"/other")], "serving", 0, id="the refused route never worked"),
         pytest.param([*REFUSES_ALICE, probe_passed, met("refused", **ALONE)], "serving", 0, id="refuted"),
     ],
 )  # fmt: skip
@@ -160,7 +162,7 @@ def test_what_a_probe_has_to_settle(steps, suspicion):
         ([met("error", **ALONE)] * 5, 105.0, True),
         ([met("unavailable"), met("success", sent_at=99.0)], 101.0, False),
         ([met("unavailable", retry_after_s=60.0), trial(160.0)], 170.0, False),
-        ([REFUSED, controls_refused()], 110.0, True),
+        (REFUSES_ALICE, 105.0, True),
     ],
 )
 def test_how_long_the_one_witness_avoids_it(steps, until, is_final):
@@ -174,26 +176,29 @@ def test_how_long_the_one_witness_avoids_it(steps, until, is_final):
 
 
 @pytest.mark.parametrize(
-    ("steps", "flags", "asked"),
+    ("steps", "result", "tenants"),
     [
-        ([], set(), []),
-        ([met("not_ready")], set(), []),
-        ([circuit(100.0)], {"is_circuit_open"}, []),
-        ([circuit(100.0), began(101.0, 99.0)], set(), []),
-        ([REFUSED, controls_refused()], {"refuses_probes"}, []),
-        (REFUSES_ALICE, {"refuses_probes", "awaits_client"}, ["carol"]),
-        (REFUSES_BOTH, {"refuses_probes", "awaits_client"}, []),
-        ([*REFUSES_ALICE, met("not_ready")], {"refuses_probes", "awaits_client"}, []),
-        ([*REFUSES_ALICE, met("unreachable")], {"refuses_probes"}, []),
-        ([*REFUSES_ALICE, met("success")], set(), []),
-        ([*REFUSES_ALICE, probe_passed], set(), []),
+        ([], "no_credit", []),
+        ([REFUSED] * 9, "refused", []),
+        (REFUSES_ALICE, "refused", ["alice", "carol"]),
+        ([*REFUSES_ALICE, met("success")], "refused", []),
+        ([*REFUSES_ALICE, probe_passed], "refused", []),
+        ([met("not_ready")], "refused", []),
+        (
+            [met("not_ready"), lambda server: server.restore("no recent failure")],
+            "not_ready",
+            ["alice", "carol"],
+        ),
+        ([met("no_credit")], "no_credit", ["alice"]),
+        ([met("no_credit", **PROBES)], "no_credit", []),
+        ([met("no_credit"), met("success")], "no_credit", []),
     ],
 )
-def test_whose_request_can_tell_more(steps, flags, asked):
+def test_whose_refused_request_was_a_trial(steps, result, tenants):
     server = after(steps)
-    names = ("is_circuit_open", "refuses_probes", "awaits_client")
-    assert {name for name in names if getattr(server, name)} == flags
-    assert [tenant for tenant in ("alice", "carol") if server.wants_opinion_of(tenant)] == asked
+    assert [
+        each for each in ("alice", "carol") if server.is_known_to_refuse(Result(result), b"400", each)
+    ] == tenants
 
 
 @pytest.mark.parametrize("is_reset", [False, True])

@@ -5,6 +5,7 @@ from pydantic import ValidationError
 
 from edge.filters.grid_route.options import Options
 from edge.wire.faults import Cause, RemoteFault
+from edge.wire.messages import Reply
 from tests.edge.filters.grid_route.test_filter import CLUSTERS, REFUSED, lab
 from tests.edge.kit.filter_bench import run_end, run_reply
 
@@ -115,3 +116,16 @@ def test_a_queue_needs_a_ceiling(queue):
     Options.model_validate(static(A, ceiling=1, queue=queue))
     with pytest.raises(ValidationError, match="queue needs a candidate with max_concurrency"):
         Options.model_validate(static(A, queue=queue))
+
+
+@pytest.mark.parametrize(("egress", "moves"), [("allow", True), ("deny", False)])
+def test_a_long_prompt_leaves_only_where_its_tenant_may(lab, egress, moves):
+    options = static(A, fallback_when_too_long=True, default_external_egress=egress, max_attempts=1)
+    options["candidates"][0]["external"] = False
+    route = lab.filter(**options)
+    exchange, _ = lab.ask(route)
+    exchange.excerpt = b'{"error": {"type": "exceed_context_size_error"}}'
+    assert exchange.takes_back(Reply(400, [])) is moves
+    if moves:
+        exchange.on_unsent(RemoteFault(Cause.DECLINED, unsent=True))
+        assert exchange.cluster == PAID

@@ -1,0 +1,58 @@
+"""`fallback_when_too_long`, with the errors of llama.cpp 9222, vLLM 0.36 and SGLang 1.0."""
+
+import pytest
+
+from edge.routing.error_text import says_prompt_is_too_long
+from tests.edge.kit.model_servers import STREAM_END, STREAM_HEAD, chunk, error, refusal
+from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts
+from tests.kit.backends import OK, backend
+
+LLAMA_CPP = "request (3630 tokens) exceeds the available context size (2048 tokens), try increasing it"
+ON = {"fallback_when_too_long": True}
+
+
+@pytest.mark.parametrize(
+    ("message", "is_too_long"),
+    [
+        (LLAMA_CPP, True),
+        ("This model's maximum context length is 4096 tokens. However, your prompt contains", True),
+        ("The decoder prompt (length 5000) is longer than the maximum model length of 4096.", True),
+        ("Input length (5000 tokens) exceeds the maximum allowed length (4090 tokens).", True),
+        ("Multimodal prompt is too long after expanding multimodal tokens.", True),
+        ("max_tokens=9000 cannot be greater than max_model_len=4096.", False),
+        ("The tool's name is too long", False),
+    ],
+)
+def test_which_errors_are_about_the_context(message, is_too_long):
+    assert says_prompt_is_too_long(message.encode(), b"{}") is is_too_long
+    assert not says_prompt_is_too_long(message.encode(), message.encode())  # an echo
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("settings", "stream", "has_larger", "status", "paid_for"),
+    [
+        pytest.param({}, False, False, 400, 0, id="off by default"),
+        pytest.param(ON, False, False, 200, 6, id="a 400"),
+        pytest.param(ON, True, False, 200, 6, id="an error event"),
+        pytest.param(ON, False, True, 200, 0, id="a larger server comes first"),
+        pytest.param(ON | {"usd_per_day": 0}, False, False, 429, 0, id="no budget"),
+    ],
+)
+@in_virtual_time
+async def test_only_the_long_prompts_move(tmp_path, caplog, settings, stream, has_larger, status, paid_for):
+    refused = STREAM_HEAD + chunk(error(400, LLAMA_CPP)) + STREAM_END if stream else refusal(400, LLAMA_CPP)
+
+    async def answer(request, wire):
+        await wire.send(refused if b"long" in request.body else OK)
+
+    async with backend(answer) as small, Office(tmp_path) as office:
+        office.model["servers"] = [f"http://127.0.0.1:{small.port}"]
+        if has_larger:
+            await office.add()
+        paid = await office.add_fallback(spending={"input_price": 1, "output_price": 1})
+        await office.start(**settings)
+        assert [(await office.ask("long", stream=stream)).status for _ in range(6)] == [status] * 6
+        assert (await office.ask("short")).status == 200
+    assert prompts(paid) == ["long"] * paid_for
+    assert "server state" not in caplog.messages

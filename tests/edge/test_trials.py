@@ -1,0 +1,93 @@
+"""No client pays with an error for finding out whether a server still refuses."""
+
+import asyncio
+
+import pytest
+
+from edge.keys.key_store import create_key
+from tests.edge.kit.model_servers import refusal
+from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts
+from tests.kit.backends import OK, backend
+
+pytestmark = pytest.mark.slow
+
+EMBEDDINGS = b"/v1/embeddings"
+UNLOADED = refusal(400, "model is not loaded")
+PRICED = {"spending": {"input_price": 1, "output_price": 1}}
+PACES = pytest.mark.parametrize("pause_s", [0.5, pytest.param(60, marks=pytest.mark.long)])
+
+
+async def add(office, answer, **settings):
+    server = await office.enter_async_context(backend(answer))
+    office.model["servers"].append({"url": f"http://127.0.0.1:{server.port}", **settings})
+    return server
+
+
+@pytest.mark.parametrize("tenants", [pytest.param(1, marks=pytest.mark.long), 2])
+@pytest.mark.parametrize(
+    ("refused", "settings"),
+    [
+        pytest.param(UNLOADED, {}, id="an own server"),
+        pytest.param(refusal(402, "Insufficient credits."), PRICED, id="a paid API"),
+        pytest.param(UNLOADED, PRICED, id="an own server with a price", marks=pytest.mark.long),
+        pytest.param(refusal(503, "Loading model"), PRICED, id="loading", marks=pytest.mark.long),
+    ],
+)
+@in_virtual_time
+async def test_rare_requests_reach_the_fallback_until_the_repair(tmp_path, refused, settings, tenants):
+    async with Office(tmp_path) as office:
+        keys = [office.key, create_key(tmp_path / "keys.json", "bob")]
+        server = await add(office, refused, **settings)
+        paid = await office.add_fallback()
+        await office.start()
+        statuses = []
+        for count, pause_s in enumerate([0.5] * 6 + [15, 90]):
+            await asyncio.sleep(pause_s)
+            statuses.append((await office.ask(key=keys[count % tenants])).status)
+        server.answer = lambda _, wire: wire.send(OK)
+        await asyncio.sleep(11)
+        statuses.append((await office.ask("repaired")).status)
+    assert statuses[6:] == [200] * 3
+    assert "repaired" not in prompts(paid)
+    agents = {request.fields.get(b"user-agent") for request in server.received}
+    assert (b"praxis-edge-probe" in agents) == (not settings)
+
+
+@PACES
+@pytest.mark.parametrize("refused", [UNLOADED, refusal(404, "Not Found")], ids=["400", "404"])
+@in_virtual_time
+async def test_only_the_route_that_stopped_working_loses_its_traffic(tmp_path, pause_s, refused):
+    async with Office(tmp_path, pause_s) as office:
+        server = await add(office, OK)
+        paid = await office.add_fallback()
+        await office.start()
+        await office.ask()
+        server.answer = lambda request, wire: wire.send(OK if EMBEDDINGS in request.line else refused)
+        for _ in range(6):
+            assert (await office.ask("embed", path=EMBEDDINGS)).status == 200
+            await office.ask("chat")
+    assert prompts(paid) == ["chat"] * 3
+
+
+@PACES
+@pytest.mark.parametrize(("tenants", "paid_for"), [(1, 0), (2, 3)])
+@in_virtual_time
+async def test_a_paid_apis_unknown_words_need_two_tenants(tmp_path, pause_s, tenants, paid_for):
+    async with Office(tmp_path, pause_s) as office:
+        keys = [office.key, create_key(tmp_path / "keys.json", "bob")]
+        await add(office, refusal(400, "Konto gesperrt."), **PRICED)
+        paid = await office.add_fallback()
+        await office.start()
+        for count in range(8):
+            await office.ask(key=keys[count % tenants])
+    assert len(prompts(paid)) == paid_for
+
+
+@PACES
+@in_virtual_time
+async def test_without_another_server_the_client_gets_the_refusal(tmp_path, pause_s):
+    async with Office(tmp_path, pause_s) as office:
+        for _ in range(2):
+            await add(office, refusal(402, "Insufficient credits."), **PRICED)
+        await office.start()
+        assert [(await office.ask()).status for _ in range(5)] == [402] * 5
