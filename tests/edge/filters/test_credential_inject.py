@@ -7,8 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from edge.filters.context import FilterConfigError
+from edge.filters.context import FilterConfigError, GeneratedRouting
 from edge.filters.credential_inject.filter import CredentialInject
+from grid.contract.topology import Upstream
 from tests.edge.kit.filter_bench import FilterHarness, field_of, on_body, status_of
 
 
@@ -125,3 +126,14 @@ def test_invalid_credentials(tmp_path: Path, content: bytes | None, said: str) -
         FilterHarness().build(CredentialInject, **options(file))
     assert "canary" not in str(unusable.value)
     assert unusable.value.path == ("credentials", 0, "file")
+
+
+@pytest.mark.parametrize(("cluster", "sent"), [("east", "Bearer canary-token"), ("west", None)])
+def test_a_generated_cluster_never_gets_the_default(token, cluster, sent):
+    bench = FilterHarness()
+    topology = GeneratedRouting({"west": Upstream("west", "127.0.0.1:1", "plaintext")}, (), token.parent)
+    config = CredentialInject.config.model_validate({"default": "grid/sim/token", **options(token)})
+    exchange = bench.exchange(CredentialInject.build(config, replace(bench.setup(), topology=topology)))
+    exchange.cluster = cluster
+    assert on_body(exchange) is None
+    assert field_of(exchange, "authorization") == sent

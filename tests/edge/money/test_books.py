@@ -1,7 +1,7 @@
 """What a transaction books, reserves and shares, and what a report reads of it."""
 
+from contextlib import closing
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
@@ -11,6 +11,7 @@ from edge.money.books import upstream_costs
 from edge.money.caps import Admission, Claim, Reservation
 from edge.money.charges import Basis, Charge, ChargeKey, Entries, book
 from edge.money.file_totals import daily_totals
+from edge.money.liveness_lock import LivenessLock
 from edge.money.price_list import PriceList
 from edge.money.schema import CORRECTION
 from edge.money.shares import Breakdown, Sharing
@@ -22,7 +23,19 @@ DAY = "2027-01-31"
 PAYEE = Payee("m", "api")
 ROW = UsageKey(DAY, "alice", "k", "m", is_paid=True)
 OWN, SIBLING, DEAD, REMOTE = range(4)
-LOCK = SimpleNamespace(id=OWN, is_running=lambda process: process == SIBLING, announce=lambda: None)
+
+
+@pytest.fixture
+def lock(tmp_path):
+    """The lock of the process OWN, beside a SIBLING that runs."""
+    with (
+        closing(LivenessLock(tmp_path / "usage.db")) as own,
+        closing(LivenessLock(tmp_path / "usage.db")) as sibling,
+    ):
+        own.id = OWN
+        sibling.id = SIBLING
+        sibling.announce()
+        yield own
 
 
 def one_request(charge):
@@ -53,18 +66,18 @@ def test_totals_leave_out_only_empty_rows(tables, amounts, is_shown):
 
 
 @pytest.mark.parametrize("scope", [PAYEE, Payer("tenant", "alice"), Payer("account", "ours")])
-def test_a_process_removes_only_its_own_reservations_and_those_of_the_dead(tables, scope):
+def test_a_process_removes_only_its_own_reservations_and_those_of_the_dead(tables, lock, scope):
     earlier, later = ([Reservation(DAY, scope, usd, 0.5, 0.0)] for usd in (1.0, 2.0))
     for process in (OWN, SIBLING, DEAD):
         reservations.store(tables, process, earlier)
     reservations.store(tables, OWN, later)
     for _ in range(2):  # the first reading deletes
-        assert reservations.read_live(tables, LOCK) == {OWN: later, SIBLING: earlier}
+        assert reservations.read_live(tables, lock) == {OWN: later, SIBLING: earlier}
 
 
 @pytest.mark.parametrize(("in_store", "verdict"), [(SIBLING, Admission.ADMITTED), (REMOTE, Admission.WAIT)])
 def test_a_reservation_in_both_the_file_and_the_store_counts_once(
-    tables, memory_connection, tmp_path, in_store, verdict
+    tables, memory_connection, tmp_path, lock, in_store, verdict
 ):
     held = [Reservation(DAY, PAYEE, 6.0, 0.0, 0.0)]
     reservations.store(tables, SIBLING, held)
@@ -72,7 +85,7 @@ def test_a_reservation_in_both_the_file_and_the_store_counts_once(
     claim = Claim(tariff, ROW, tariff.caps_for("alice"), 1.0, Charge(), arrived_at=1.0)
     batch = Batch(DAY, Entries(), [], [claim], {PAYEE: ""})
     sharing = Sharing("p", "me", 1, reservations={in_store: held})
-    result = commit(tmp_path / "usage.db", LOCK, batch, sharing, connection=memory_connection)
+    result = commit(tmp_path / "usage.db", lock, batch, sharing, connection=memory_connection)
     assert result.verdicts == {claim: verdict}
 
 
@@ -108,7 +121,7 @@ def test_a_cost_that_names_only_its_model_still_counts(total, rest):
     assert upstream_costs(named, {(DAY, "m"): total}) == named | rest
 
 
-def test_a_tenant_is_told_of_its_unpriced_requests(tables, memory_connection, tmp_path):
+def test_a_tenant_is_told_of_its_unpriced_requests(tables, memory_connection, tmp_path, lock):
     batch = Batch(DAY, one_request(Charge(5, unpriced_requests=1)), [], [], {PAYEE: ""}, frozenset({"alice"}))
-    result = commit(tmp_path / "usage.db", LOCK, batch, connection=memory_connection)
+    result = commit(tmp_path / "usage.db", lock, batch, connection=memory_connection)
     assert sum(result.unpriced["alice"].values()) == 1

@@ -10,11 +10,13 @@ from cryptography.hazmat.primitives.hashes import SHA256
 
 from grid.admin.status.cluster_edge import inspect_gateway
 from grid.admin.status.snapshot import GatewayView, Snapshot
+from grid.contract.parse import parse
 from grid.kube.api import CONFIG_MAP, DEPLOYMENT, SECRET, STATEFUL_SET, KubeError
 from tests.grid.kit.chart_sites import admin, render
 from tests.grid.kit.fake_kube import FakeKube
 from tests.grid.kit.resources import site
 from tests.kind import fetch
+from tests.kit.overlays import current
 
 pytestmark = pytest.mark.apiserver  # for helm
 
@@ -38,7 +40,9 @@ async def report(chart, *, days_left=20, other_role="provider", faults=()):
         document["metadata"]["namespace"] = "grid-system"
         await kube.create(kind, document)
     kube.faults += faults
-    gateway = GatewayView("edge", "grid-system", SimpleNamespace(site="east"), None)
+    gateway = GatewayView(
+        "edge", "grid-system", parse(current([], consumer={"gateway": "edge", "site": "east"})), None
+    )
     snapshot = Snapshot("east", gateways=[gateway])
     snapshot.add("gridsites", site("east", role="combined"))
     snapshot.add("gridsites", site("west", role=other_role))

@@ -3,10 +3,9 @@
 import asyncio
 import os
 from contextlib import asynccontextmanager
-from types import SimpleNamespace
 
 from grid.mesh.tcp_failures import RETRIES_AT_ONCE, TcpFailures
-from grid.swim.members import MemberState
+from grid.swim.members import Member, MemberState, MemberUpdate
 from grid.swim.messages import FactReceived, Lane
 from tests.grid.mesh.loopback_nodes import NETWORK, all_know, hung_up, opened
 from tests.kit.eventually import soon
@@ -92,7 +91,7 @@ async def test_a_site_without_tcp_is_reported_until_tcp_passes():
 
 
 def member(address, state=MemberState.ALIVE):
-    return SimpleNamespace(site="site", address=address, state=state)
+    return Member(MemberUpdate("site", address, 1, 1, state), b"", since=0.0)
 
 
 def test_only_lasting_failures_of_a_live_member_are_reported():

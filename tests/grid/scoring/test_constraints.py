@@ -140,3 +140,11 @@ def test_only_a_workload_gateway_tolerates_unknown_values(
         offer(admission=Admission.EXISTING_ONLY, reason=reason), GatewayView(UNKNOWN_LOCATION, {}, profile)
     )
     assert found is admission
+
+
+@pytest.mark.parametrize("external", [True, False, None])
+@pytest.mark.parametrize("may_leave", [True, False])
+def test_without_egress_only_a_provider_that_is_known_to_be_inside_passes(external, may_leave):
+    view = dataclasses.replace(EDGE_EAST, external_egress=may_leave)
+    expected = None if may_leave or external is False else Refusal.EXTERNAL_EGRESS
+    assert refuse(offer(external=external), view) is expected
