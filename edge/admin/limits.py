@@ -26,6 +26,10 @@ _UNSTOPPED = (
     "the budgets in usage count {model} at the cluster {cluster} but cannot stop it, since only quota.prices "
     "prices it: give it spending in usage.upstreams or usage.paid"
 )
+_UNPRICED = (
+    "the budgets in usage do not limit {model} at the cluster {cluster}, since that API has no price: "
+    "add the model to usage.paid, with prices of 0 if it is free"
+)
 
 
 def limit_report(config: RuntimeConfig) -> LimitReport:
@@ -51,6 +55,8 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
                 unpriced.append(candidate.name)
             if not has_tariff and _passes_budgets(chain, quotas, candidate):
                 unstopped.append(_UNSTOPPED.format(model=candidate.name, cluster=candidate.cluster))
+            elif not has_tariff and _is_unpriced_api(chain, candidate):
+                unstopped.append(_UNPRICED.format(model=candidate.name, cluster=candidate.cluster))
         for snapshot in _snapshots(chain):
             for model, cluster, is_external in snapshot.overlay.unavailable_routes:
                 matched.update(
@@ -95,6 +101,16 @@ def _passes_budgets(chain: Chain, quotas: list[Quota], candidate: Candidate) -> 
     if not any(read_budgets(usage.options).are_set for usage in usages):
         return False
     return is_free_by_quotas([quota.prices for quota in quotas], candidate) is False
+
+
+def _is_unpriced_api(chain: Chain, candidate: Candidate) -> bool:
+    """Return whether a route without a price leads past the budgets to a third party that may bill."""
+    if not candidate.external:
+        return False
+    for step in chain.steps:
+        if isinstance(step.filter, Usage) and read_budgets(step.filter.options).are_set:
+            return candidate.cluster not in step.filter.options.free_clusters
+    return False
 
 
 def _caps_to_check(chain: Chain) -> Iterator[tuple[str, str]]:

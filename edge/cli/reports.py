@@ -129,6 +129,8 @@ def _tenant_row(tenant: str, amounts: Amounts) -> dict[str, object]:
 def _upstream_rows(bill: Bill) -> list[dict[str, object]]:
     rows = []
     for (day, model, billed_as), usd in sorted(bill.upstreams.items()):
+        if not billed_as and not round(usd, 6):  # estimates that were booked again under a name
+            continue
         rows.append(
             _dated(day, {"model": model or None, "upstream": billed_as or None, "usd": round(usd, 6)})
         )

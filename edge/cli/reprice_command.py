@@ -12,7 +12,8 @@ from pydantic import ValidationError
 from edge.cli.output import print_text
 from edge.cli.reports import configured_usage_file
 from edge.cli.spend_store import StoreUnusable, configured_store, exchange
-from edge.config.load import load
+from edge.config.load import load, load_partial
+from edge.config.problems import ConfigRejected
 from edge.config.store import StoreOptions
 from edge.filters.context import FilterConfigError
 from edge.filters.usage.options import Options, read_tariffs
@@ -30,21 +31,45 @@ from edge.money.usage_file import ROUNDING_USD, UsageFileError, writing
 def reprice_day(args: argparse.Namespace, config: Path) -> int:
     """Raises ConfigRejected or UsageFileError."""
     file = _usage_file(args, config)
-    rule = at_prices(_configured_prices(config)) if args.usd is None else to_total(args.usd)
+    if args.upstream is not None and args.usd is None:
+        raise UsageFileError("nothing was changed, because --upstream needs that upstream's total in --usd")
+    rule = at_prices(_configured_prices(config)) if args.usd is None else to_total(args.usd, args.upstream)
     store = _store_of(file, args, config)
     change = None if store is None else _correct_for_all(file, store, args, rule)
     where = "" if change is None else ", at all gateways together"
     if change is None:
         change = correct(file, args.day, args.model, rule)
     text = f"{args.model} on {args.day}: {change.before_usd:.4f} USD are now {change.after_usd:.4f}{where}\n"
-    if change.kept_usd > ROUNDING_USD:
+    if change.kept_usd > ROUNDING_USD and args.usd is not None:
+        text += f"{change.kept_usd:.4f} USD of these were kept, since other upstreams charged them\n"
+    elif change.kept_usd > ROUNDING_USD:
         text += f"{change.kept_usd:.4f} USD were kept, since tokens alone do not price them: use --usd\n"
     if change.unpriced_requests:
         text += f"Requests that remain unpriced: {change.unpriced_requests}\n"
     if change.elsewhere_usd:
         text += f"Another {change.elsewhere_usd:.4f} USD were kept, since 0.7.0 or earlier booked them "
         text += "at other gateways: repeat this there, or use --usd\n"
-    return print_text(text)
+    return print_text(text + _grid_budget_note(change, config))
+
+
+def _grid_budget_note(change: Correction, config: Path) -> str:
+    """A grid's own counters only grow, so no correction reaches them."""
+    excess_usd = change.before_usd - change.after_usd
+    if abs(excess_usd) <= ROUNDING_USD or not _may_be_in_grid(config):
+        return ""
+    error, remedy = ("much", "raise") if excess_usd > 0 else ("little", "lower")
+    return (
+        f"Not corrected: a grid's budgetPolicy, if you have one. It counts {abs(excess_usd):.4f} USD too "
+        f"{error}, so {remedy} each tenant's capUsd by their part until the period ends\n"
+    )
+
+
+def _may_be_in_grid(config: Path) -> bool:
+    try:
+        chains = load_partial(config, os.environ).gateway.filter_chains
+    except ConfigRejected:  # a usage file was named without its configuration
+        return True
+    return any(entry.options.get("overlay_file") for chain in chains for entry in chain.filters)
 
 
 def _store_of(file: Path, args: argparse.Namespace, config: Path) -> StoreOptions | None:

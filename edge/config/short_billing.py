@@ -13,10 +13,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import PurePath
-from urllib.parse import parse_qs, urlsplit
 
 from edge.config.base_url import parse_base_url
-from edge.config.params import COST_PARAMS, output_limit
+from edge.config.params import COST_PARAMS, OUTPUT_LIMITS, output_limit
 from edge.config.problems import Path
 from edge.config.short_form import Fallback, Server, ShortForm
 from edge.config.short_upstreams import Plain, Sourced, Upstream
@@ -24,8 +23,6 @@ from edge.config.spending import Billing, Spending
 from edge.config.vendors import find_listing, find_vendor, find_vendor_by_alias
 
 _ADVICE = "Add `spending: {input_price: 0, output_price: 0}` if it is free, or else the same with its prices"
-_REFUSE_STREAM_OPTIONS = ("mistral", "databricks")
-_FIRST_AZURE_VERSION_WITH_STREAM_OPTIONS = "2024-09-01"
 
 
 def billed_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]:
@@ -47,6 +44,9 @@ def billed_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]
             "billing": billing,
             "fixed_params": _fixed_params(server),
         }
+        for name, value in server.default_params.items():
+            if name in COST_PARAMS or name in OUTPUT_LIMITS:
+                entry.setdefault("default_params", {})[name] = value
         if not _is_asked_for_usage(upstream, model, billing, has_budgets=has_budgets):
             entry["request_usage"] = False
         if spending.input_price is None or spending.output_price is None:
@@ -68,31 +68,17 @@ def billing_warnings(short: ShortForm) -> Iterator[tuple[Path, str]]:
 
 
 def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing, *, has_budgets: bool) -> bool:
-    """Return whether streams get `stream_options`: priced ones do, unless their API refuses it."""
+    """Return whether streams get `stream_options`: priced ones do, unless the file says otherwise."""
     server = upstream.entries[model]
     if server.request_usage is not None:
         return server.request_usage
     if upstream.is_asked_for_usage:
         return True
-    url = _api_url(server)
-    vendor = find_vendor(url)
-    if vendor is not None and vendor.id in _REFUSE_STREAM_OPTIONS:
-        return False
     if billing == "unknown":
         return False
     if server.spending is not None or has_budgets:  # hidden reasoning must not pass a limit
         return True
-    if vendor is not None and vendor.id == "azure" and _azure_may_refuse(server.url):
-        return False
-    return find_listing(url, _listed_names(server, upstream.models[model])) is not None
-
-
-def _azure_may_refuse(url: str) -> bool:
-    """Return whether *url* is an early version of Azure's API, or its API for other makers' models."""
-    parts = urlsplit(url)
-    versions = parse_qs(parts.query).get("api-version", [])
-    is_early = any(version < _FIRST_AZURE_VERSION_WITH_STREAM_OPTIONS for version in versions)
-    return is_early or "/openai" not in parts.path
+    return find_listing(_api_url(server), _listed_names(server, upstream.models[model])) is not None
 
 
 def _billing(server: Server, model: str, *, has_budgets: bool) -> Billing | None:

@@ -178,12 +178,14 @@ def _rewrite(upstream: Upstream) -> Sourced:
     renamed = {ours: theirs for ours, theirs in upstream.models.items() if ours != theirs}
     if renamed:
         rewrite["models"] = renamed
-    params = {}
+    params: dict[str, Plain] = {}
     headers = [*_API_HEADERS] if upstream.is_fallback else [*_API_HEADERS, *_TRACE_HEADERS]
     for model, entry in upstream.entries.items():
         headers += entry.forward_headers
         if entry.set_params or entry.drop_params:
             params[model] = {"set": entry.set_params, "drop": entry.drop_params}
+        if entry.default_params:
+            params.setdefault(model, {})["default"] = entry.default_params
     if params:
         rewrite["params"] = params
     if upstream.is_fallback or upstream.has_key:

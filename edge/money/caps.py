@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from edge.config.spending import Caps
 from edge.money.charges import Basis, Charge, ChargeKey, Entries
-from edge.money.tariffs import UNPRICED, Payee, Payer, Scope, Tariff
+from edge.money.tariffs import ANY_EXTERNAL, UNPRICED, Payee, Payer, Scope, Tariff
 from edge.money.usage_file import ROUNDING_USD, Amounts, UsageKey
 
 Costs = dict[tuple[str, Scope], float]
@@ -127,13 +127,17 @@ def reached_caps(caps: Mapping[Scope, Caps], spend: Mapping[Scope, Spend]) -> li
 def matching_payees(paid: Payee, configured: Collection[Payee]) -> list[Payee]:
     """Return the configured upstreams whose caps count the money that went to *paid*.
 
-    That is *paid* itself, or else the same upstream under a new model name, or else its model's upstreams.
+    That is *paid* itself, or else the same upstream under a new model name, or else its model's external
+    candidates together, or else all its model's upstreams.
     """
     if paid in configured:
         return [paid]
     if paid.billed_as == UNPRICED:
         return []
     renamed = [each for each in configured if paid.billed_as and each.billed_as == paid.billed_as]
+    all_external = Payee(paid.model, ANY_EXTERNAL)
+    if not renamed and all_external in configured:
+        return [all_external]
     return renamed or [each for each in configured if each.model == paid.model]
 
 

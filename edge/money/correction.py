@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     import sqlite3
 
 _HALF_HOURS_S: Final = range(0, 86_400, 1800)
+_UNNAMED: Final = "unnamed"
 _PLAIN_TEXT: Final = (Basis.TOKENS, Basis.ESTIMATE)
 _UNRECORDED_UNITS: Final = frozenset(
     ("requests", "output_reasoning_tokens", "input_characters", "audio_seconds")
@@ -55,7 +56,7 @@ class Correction(NamedTuple):
     Attributes:
         before_usd: The day's total before.
         after_usd: The day's total now.
-        kept_usd: The part of both that could not be recomputed.
+        kept_usd: The part of both that could not be recomputed, or that other upstreams charged.
         unpriced_requests: The requests that still lack a price.
         elsewhere_usd: What is in neither total, since only another gateway's file has its tokens.
     """
@@ -88,9 +89,13 @@ def _recompute(key: ChargeKey, charge: Charge, configured: Mapping[Payee, PriceL
         raise _needs_total(f"the file does not say how {model!r} was priced on {day}")
     if key.basis is Basis.COST:
         return charge
-    if key.billed_as == UNPRICED:  # no tariff applied, though a quota may have priced it
-        return None
     payees = matching_payees(Payee(model, key.billed_as), configured)
+    if key.billed_as == UNPRICED:  # no tariff applied, though a quota may have priced it
+        payees = [Payee(model, ANY_EXTERNAL)]
+        if not (key.usage.is_paid and charge.unpriced_requests and payees[0] in configured):
+            return None
+    elif charge.unpriced_requests and charge.usd <= ROUNDING_USD:  # another upstream's price says nothing
+        payees = [each for each in payees if each.billed_as in (key.billed_as, ANY_EXTERNAL)]
     if not _tokens(charge) or (len(payees) != 1 and charge.unpriced_requests):
         return None
     if len(payees) != 1:
@@ -115,26 +120,63 @@ def _needs_total(why: str) -> UsageFileError:
     return UsageFileError(f"nothing was changed, because {why}: give its total with --usd")
 
 
-def to_total(usd: float) -> Rule:
-    """Make the day's charges add up to *usd*, changing the least certain ones first."""
+def to_total(usd: float, upstream: str | None = None) -> Rule:
+    """Make one upstream's charges add up to *usd*. It needs no name if no other charged that day."""
 
     def fit_to_total(charges: Charges) -> Charges:
-        paid = {
-            key: charge for key, charge in charges.items() if key.usage.is_paid or charge.usd > ROUNDING_USD
-        }
-        charges = paid or charges  # an own server gets no share of a paid API's bill
-        if usd > _total(charges):
-            doubtful = {key: charge for key, charge in charges.items() if charge.unpriced_requests}
-        else:
-            doubtful = {key: charge for key, charge in charges.items() if key.basis in ESTIMATED_BASES}
-        rest_usd = usd - (_total(charges) - _total(doubtful))
-        if doubtful and rest_usd >= -ROUNDING_USD:
-            shared = charges | _share(max(rest_usd, 0), doubtful)
-        else:
-            shared = _share(usd, charges)
-        return {key: replace(charge, unpriced_requests=0) for key, charge in shared.items()}
+        billed = _billed_by(upstream, charges)
+        fitted = billed | _fit(usd, billed)
+        return {key: replace(charge, unpriced_requests=0) for key, charge in fitted.items()}
 
     return fit_to_total
+
+
+def _billed_by(upstream: str | None, charges: Charges) -> Charges:
+    """Return the charges of the upstream whose name is *upstream*, or is the only one to begin so."""
+    if upstream is None:
+        paid = {key: each for key, each in charges.items() if key.usage.is_paid or each.usd > ROUNDING_USD}
+        charges = paid or charges  # an own server gets no share of a paid API's bill
+    by_name: dict[str, Charges] = {}
+    for key, charge in charges.items():
+        by_name.setdefault(key.billed_as or _UNNAMED, {})[key] = charge
+    if len(by_name) == 2 and {key.basis for key in by_name.get(_UNNAMED, ())} == {Basis.RUNNING}:
+        del by_name[_UNNAMED]  # a killed gateway's requests, which only the other upstream can have had
+        by_name = dict.fromkeys(by_name, charges)
+    if upstream in by_name:
+        return by_name[upstream]
+    matches = [name for name in by_name if name.startswith(upstream or "")]
+    if len(matches) == 1:
+        return by_name[matches[0]]
+    why = "several upstreams charged" if matches else f"no upstream {upstream!r} charged"
+    choices = [f"--upstream {name!r} ({_total(by_name[name]):.4f} USD)" for name in sorted(by_name)]
+    raise UsageFileError(
+        f"nothing was changed, because {why} that day: say whose total this is, with {' or '.join(choices)}"
+    )
+
+
+def _fit(usd: float, charges: Charges) -> Charges:
+    """Return the least certain charges that can take the difference to *usd*, with their new amounts."""
+    difference = usd - _total(charges)
+    estimated = {key: charge for key, charge in charges.items() if key.basis in ESTIMATED_BASES}
+    doubtful = estimated | {key: charge for key, charge in charges.items() if charge.unpriced_requests}
+    if difference > ROUNDING_USD and any(map(_tokens, doubtful.values())):
+        return _raise_by_tokens(_total(doubtful) + difference, doubtful)
+    computed = {key: charge for key, charge in charges.items() if key.basis is not Basis.COST}
+    for group in (estimated, doubtful, computed):
+        group_usd = _total(group) + difference
+        if group and group_usd >= -ROUNDING_USD:
+            return _share(max(group_usd, 0), group)
+    return _share(usd, charges)
+
+
+def _raise_by_tokens(usd: float, charges: Charges) -> Charges:
+    """Divide *usd* among *charges* by their tokens. One that already exceeds its part stays as it is."""
+    rate = usd / sum(map(_tokens, charges.values()))
+    higher = {key: charge for key, charge in charges.items() if charge.usd > rate * _tokens(charge)}
+    if higher:
+        others = {key: charge for key, charge in charges.items() if key not in higher}
+        return _raise_by_tokens(usd - _total(higher), others)
+    return {key: replace(charge, usd=rate * _tokens(charge)) for key, charge in charges.items()}
 
 
 def _share(usd: float, charges: Charges) -> Charges:

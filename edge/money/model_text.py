@@ -99,6 +99,8 @@ def _holds_parts(part: dict[str, object], key: str) -> bool:
 def _is_text(part: dict[str, object], key: str) -> bool:
     if key == "role":
         return part[key] not in _ROLES
+    if key == "reasoning":  # some servers send the same text under both names
+        return part[key] != part.get("reasoning_content")
     return key not in _SKIPPED or (key == "data" and part.get("type") == "text")
 
 

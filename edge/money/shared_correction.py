@@ -146,6 +146,6 @@ class SharedDay:
 
 def _needs_other_files(unknown: str) -> UsageFileError:
     return UsageFileError(
-        f"nothing was changed, because it is unknown {unknown} at gateways of 0.7.0 or earlier: "
-        "upgrade those, and repeat this there or with their files as --usage-file"
+        f"nothing was changed, because it is unknown {unknown} in what 0.7.0 or earlier booked elsewhere: "
+        "repeat this at those gateways, or with their files as --usage-file"
     )

@@ -15,6 +15,11 @@ UNPRICED: Final = "-"
 """In place of `billed_as`: an upstream without a tariff. No upstream's or account's cap counts it."""
 
 
+def upstream_name(cluster: str, model: str) -> str:
+    """Return the `billed_as` of an upstream that the configuration gives none."""
+    return f"{cluster} {model}"
+
+
 class Payee(NamedTuple):
     """A model at a paid upstream, as the books name it. Renaming one part does not restart its caps.
 
@@ -84,6 +89,7 @@ class Tariff:
         budgets: The tenants' budgets.
         fixed_params: The operator's request fields that change the cost; None for a dropped one.
         is_known_to_bill: False for a server that may be the operator's own.
+        default_params: The fields that change the cost, and that a request gets unless it has its own.
     """
 
     cluster: str
@@ -96,6 +102,7 @@ class Tariff:
     budgets: TenantBudgets = field(default_factory=TenantBudgets)
     fixed_params: Mapping[str, object] = field(default_factory=dict)
     is_known_to_bill: bool = True
+    default_params: Mapping[str, object] = field(default_factory=dict)
 
     @property
     def account(self) -> str:

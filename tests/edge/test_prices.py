@@ -142,9 +142,9 @@ async def test_a_mistyped_price_is_corrected_while_the_gateway_runs(tmp_path, ca
 
 @pytest.mark.parametrize(
     ("bill", "alice", "bob"),
-    [(4.01, 4, 0.01), (5, 4, 1), (10, 4, 6), (2, 0.8, 1.2), (20, 8, 12)],
+    [(4.01, 4, 0.01), (5, 4, 1), (10, 4, 6), (2, 0.8, 1.2), (20, 4, 16)],
 )
-def test_a_lower_bill_is_taken_from_the_estimates_first(tmp_path, bill, alice, bob):
+def test_a_bill_changes_the_estimates_first(tmp_path, bill, alice, bob):
     entries = Entries()
     for tenant, basis, usd in [("alice", Basis.TOKENS, 4), ("bob", Basis.ESTIMATE, 6)]:
         usage = UsageKey("2027-01-15", tenant, "key", "llama", True)
@@ -173,7 +173,7 @@ async def test_a_correction_leaves_a_running_request_to_its_end(tmp_path):
 async def test_each_upstream_is_corrected_by_its_own_prices(tmp_path, capfd, is_itemised):
     mistyped = PRICE | {"output_price": 1_000_000, "usd_per_day": 1}
     async with Office(tmp_path) as office:
-        await office.add(spending=mistyped)
+        server = await office.add(spending=mistyped)
         await office.add_fallback(spending={"input_price": 0, "output_price": 10_000})
         await office.start()
         for _ in range(2):
@@ -184,6 +184,8 @@ async def test_each_upstream_is_corrected_by_its_own_prices(tmp_path, capfd, is_
         forget_charges(tmp_path)
         assert reprice(tmp_path) == 1
         assert "give its total with --usd" in capfd.readouterr().err
-    assert reprice(tmp_path, *([] if is_itemised else ["--usd", "0.32"])) == 0
+    assert reprice(tmp_path, "--usd", "0.32") == 1
+    total = ["--usd", "0.25", "--upstream", f"127.0.0.1:{server.port}/"]
+    assert reprice(tmp_path, *([] if is_itemised else total)) == 0
     assert reprice(tmp_path, model="lama") == 1
     assert usd_by_tenant(tmp_path) == pytest.approx({"alice": 0.32})

@@ -210,11 +210,11 @@ AZURE = "https://team.openai.azure.com/openai/deployments/gpt-4o?api-version="
     [
         ({"url": AZURE + "2024-10-21"}, True, True),
         ({"url": AZURE + "2024-10-21", "request_usage": False}, False, False),
-        ({"url": AZURE + "2024-02-01"}, False, True),
+        ({"url": AZURE + "2024-02-01"}, True, True),
         ({"url": "https://api.x.ai/v1", "model": "grok-3"}, True, True),
         ({"url": "https://generativelanguage.googleapis.com/v1beta/openai", "model": "models/gemini-2.5-pro"}, True, True),
         ({"url": "https://api.together.ai/v1", "model": "mistralai/Mixtral-8x7B-Instruct-v0.1"}, True, True),
-        ({"url": "https://api.mistral.ai/v1", "model": "mistral-large-latest"}, False, False),
+        ({"url": "https://api.mistral.ai/v1", "model": "mistral-large-latest"}, True, True),
         ({"url": "https://api.mistral.ai/v1", "model": "mistral-large-latest", "request_usage": True}, True, True),
         ({"url": "https://gpu.example.com"}, False, False),
     ],
@@ -228,27 +228,6 @@ def test_who_is_asked_for_the_usage_of_streams(tmp_path, server, without_budget,
         loaded = parse("praxis.yaml", json.dumps(config | budget), LoadContext({}, tmp_path))
         (usage,) = [each for each in loaded.gateway.filter_chains[0].filters if each.filter == "usage"]
         assert usage.options["upstreams"][0].get("request_usage", True) is is_asked
-
-
-SEARCH = {"data_sources": [{"type": "azure_search"}]}
-
-
-@pytest.mark.parametrize(
-    ("vendor", "fields", "budget", "is_asked"),
-    [
-        (AZURE, SEARCH, {}, False),
-        (AZURE, {"user": "data_sources"}, {}, True),
-        (AZURE, SEARCH, {"usd_per_day": 5}, True),
-        ("https://api.openai.com/v1", SEARCH, {}, True),
-    ],
-)
-@in_virtual_time
-async def test_azures_search_is_not_asked_for_usage(tmp_path, monkeypatch, vendor, fields, budget, is_asked):
-    monkeypatch.setattr("edge.config.short_billing._api_url", lambda _: vendor)  # only to look up prices
-    async with Office(tmp_path) as office:
-        api = await start(office, reporting(), {"model": "gpt-4o"}, **budget)
-        await office.ask(stream=True, **fields)
-    assert (b"stream_options" in api.received[0].body) is is_asked
 
 
 REASONED = {"completion_tokens_details": {"reasoning_tokens": 900}}

@@ -61,9 +61,20 @@ def with_usage(body: bytes | bytearray) -> bytes | None:
         return None
 
 
-def has_member(body: bytes | bytearray, name: str) -> bool:
-    """Return whether the JSON object in *body* has *name* at its top level."""
-    return name in _members(body)
+def without_usage(body: bytes | bytearray) -> bytes:
+    """Undo `with_usage`. The client's other stream options stay."""
+    members = _members(body)
+    options = _members(members.get("stream_options", b"{}"))
+    options.pop("include_usage", None)
+    members.pop("stream_options", None)
+    if options:
+        members["stream_options"] = msgspec.Raw(msgspec.json.encode(options))
+    return msgspec.json.encode(members)
+
+
+def member_names(body: bytes | bytearray) -> frozenset[str]:
+    """Return the names at the top level of the JSON object in *body*."""
+    return frozenset(_members(body))
 
 
 def _is_dense(body: bytes | bytearray) -> bool:

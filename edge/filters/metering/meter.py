@@ -1,7 +1,8 @@
 """Measure one request's tokens: as reported where the provider reports them, and otherwise by estimate.
 
 Output is estimated only from the moment that an answer began. Before that, a silent API cannot be told from
-one that works, and an outage must not use up anybody's budget.
+one that works, and an outage must not use up anybody's budget. For the same reason, an answer that the API
+breaks off is charged only for what arrived.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from edge.chain import Exchange, Request
+from edge.filters.default_params import missing_defaults
 from edge.filters.metering.fields import Decoded, count_of, decode_request, read_request
 from edge.filters.metering.request_cost import RequestCost, read_form_cost, read_json_cost
 from edge.filters.multipart import is_multipart
@@ -45,7 +47,7 @@ class TokenMeter(UsageReader):
         request_cost: Set by `begin_paid`. What the request may be billed for.
         prompt_blocks: Set by the `usage` filter. The checksums by which `RecentPrompts` knows the prompt.
         is_cost_partial: Set by `settle`. A cost that the API reported does not cover the estimate.
-        is_unanswered: Set by `settle`. The wait ended before an answer began, so the bill is unknown.
+        is_unanswered: Set by `settle`. The API failed, or no answer began in time, so the bill is unknown.
     """
 
     def __init__(
@@ -89,6 +91,9 @@ class TokenMeter(UsageReader):
             self.request_cost = read_form_cost(content_type, request.body)
         else:
             members, is_whole = self.decoded or decode_request(request.body)
+            if tariff.default_params:
+                stated = [name for name, value in members.items() if value is not None]
+                members.update(missing_defaults(tariff.default_params, stated, self.path))
             members.update(tariff.fixed_params)
             self.request_cost = read_json_cost(members, len(request.body))
             self.request_cost.may_fill_context |= not is_whole
@@ -118,7 +123,7 @@ class TokenMeter(UsageReader):
     def _unreported_answer(self, exchange: Exchange, until: float) -> Tokens:
         """Estimate a paid answer that has no final report, including any reasoning that it hides.
 
-        A stream that is cut short is charged for the time since its headers: at least its visible text, and
+        A stream whose client left is charged for the time since its headers: at least its visible text, and
         at most its limit. One that ends normally is charged its text, since no client has kept a report back.
         Any other answer is finished once its body begins, so that is charged its limit.
         """
@@ -130,13 +135,20 @@ class TokenMeter(UsageReader):
             return self._with_output(0)
         if self._is_background or (self.has_begun and not self.streams):
             return self._with_output(self._whole_answer())
-        ran_s = 0.0 if has_ended and not self.has_failed else until - exchange.reply_at
-        visible = (0 if self.tokens is None else self.tokens[1]) + (self.unreported or 0)
+        ran_s = 0.0 if has_ended else until - exchange.reply_at
         timed = int(ran_s * _TOKENS_PER_S) * self._answers
+        return self._with_output(self._within_limit(max(timed, self._visible_output())))
+
+    def _visible_output(self) -> int:
+        return (0 if self.tokens is None else self.tokens[1]) + (self.unreported or 0)
+
+    def _within_limit(self, output: int) -> int:
+        """Bound an estimate by the request's limit, unless the text shows that the API ignores that."""
+        visible = self._visible_output()
         limit = self._output_for(self._paid_limit or _LONGEST_ANSWER)
         if not self._is_limit_binding and _excess(visible, limit):
             limit = max(visible, self._most_output())
-        return self._with_output(min(max(timed, visible), limit))
+        return min(output, limit)
 
     def _with_output(self, output: int) -> Tokens:
         """Return the prompt and *output*, but no less than the API has reported so far."""
@@ -158,13 +170,14 @@ class TokenMeter(UsageReader):
         tokens, output = self.tokens, self.unreported
         if self._is_priced(exchange) and self._lacks_final_report(exchange):
             reported = tokens or (0, 0)
-            has_output = self.has_begun
-            if self.streams and output is not None:  # an opening event is no output
-                has_output = output > 0 or self.has_final_report
-            self.is_unanswered = exchange.observer is None or (exchange.fault is not None and not has_output)
-            if self.is_unanswered and exchange.fault is not None:  # the API failed, and not the client
+            has_api_failed = exchange.fault is not None or self.has_failed
+            self.is_unanswered = exchange.observer is None or has_api_failed
+            if not has_api_failed:
+                used = self._unreported_answer(exchange, exchange.ended_at or exchange.clock())
+            elif output or (output is None and self.has_begun):
+                used = self._with_output(self._within_limit(self._visible_output()))
+            else:
                 return reported
-            used = self._unreported_answer(exchange, exchange.ended_at or exchange.clock())
             self.estimated = used[0] - reported[0], used[1] - reported[1]
             self.is_cost_partial = exchange.end is not End.COMPLETE
             return used

@@ -95,7 +95,9 @@ def final_charges(
     if has_unseen_calls and "requests" in prices.rates(0, wall).per_unit:  # that fee covers them
         has_unseen_calls = False
     lacks_rate = not cost.is_complete or (meter.has_other_model and cost.usd > 0)
-    if lacks_rate or meter.is_unanswered or has_unseen_calls or is_unreported_image:
+    if meter.is_unanswered:  # what it did report is exact
+        estimated.unpriced_requests = 1
+    elif lacks_rate or has_unseen_calls or is_unreported_image:
         (estimated if meter.tokens is None else reported).unpriced_requests = 1
 
     text_price = prices.rates(reported.input_tokens + estimated.input_tokens, wall).text

@@ -19,10 +19,12 @@ class Params(StrictModel):
 
     set: the fields to add or replace, except in requests that only count tokens. An output limit such as
         `max_tokens` is a ceiling on the client's, and is sent under the name that the request's API has.
+    default: the fields to add where the client sent none, or null. `set` and `drop` then apply to them too.
     drop: the fields to remove.
     """
 
     set: SetParams = Field(default_factory=dict)
+    default: SetParams = Field(default_factory=dict)
     drop: DropParams = Field(default_factory=list)
 
 

@@ -7,12 +7,12 @@ from typing import Final
 import msgspec
 
 from edge.chain import Request
-from edge.config.params import OUTPUT_LIMITS, output_ceiling
+from edge.config.params import output_ceiling
+from edge.filters.default_params import LIMIT_KEYS, missing_defaults
 from edge.filters.json_object import Members, encoded, fold_key, read_members
 from edge.filters.upstream_rewrite.options import Params
 from edge.telemetry.model_calls import api_path, is_free, output_limit_names
 
-_LIMIT_KEYS: Final = frozenset(map(fold_key, (*OUTPUT_LIMITS, "n_predict")))  # llama.cpp prefers its own
 _MIN_THINKING_BUDGET: Final = 1024
 _MAX_DIGITS: Final = 18
 
@@ -20,6 +20,10 @@ _MAX_DIGITS: Final = 18
 def with_params(request: Request, params: Params) -> bytes:
     """Return the changed body. A request that only counts tokens gains no field. Raises ValueError."""
     given = read_members(request.body)
+    if params.default and not is_free(request):
+        stated = [name for name, value in given.items() if value != encoded(None)]
+        for name, default in missing_defaults(params.default, stated, api_path(request)).items():
+            given[name] = encoded(default)
     added = {} if is_free(request) else params.set
     # Other spellings go too, since a lenient parser could prefer them.
     replaced = {fold_key(name) for name in (*added, *params.drop)}
@@ -29,7 +33,7 @@ def with_params(request: Request, params: Params) -> bytes:
 
     ceiling = output_ceiling(added)
     if ceiling:
-        members = {key: value for key, value in members.items() if fold_key(key) not in _LIMIT_KEYS}
+        members = {key: value for key, value in members.items() if fold_key(key) not in LIMIT_KEYS}
         names = output_limit_names(api_path(request))
         if names:
             # Chat has two names, and only the operator knows which one the upstream obeys.

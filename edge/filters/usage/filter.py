@@ -18,24 +18,23 @@ from functools import partial
 from pathlib import Path
 from typing import ClassVar, Final
 
-from edge.chain import WAIT, Chain, Exchange, Response, Traits, recheck, refuse
+from edge.chain import WAIT, Chain, Exchange, Reply, Response, Traits, recheck, refuse
 from edge.filters.context import FilterConfigError, FilterContext
-from edge.filters.metering.fields import has_member, with_usage
 from edge.filters.metering.meter import TokenMeter
 from edge.filters.metering.pricing import add_to_spend, final_charges, most_usd, running_charge, total_usd
-from edge.filters.metering.usage_event import UsageEventRemover
 from edge.filters.usage.answers import PASSING_REFUSALS, refusal_at_cap, spend_response
 from edge.filters.usage.journal import Journal
 from edge.filters.usage.options import Options, read_budgets, read_tariffs
 from edge.filters.usage.recent_prompts import prompt_blocks
 from edge.filters.usage.transcript import PlainTranscript, ask_for_json
+from edge.filters.usage.usage_requests import AttemptsRemover
 from edge.money.caps import Admission, Claim
 from edge.money.charges import Basis, Charge
 from edge.money.free_routes import is_free_by_tariff
 from edge.money.model_prices import last_prices
 from edge.money.periods import day_of, first_of_month
 from edge.money.price_list import PriceList
-from edge.money.tariffs import ANY_EXTERNAL, Tariff
+from edge.money.tariffs import ANY_EXTERNAL, UNPRICED, Tariff, upstream_name
 from edge.money.tenant_spend import SpendCounter
 from edge.money.transaction import CommitResult
 from edge.money.usage_file import Amounts, UsageFileError, UsageKey, is_writable, read_spent
@@ -50,10 +49,6 @@ _LIKELY_OUTPUT_TOKENS: Final = 256
 _KEY_ID_BYTES: Final = 4
 _NO_PRICES: Final = PriceList({})
 _ALL_THAT_IS_LEFT_USD: Final = 1e9
-
-
-class _OwnRemover(UsageEventRemover):
-    """Marks the remover as belonging to one attempt, unlike a quota's."""
 
 
 class _FilterMetadata:
@@ -125,7 +120,8 @@ class Usage(_FilterMetadata):
 
     def on_body(self, exchange: Exchange) -> Response | None:
         self.journal.release(exchange)  # an earlier attempt's
-        if isinstance(exchange.rewriter, (_OwnRemover, PlainTranscript)):
+        self.journal.usage_requests.end_attempt(exchange)
+        if isinstance(exchange.rewriter, (AttemptsRemover, PlainTranscript)):
             exchange.rewriter = None
         if not runs_model(exchange.request, exchange.model):
             return None
@@ -168,16 +164,18 @@ class Usage(_FilterMetadata):
         """Ask the upstream for an answer whose usage can be read."""
         request = exchange.request
         request.fields.pop(b"accept-encoding", None)
-        if exchange.is_external and not self.options.request_external_usage:
-            return
-        is_listed = "*" in self._asked or exchange.cluster in self._asked
-        if meter.can_ask and (is_listed if tariff is None else _may_ask_for_usage(tariff, request.body)):
-            body = with_usage(request.body)
-            if body is not None:
-                request.body = body
-                exchange.rewriter = _OwnRemover()
+        if meter.can_ask:
+            self.journal.usage_requests.prepare(exchange, should_ask=self._should_ask(exchange, tariff))
         elif meter.path.endswith(b"/audio/transcriptions") and _is_openais(tariff) and ask_for_json(request):
             exchange.rewriter = PlainTranscript()
+
+    def _should_ask(self, exchange: Exchange, tariff: Tariff | None) -> bool:
+        """A tariff decides alone, so that hidden reasoning passes no limit."""
+        if tariff is not None:
+            return tariff.request_usage
+        if exchange.is_external and not self.options.request_external_usage:
+            return False
+        return "*" in self._asked or exchange.cluster in self._asked
 
     def _begin_paid(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Response | None:
         """Refuse the attempt at a cap. Below one, it waits until its reservation is in the file."""
@@ -256,7 +254,11 @@ class Usage(_FilterMetadata):
             log.warning("spending cap reached", extra=where)
         return exchange.skip_paid_api(Cause.SPENDING_CAP, refusal)
 
+    def on_reply(self, exchange: Exchange, reply: Reply) -> None:
+        self.journal.usage_requests.end_attempt(exchange, is_answered=reply.status < 300)
+
     def on_end(self, exchange: Exchange) -> None:
+        self.journal.usage_requests.end_attempt(exchange)
         meter = exchange.usage
         tariff = self.journal.tariff_of(exchange)
         if not self.journal.release(exchange) or not isinstance(meter, TokenMeter):
@@ -279,7 +281,9 @@ class Usage(_FilterMetadata):
             charges = final_charges(meter, prices, self._wall(), cached_share)
             if prices.is_known or meter.reported_usd is not None:
                 meter.usd = total_usd(charges)
-        self.journal.add(usage_key, amounts, tariff, charges)
+        awaits_price = prices is _NO_PRICES and meter.reported_usd is None
+        billed_as = _billed_as(exchange, tariff, awaits_price=awaits_price)
+        self.journal.add(usage_key, amounts, tariff, charges, billed_as)
         if self.spend is not None:
             add_to_spend(meter, usage_key.tenant, self.spend)
 
@@ -315,19 +319,20 @@ class Usage(_FilterMetadata):
         return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
 
 
+def _billed_as(exchange: Exchange, tariff: Tariff | None, *, awaits_price: bool) -> str:
+    """Name the upstream for the books. APIs that share a price, or lack one, still send separate bills."""
+    if tariff is None and not awaits_price:
+        return UNPRICED
+    if tariff is not None and tariff.cluster != ANY_EXTERNAL:
+        return tariff.payee.billed_as
+    return upstream_name(exchange.cluster or "", exchange.model or "")
+
+
 def _is_openais(tariff: Tariff | None) -> bool:
     """Return whether the model is listed as OpenAI's, and may be asked for its usage."""
     if tariff is None or tariff.prices.listing is None:
         return False
     return tariff.request_usage and tariff.prices.listing.vendor in ("openai", "azure")
-
-
-def _may_ask_for_usage(tariff: Tariff, body: bytes | bytearray) -> bool:
-    """Azure refuses `stream_options` beside `data_sources`. Under a limit, no client may opt out that way."""
-    listing = tariff.prices.listing
-    if tariff.has_cap or listing is None or listing.vendor != "azure":
-        return tariff.request_usage
-    return tariff.request_usage and not has_member(body, "data_sources")
 
 
 def _open_journal(file: Path | None, wall: float) -> Journal:

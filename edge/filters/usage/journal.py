@@ -9,10 +9,11 @@ from typing import Final, NamedTuple
 
 from edge.chain import Exchange
 from edge.filters.usage.recent_prompts import RecentPrompts
+from edge.filters.usage.usage_requests import UsageRequests
 from edge.money.caps import Admission, Claim, Reservation, reached_caps
 from edge.money.charges import Basis, Charge, ChargeKey, Entries
 from edge.money.periods import day_of
-from edge.money.tariffs import UNPRICED, Payee, Scope, Tariff
+from edge.money.tariffs import ANY_EXTERNAL, Payee, Scope, Tariff
 from edge.money.transaction import Batch, CommitResult
 from edge.money.usage_file import Amounts, UsageKey
 
@@ -48,6 +49,7 @@ class Journal:
     capped: the scopes whose cap has been reported as reached.
     cost_reporters: the upstreams that have reported a cost above 0.
     recent_prompts: what the upstreams probably have in their caches.
+    usage_requests: which upstreams refuse to report usage.
     save_soon: asks for a transaction; None until the gateway runs.
     """
 
@@ -58,6 +60,7 @@ class Journal:
         self.capped: set[Scope] = set()
         self.cost_reporters: set[Payee] = set()
         self.recent_prompts = RecentPrompts()
+        self.usage_requests = UsageRequests()
         self.save_soon: Callable[[], None] | None = None
         self._begun: dict[Exchange, Tariff | None] = {}
         self._waiting: dict[Exchange, _Waiter] = {}
@@ -116,7 +119,12 @@ class Journal:
         return True
 
     def add(
-        self, usage_key: UsageKey, amounts: Amounts, tariff: Tariff | None, charges: dict[Basis, Charge]
+        self,
+        usage_key: UsageKey,
+        amounts: Amounts,
+        tariff: Tariff | None,
+        charges: dict[Basis, Charge],
+        billed_as: str,
     ) -> None:
         """Book an ended request. Its USD are those of *charges*."""
         if self.file is None:
@@ -127,7 +135,7 @@ class Journal:
                 tenant=_OTHER, key="", model=usage_key.model if charges else _OTHER
             )
         self._entries.count(usage_key, amounts)
-        billed_as, account = (UNPRICED, "") if tariff is None else (tariff.payee.billed_as, tariff.account)
+        account = "" if tariff is None else tariff.account
         for basis, charge in charges.items():
             self._entries.charge(ChargeKey(usage_key, billed_as, account, basis), charge)
             if tariff is not None and basis is Basis.COST and charge.usd > 0:
@@ -158,6 +166,8 @@ class Journal:
     def on_saved(self, statement: CommitResult) -> None:
         self.statement = statement
         self.cost_reporters |= statement.cost_reporters
+        for payee in statement.cost_reporters.difference(tariff.payee for tariff in self.tariffs):
+            self.cost_reporters.add(Payee(payee.model, ANY_EXTERNAL))  # the tariff that covers it, if any
         self._announce(statement.verdicts)
         self._tell_readers(statement)
 

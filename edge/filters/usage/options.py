@@ -13,7 +13,7 @@ from edge.config.strict import StrictModel, rule
 from edge.config.values import Name
 from edge.filters.context import FilterConfigError
 from edge.money.price_list import PriceList, UnknownPrice, find_prices
-from edge.money.tariffs import ANY_EXTERNAL, Payee, Tariff, TenantBudgets
+from edge.money.tariffs import ANY_EXTERNAL, Payee, Tariff, TenantBudgets, upstream_name
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]
 
@@ -34,6 +34,7 @@ class PaidUpstream(StrictModel):
         With `unknown`, none are looked up, and budgets apply only once the API has reported a cost.
     fixed_params: the other fields that `upstream_rewrite` sets there and that change the cost, such as
         `service_tier`. Null stands for one that it drops.
+    default_params: the defaults that `upstream_rewrite` adds there and that change the cost.
     """
 
     cluster: Text
@@ -46,6 +47,19 @@ class PaidUpstream(StrictModel):
     listed_as: list[Text] = Field(default_factory=list, max_length=16)
     billing: Billing = "priced"
     fixed_params: dict[Text, Any] = Field(default_factory=dict, max_length=128)
+    default_params: dict[Text, Any] = Field(default_factory=dict, max_length=128)
+
+
+class PaidModel(Spending):
+    """What one model costs at its `external` candidates, with their caps together.
+
+    input_price, output_price, cache_read_price, cache_write_price, long_cache_write_price: USD per million
+        tokens, as in `upstreams[].spending`.
+    usd_per_day, usd_per_month, account, read_after_hang_up: as in `upstreams[].spending`.
+    request_usage: ask them for the usage of streams.
+    """
+
+    request_usage: bool = True
 
 
 class Options(StrictModel):
@@ -54,7 +68,7 @@ class Options(StrictModel):
     file: the SQLite file that keeps usage by day, key and model across restarts, for `praxis-edge usage`.
     request_usage: the clusters that are asked for the usage of streams, or `*` for all, besides the priced
         upstreams. Where a stream reports none, its tokens are estimated.
-    request_external_usage: false asks no `external` candidate for usage, which some APIs refuse.
+    request_external_usage: false asks an `external` candidate for usage only if it has a price here.
     upstreams: the prices and the caps of models at single clusters.
     wait_secs: seconds that a request may wait while running requests have reserved the rest of a cap.
     paid: by model, the price and the caps of its other `external` candidates together.
@@ -73,7 +87,7 @@ class Options(StrictModel):
     request_external_usage: bool = True
     upstreams: list[PaidUpstream] = Field(default_factory=list, max_length=10_000)
     wait_secs: Annotated[int, Field(ge=0, le=3600)] = 600
-    paid: dict[Text, Spending] = Field(default_factory=dict, max_length=1024)
+    paid: dict[Text, PaidModel] = Field(default_factory=dict, max_length=1024)
     output_limits: dict[Text, Annotated[int, Field(ge=0)]] = Field(default_factory=dict, max_length=1024)
     accounts: dict[Name, Caps] = Field(default_factory=dict, max_length=1024)
     usd_per_day: Budgets = None
@@ -109,6 +123,7 @@ def read_tariffs(options: Options) -> dict[tuple[str, str], Tariff]:
             spending,
             _prices(spending, None, [model], "priced", ("paid", model)),
             options.output_limits.get(model),
+            spending.request_usage,
             account_caps=_account_caps(options, spending, ("paid", model)),
             budgets=budgets,
         )
@@ -116,7 +131,7 @@ def read_tariffs(options: Options) -> dict[tuple[str, str], Tariff]:
         path = ("upstreams", at, "spending")
         tariffs[each.cluster, each.model] = Tariff(
             each.cluster,
-            Payee(each.model, each.billed_as or f"{each.cluster} {each.model}"),
+            Payee(each.model, each.billed_as or upstream_name(each.cluster, each.model)),
             each.spending,
             _prices(each.spending, each.url, each.listed_as or [each.model], each.billing, path),
             each.output_limit,
@@ -125,6 +140,7 @@ def read_tariffs(options: Options) -> dict[tuple[str, str], Tariff]:
             budgets,
             each.fixed_params,
             is_known_to_bill=each.billing != "unknown",
+            default_params=each.default_params,
         )
     return tariffs
 

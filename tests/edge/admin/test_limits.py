@@ -9,6 +9,7 @@ import pytest
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from edge.admin.limits import limit_report
 from edge.admin.status import full_status
 from edge.keys.key_store import create_key
 from grid.contract.status import Outcome
@@ -301,3 +302,22 @@ async def test_a_restart_does_not_make_an_api_that_reports_costs_free(tmp_path, 
         async with gateway(tmp_path, server, FREE, usage, **overlay) as (_, client):
             assert (await client.post(CHAT, json={"model": "m"})).status_code == code
             assert (await client.get("/v1/spend")).json()["month"]["usd"] == 1
+
+
+@pytest.mark.parametrize(
+    ("usage", "external", "is_reported"),
+    [
+        pytest.param({"usd_per_day": 3}, True, True, id="an API without a price"),
+        pytest.param({"usd_per_day": 3}, False, False, id="an own server"),
+        pytest.param({"usd_per_day": 3, "free_clusters": ["vendor"]}, True, False, id="a free API"),
+        pytest.param({}, True, False, id="no budget"),
+    ],
+)
+async def test_a_paid_model_that_passes_the_budgets_is_reported(
+    tmp_path, server, usage, external, is_reported
+):
+    async with gateway(tmp_path, server, {"other": PRICE}, usage, external=external) as (made, _):
+        assert (
+            any("that API has no price" in each for each in limit_report(made.server.config).idle_caps)
+            is is_reported
+        )

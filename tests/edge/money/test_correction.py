@@ -95,12 +95,22 @@ def test_a_day_that_needs_the_vendors_total(booked, prices, why):
 
 MIXED = {key(): Charge(usd=6.0), key(basis=Basis.ESTIMATE): Charge(usd=2.0)}
 LACKING = {key("bob"): Charge(10, unpriced_requests=1)}
+DOUBTFUL = {
+    key(): Charge(600, usd=6.0),
+    key("bob", Basis.ESTIMATE): Charge(200, usd=1.0),
+    key("carol"): Charge(600, unpriced_requests=2),
+    key("dave", Basis.DETAILED_ESTIMATE): Charge(100, usd=0.05, unpriced_requests=1),
+}
 TOTALS = {
     "less comes off the estimates": (MIXED | LACKING, 6.5, [6, 0.5, 0]),
     "all of the estimates": (MIXED, 6, [6, 0]),
     "and then off all in proportion": (MIXED, 5.6, [4.2, 1.4]),
     "more goes to the unpriced": (MIXED | LACKING, 21, [6, 2, 13]),
-    "or else to all in proportion": (MIXED, 12, [9, 3]),
+    "or to the estimates": (MIXED, 12, [6, 6]),
+    "to both and a stall, by tokens": (DOUBTFUL, 15, [6, 2, 6, 1]),
+    "which lowers none of them": (DOUBTFUL, 7.7, [6, 1, 0.6, 0.1]),
+    "or else to all in proportion": ({key(): Charge(usd=6.0), key("bob"): Charge(usd=2.0)}, 12, [9, 3]),
+    "but for a reported cost": ({key(): Charge(usd=6.0), key(basis=Basis.COST): Charge(usd=2.0)}, 5, [3, 2]),
     "by tokens without USD": ({key(): Charge(15, 15), key("bob"): Charge(10)}, 2, [1.5, 0.5]),
     "by requests without tokens": ({key(): Charge(unpriced_requests=3), key("bob"): Charge(unpriced_requests=1)}, 2, [1.5, 0.5]),
     "evenly without either": ({key(): Charge(), key("bob"): Charge()}, 3, [1.5, 1.5]),
@@ -269,3 +279,26 @@ def test_earlier_charges_are_broken_down_by_only_one_copy_of_a_file(tables, has_
             breakdowns.merge(tables, "store", [Breakdown(item, "the copy", 1, breakdowns.encode(part))])
     assert len(SharedDay(tables, "store", DAY).news) == (0 if has_copy_done_it else 1)
     assert reprice(tables)[2] == {"alice": 12}
+
+
+TWO_VENDORS = {key(billed_as="api.one m"): Charge(usd=6.0), key(billed_as="api.two m"): Charge(usd=2.0)}
+
+
+@pytest.mark.parametrize("upstream", [None, "api", "api.three"])
+def test_a_total_must_be_one_upstreams(upstream):
+    with pytest.raises(
+        UsageFileError, match=r"--upstream 'api.one m' \(6.0000 USD\) or --upstream 'api.two m'"
+    ):
+        to_total(3, upstream)(TWO_VENDORS)
+
+
+@pytest.mark.parametrize("upstream", ["api.two m", "api.t"])
+def test_a_total_leaves_other_upstreams_alone(upstream):
+    assert to_total(3, upstream)(TWO_VENDORS) == {key(billed_as="api.two m"): Charge(usd=3.0)}
+
+
+@pytest.mark.parametrize("billed_as", ["vendor chat", UNPRICED])
+@pytest.mark.parametrize(("priced", "usd"), [(Payee("chat", ""), [12]), (API, [])])
+def test_a_sites_unpriced_api_gets_its_models_price_but_no_other_upstreams(billed_as, priced, usd):
+    corrected = at_prices({priced: TYPED})({key(billed_as=billed_as): UNPRICED_TEXT})
+    assert [charge.usd for charge in corrected.values()] == usd

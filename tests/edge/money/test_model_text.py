@@ -86,3 +86,8 @@ def test_a_body_counts_its_finished_output_rounded_up(body, tokens) -> None:
 def test_a_tool_calls_arguments_are_no_parts_of_a_message() -> None:
     call = {"type": "tool_use", "id": "1", "name": "f", "input": IMAGE}
     assert message_parts([{"content": [call, "text"]}]) == [{"content": [call, "text"]}, call]
+
+
+@pytest.mark.parametrize(("reasoning", "size"), [("abcd", 4), ("efgh", 8)])
+def test_reasoning_under_two_names_counts_once(reasoning, size):
+    assert text_tokens({"reasoning": reasoning, "reasoning_content": "abcd"}, 1) == size

@@ -34,14 +34,15 @@ def usage(prompt=90, output=7):
         pytest.param({}, BODY, WHOLE, (100, 30), (100, 30), id="no report"),
         pytest.param({}, BODY, LEFT, (100, 30), (100, 30), id="a whole body after a hang-up"),
         pytest.param({}, b'{"choi', LEFT, (100, 8192), (100, DEFAULT_OUTPUT), id="half a body"),
-        pytest.param({"max_tokens": 900}, b'{"choi', Cause.RESET, (100, 900), (100, 900), id="half a body with a limit"),
+        pytest.param({"max_tokens": 900}, b'{"choi', Cause.RESET, (100, 0), (100, 900), id="half a body with a limit"),
         pytest.param({}, b" ", LEFT, (100, 750), (100, DEFAULT_OUTPUT), id="only padding"),
         pytest.param({}, None, LEFT, (100, 0), (100, 0), id="left before the headers"),
         pytest.param({}, 400, WHOLE, (0, 0), (0, 0), id="refused"),
         pytest.param({}, 504, Cause.FIRST_BYTE_TIMEOUT, (0, 0), (0, 0), id="a timeout"),
         pytest.param({}, ERROR, WHOLE, (0, 0), (0, 0), id="an error under status 200"),
         pytest.param(STREAM, [ERROR], WHOLE, (0, 0), (0, 0), id="an error event"),
-        pytest.param(STREAM, [TEXT, ERROR], WHOLE, (100, 750), (100, 30), id="an error after text"),
+        pytest.param(STREAM, [TEXT, ERROR], WHOLE, (100, 30), (100, 30), id="an error after text"),
+        pytest.param(STREAM, [TEXT], Cause.IDLE_TIMEOUT, (100, 30), (100, 30), id="a stall after text"),
         pytest.param(STREAM, BODY, LEFT, (100, 30), (100, 30), id="a body in place of a stream"),
         pytest.param(STREAM, [TEXT], WHOLE, (100, 30), (100, 30), id="a stream without a report"),
         pytest.param(STREAM, [OPENING], WHOLE, (100, 750), (100, 0), id="a stream that shows nothing"),
@@ -59,10 +60,10 @@ def usage(prompt=90, output=7):
         pytest.param(STREAM | {"max_completion_tokens": 20}, [TEXT | usage(90, 31)], LEFT, (90, 750), (90, 31), id="one that shows that it was ignored"),
         pytest.param(STREAM, [TEXT | usage()], WHOLE, (90, 7), (90, 7), id="the last running total"),
         pytest.param(STREAM, [TEXT | usage(), b"[DONE]"], LEFT, (90, 7), (90, 7), id="a running total before the end"),
-        pytest.param(STREAM, [TEXT | usage()], Cause.RESET, (90, 750), (90, 7), id="broken after a running total"),
+        pytest.param(STREAM, [TEXT | usage()], Cause.RESET, (90, 7), (90, 7), id="broken after a running total"),
         pytest.param(STREAM, [OPENING], Cause.RESET, (0, 0), (100, 0), id="broken before any output"),
         pytest.param(STREAM, [START], Cause.IDLE_TIMEOUT, (90, 3), (90, 3), id="silent after the opening report"),
-        pytest.param(STREAM, [{"delta": {"text": "a"}}], Cause.RESET, (100, 750), (100, 1), id="broken after one token"),
+        pytest.param(STREAM, [{"delta": {"text": "a"}}], Cause.RESET, (100, 1), (100, 1), id="broken after one token"),
     ],
 )  # fmt: skip
 def test_what_an_outcome_is_charged(asked, answer, end, paid, own):
@@ -85,7 +86,7 @@ def test_what_an_outcome_is_charged(asked, answer, end, paid, own):
         (None, LEFT, True, True),
         ([], Cause.RESET, True, False),
         ([], LEFT, False, True),
-        ([TEXT], Cause.RESET, False, True),
+        ([TEXT], Cause.RESET, True, True),
         ([TEXT], WHOLE, False, False),
     ],
 )
@@ -148,7 +149,7 @@ def test_a_quotas_prices_time_only_a_third_partys_stream(has_prices, is_external
 
 @pytest.mark.parametrize(
     ("answer", "end", "output"),
-    [(None, LEFT, 8192), ([TEXT], LEFT, 8192), ([TEXT, b"[DONE]"], LEFT, 30), ([TEXT], Cause.RESET, 750)],
+    [(None, LEFT, 8192), ([TEXT], LEFT, 8192), ([TEXT, b"[DONE]"], LEFT, 30), ([TEXT], Cause.RESET, 30)],
 )
 def test_an_api_that_bills_the_whole_answer(answer, end, output):
     assert Attempt(PROMPT | STREAM, tariff=BILLS_WHOLE).receive(answer).settle(end) == (100, output)

@@ -145,10 +145,9 @@ SEARCH = STREAM | {"data_sources": [{"type": "azure_search"}]}
         ({"request_usage": ["west"], "request_external_usage": False}, STREAM, OWN, True),
         ({"request_usage": ["*"]}, STREAM, EXTERNAL, True),
         ({"request_usage": ["*"], "request_external_usage": False}, STREAM, EXTERNAL, False),
-        (listed_at(AZURE), SEARCH, {}, False),
-        (listed_at(AZURE), STREAM | {"user": "data_sources"}, {}, True),
-        (listed_at(AZURE) | BUDGET, SEARCH, {}, True),
-        (listed_at(OPENAI), SEARCH, {}, True),
+        ({"paid": {"chat": PRICES}, "request_external_usage": False}, STREAM, EXTERNAL, True),
+        ({"paid": {"chat": PRICES | {"request_usage": False}}}, STREAM, EXTERNAL, False),
+        (listed_at(AZURE), SEARCH, {}, True),
     ],
 )
 def test_which_stream_is_asked_for_its_usage(gateway, options, asked, route, is_asked):
@@ -260,3 +259,12 @@ def test_a_full_journal_forgets_names_and_no_money(gateway, monkeypatch):
         gateway.ask(tenant=tenant, cluster=cluster).receive(DOLLAR).end()
     books = {(key.tenant, key.model): row.usd for key, row in gateway.books().items()}
     assert books == {("alice", "chat"): 2, ("*", "chat"): 1, ("*", "*"): 0}
+
+
+@pytest.mark.parametrize(
+    ("reason", "route", "reads_on"), [("stop", {}, True), (None, {}, False), ("stop", OWN, False)]
+)
+def test_a_paid_stream_is_read_on_once_only_its_report_is_missing(gateway, reason, route, reads_on):
+    gateway.load()
+    call = gateway.ask(STREAM, **route).receive([WORD, {"choices": [{"finish_reason": reason}]}])
+    assert call.exchange.outlive_client() is reads_on

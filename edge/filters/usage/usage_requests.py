@@ -1,0 +1,79 @@
+"""Ask an upstream for the usage of a stream, and do without it where the upstream refuses that.
+
+A refusal is remembered only once the same request has passed without `stream_options`, and only for requests
+with the same fields. Azure, for one, refuses it just beside `data_sources`, and one client's choice of fields
+must not turn everybody's charges into estimates.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+from edge.chain import Exchange, Reply
+from edge.filters.metering.fields import member_names, with_usage, without_usage
+from edge.filters.metering.usage_event import UsageEventRemover
+
+log = logging.getLogger("edge.usage")
+
+_REMEMBER_S: Final = 3600.0
+_MAX_REMEMBERED: Final = 4096
+
+
+class AttemptsRemover(UsageEventRemover):
+    """Marks the remover as belonging to one attempt, unlike a quota's."""
+
+
+class UsageRequests:
+    """The upstreams that refuse `stream_options`. It outlives a reload."""
+
+    def __init__(self) -> None:
+        self._refused_at: dict[int, float] = {}
+        self._asked: dict[Exchange, bytes | bytearray] = {}
+        self._resent: dict[Exchange, int] = {}
+
+    def prepare(self, exchange: Exchange, *, should_ask: bool) -> None:
+        """Change the attempt's body. A quota may have asked already, before the upstream was known."""
+        request = exchange.request
+        body = with_usage(request.body) if should_ask else None
+        if body is not None:
+            request.body = body
+            exchange.rewriter = AttemptsRemover()
+        if not isinstance(exchange.rewriter, UsageEventRemover):  # any `stream_options` is the client's own
+            return
+        if self._refused_at and self._is_refused(exchange):
+            request.body = without_usage(request.body)
+            return
+        self._asked[exchange] = request.body
+        exchange.amend = self._amend
+
+    def end_attempt(self, exchange: Exchange, *, is_answered: bool = False) -> None:
+        """Release the attempt, and remember the refusal if it was answered only without the field."""
+        exchange.amend = None
+        self._asked.pop(exchange, None)
+        kind = self._resent.pop(exchange, None)
+        if kind is None or not is_answered:
+            return
+        if len(self._refused_at) >= _MAX_REMEMBERED:
+            self._refused_at.clear()
+        self._refused_at[kind] = exchange.clock()
+        where = {"cluster": exchange.cluster, "model": exchange.model}
+        log.warning("stream_options refused, so usage is estimated", extra=where)
+
+    def _is_refused(self, exchange: Exchange) -> bool:
+        refused_at = self._refused_at.get(_kind_of(exchange, exchange.request.body))
+        return refused_at is not None and exchange.clock() - refused_at < _REMEMBER_S
+
+    def _amend(self, exchange: Exchange, reply: Reply) -> bool:
+        """Remove the field from the request if *reply* objects to it, and return whether it does."""
+        names_field = b"stream_options" in exchange.excerpt or b"include_usage" in exchange.excerpt
+        if reply.status not in (400, 422) or not names_field:
+            return False
+        self._resent[exchange] = _kind_of(exchange, self._asked.pop(exchange))
+        exchange.request.body = without_usage(exchange.request.body)
+        return True
+
+
+def _kind_of(exchange: Exchange, body: bytes | bytearray) -> int:
+    """Identify the upstream and the request's fields. A hash keeps no long names in memory."""
+    return hash((exchange.cluster, exchange.model, member_names(body)))
