@@ -15,7 +15,7 @@ pytestmark = pytest.mark.llama
 
 @pytest.mark.long
 def test_five_commands_lead_to_an_answer(tmp_path, llama_cpp):
-    install, *commands = blocks("docs/guides/gateway/standalone-gateway.md", "sh")
+    install, *commands = blocks("docs/guides/gateway/standalone-gateway.md#from-install-to-an-answer", "sh")
     assert (install, len(commands)) == ("pipx install .\n", 4)  # this environment has it
     script = "".join(commands).replace(":4000", f":{free_port()}").replace(":8080", f":{llama_cpp.port}")
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
