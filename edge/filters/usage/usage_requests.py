@@ -20,8 +20,13 @@ _REMEMBER_S: Final = 3600.0
 _MAX_REMEMBERED: Final = 4096
 
 
-class AttemptsRemover(UsageEventRemover):
-    """Marks the remover as belonging to one attempt, unlike a quota's."""
+class AttemptsRemover:
+    """A remover that belongs to one attempt, unlike a quota's. A compiled class cannot be extended here."""
+
+    def __init__(self) -> None:
+        remover = UsageEventRemover()
+        self.begin = remover.begin
+        self.rewrite = remover.rewrite
 
 
 class UsageRequests:
@@ -39,7 +44,7 @@ class UsageRequests:
         if body is not None:
             request.body = body
             exchange.rewriter = AttemptsRemover()
-        if not isinstance(exchange.rewriter, UsageEventRemover):  # any `stream_options` is the client's own
+        elif not isinstance(exchange.rewriter, UsageEventRemover):  # any `stream_options` is the client's
             return
         if self._refused_at and self._is_refused(exchange):
             request.body = without_usage(request.body)
