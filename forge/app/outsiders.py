@@ -128,12 +128,16 @@ class OutsiderWatch:
             if listeners:
                 self._listeners[key.name] = list(listeners)
             for listener in self._listeners.get(key.name, ()):
-                if listener.outsider and not self._is_published(key.name, listener.port):
+                if listener.outsider and not self._is_published(listener.port):
                     held.append((key.name, listener))
         return held
 
-    def _is_published(self, name: str, port: int) -> bool:
-        return name in self._services and any(one.container == port for one in self._services[name].ports)
+    def _is_published(self, port: int) -> bool:
+        """Any service counts, such as the proxy in front of servers that all use port 8080."""
+        published: set[int] = set()
+        for service in self._services.values():
+            published.update(one.container for one in service.ports)
+        return port in published
 
     @cached_property
     def _services(self) -> dict[str, Service]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -73,7 +73,7 @@ def folder_in_use(
         restarts_all: The services that the plan leaves alone will start again too.
     """
     mounts = list(_mounts_to_start(prepared, restarts_all=restarts_all))
-    writers = _other_writers(prepared) if mounts else []
+    writers = _other_writers(prepared, [path for _, _, path in mounts]) if mounts else []
     shared = []
     for service, source, path in mounts:
         shared += [_Sharing(service, source, path, one) for one in writers if overlap(str(path), one.path)]
@@ -127,7 +127,7 @@ def _mounts_to_start(prepared: PreparedPlan, *, restarts_all: bool) -> Iterator[
                     yield service.name, source, path
 
 
-def _other_writers(prepared: PreparedPlan) -> list[FolderWriter]:
+def _other_writers(prepared: PreparedPlan, paths: Sequence[Path]) -> list[FolderWriter]:
     """Ask the lab's runtime, those of its other copies, and Docker if a Compose project may run there."""
     owner = prepared.state.owner if prepared.state else None
     projects = prepared.desired_state.loaded.compose_projects
@@ -138,7 +138,8 @@ def _other_writers(prepared: PreparedPlan) -> list[FolderWriter]:
             continue
         if entry.runtime == "embedded":
             with suppress(ForgeError):  # its folder is gone, or its file does not load
-                writers += _embedded_writers(Lab(Path(entry.config), Path(entry.state_dir), LabOptions()))
+                other = Lab(Path(entry.config), Path(entry.state_dir), LabOptions())
+                writers += _embedded_writers(other, paths)
         elif overlap(str(Path(entry.config).parent), str(prepared.lab.root)):
             engines.add(entry.runtime)
     for runtime in engines - {prepared.plan.runtime}:
@@ -150,14 +151,16 @@ def _other_writers(prepared: PreparedPlan) -> list[FolderWriter]:
     return [writer for writer in writers if writer.project or writer.lab != owner]
 
 
-def _embedded_writers(other: Lab) -> Iterator[FolderWriter]:
-    found = observe_services(other, is_quick=True)
-    running = {name for name, live in found.live.items() if live.is_active}
-    for service in other.load().environment.spec.services if running else ():
-        if service.name not in running:
-            continue
+def _embedded_writers(other: Lab, paths: Sequence[Path]) -> list[FolderWriter]:
+    """Read another lab's file first, so that the supervisor of an unrelated lab delays nothing."""
+    declared = []
+    for service in other.load().environment.spec.services:
         targets = {(other.root / one.source).resolve(): one.target for one in service.volumes if one.source}
         for path in user_folders(service, other.root).values():
-            yield FolderWriter(
-                f"service {service.name}", str(path), targets.get(path, ""), lab=found.state.owner
-            )
+            if any(overlap(str(path), str(own)) for own in paths):
+                declared.append(FolderWriter(f"service {service.name}", str(path), targets.get(path, "")))
+    if not declared:
+        return []
+    found = observe_services(other, is_quick=True)
+    running = {f"service {name}" for name, live in found.live.items() if live.is_active}
+    return [replace(writer, lab=found.state.owner) for writer in declared if writer.program in running]

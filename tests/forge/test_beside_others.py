@@ -53,13 +53,13 @@ SERVE = f"{sys.executable} -IS server.py"
 
 @pytest.fixture
 def start(tmp_path, monkeypatch):
-    """A function that brings up a copy of a lab with one service."""
+    """A function that brings up a copy of a lab with these services."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
     write_files(tmp_path, {"server.py": SERVER, "worker.py": WORKER, "wrapper.py": WRAPPER})
     with ExitStack() as stack:
 
-        def started(service, name=None):
-            write_lab(tmp_path, services=[service])
+        def started(*services, name=None):
+            write_lab(tmp_path, services=list(services))
             lab = open_lab(tmp_path, runtime="embedded", name=name)
             stack.callback(lab.down)
             lab.up()
@@ -81,7 +81,7 @@ def answer_at(address):
 def test_an_address_and_a_data_folder_stay_with_their_copy(start, tmp_path):
     service = database(free_port())
     lab = start(service)
-    other = start(service, "other")
+    other = start(service, name="other")
     address = lab.address("db")
     before = answer_at(address)
     other.fault.kill("db")
@@ -121,7 +121,7 @@ def test_a_held_port_gives_no_verdict_and_serves_once_it_is_free(start, tmp_path
 def test_a_published_port_lets_a_server_run_beside_the_machines(start, tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as outsider:
         port = outsider.getsockname()[1]
-        lab = start(database(port, ports=[f"127.0.0.1::{port}"]))
+        lab = start(database(port, ports=[f"127.0.0.1::{port}"]), database(port, name="replica"))
         refuse_held_ports(find(LabOptions(tmp_path)))
         with socket.create_connection(("127.0.0.1", port)):
             assert answer_at(lab.address("db"))
