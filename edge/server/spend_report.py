@@ -46,7 +46,7 @@ class SpendReporter:
             log.info("the usage file is new, so earlier spend comes from the store", extra={"file": file})
         elif statement.is_new_file:
             log.warning("the usage file is new, so spending caps start at zero", extra={"file": file})
-        elif fall >= _CENT and before.today[:7] == statement.today[:7]:
+        if fall >= _CENT and before.today[:7] == statement.today[:7]:
             reason = f"{fall:.2f} USD are no longer in the usage file"
             log.warning("this month's spending fell", extra={"file": file, "reason": reason})
         for (_, payee), usd in statement.month.items():

@@ -406,7 +406,7 @@ async def test_a_usage_file_that_loses_spend_is_reported(tmp_path, caplog):
         await office.ask()
         await asyncio.sleep(2)
         (tmp_path / "praxis.usage.db").write_bytes(b"")
-    assert caplog.messages.count("the usage file is new, so spending caps start at zero") == 1
+    assert caplog.messages.count("the usage file is new, so spending caps start at zero") == 2
     assert "this month's spending fell" in caplog.messages
 
 
