@@ -123,7 +123,7 @@ def test_up_waits_for_a_published_port_and_prints_where_each_line_listens(forge)
     forge("config", "init")
     said = forge("up").stdout
     assert httpx.get(f"http://127.0.0.1:{published}").is_success
-    assert f"db  127.0.0.1:{other} -> {other}" in said
+    assert f"db   127.0.0.1:{other} -> {other}" in said
     assert f"127.0.0.1:{other}" in forge("status").stdout
     assert forge("service", "port", "db").stdout == f"127.0.0.1:{other}\n"
 
