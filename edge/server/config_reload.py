@@ -242,8 +242,10 @@ class ConfigReloader:
         self._deleted = deleted
 
     async def _differs(self) -> bool:
-        """Detect a change that produced no event, ignoring content that was already rejected."""
-        return self._has_changed(*await self._read_digests())
+        """Detect a change, ignoring content that was already rejected. Undoing such content is one."""
+        active_digest, watched_digest = await self._read_digests()
+        is_undone = self.is_rejected() and active_digest == self.config.digest
+        return is_undone or self._has_changed(active_digest, watched_digest)
 
 
 def _deleted_files(files: frozenset[Path]) -> frozenset[Path]:
