@@ -139,8 +139,10 @@ def _billed_by(upstream: str | None, charges: Charges) -> Charges:
     by_name: dict[str, Charges] = {}
     for key, charge in charges.items():
         by_name.setdefault(key.billed_as or _UNNAMED, {})[key] = charge
-    if len(by_name) == 2 and {key.basis for key in by_name.get(_UNNAMED, ())} == {Basis.RUNNING}:
-        del by_name[_UNNAMED]  # a killed gateway's requests, which only the other upstream can have had
+    # A killed gateway's requests and the charges of 0.4.0 name no upstream, and so show no second one.
+    unnamed_bases = {key.basis for key in by_name.get(_UNNAMED, ())}
+    if len(by_name) == 2 and unnamed_bases and unnamed_bases <= {Basis.RUNNING, Basis.SHARE}:
+        del by_name[_UNNAMED]
         by_name = dict.fromkeys(by_name, charges)
     if upstream in by_name:
         return by_name[upstream]

@@ -111,6 +111,7 @@ TOTALS = {
     "which lowers none of them": (DOUBTFUL, 7.7, [6, 1, 0.6, 0.1]),
     "or else to all in proportion": ({key(): Charge(usd=6.0), key("bob"): Charge(usd=2.0)}, 12, [9, 3]),
     "but for a reported cost": ({key(): Charge(usd=6.0), key(basis=Basis.COST): Charge(usd=2.0)}, 5, [3, 2]),
+    "an old charge without an upstream": ({key(): Charge(usd=6.0), key(basis=Basis.SHARE, billed_as=""): Charge(usd=2.0)}, 4, [3, 1]),
     "by tokens without USD": ({key(): Charge(15, 15), key("bob"): Charge(10)}, 2, [1.5, 0.5]),
     "by requests without tokens": ({key(): Charge(unpriced_requests=3), key("bob"): Charge(unpriced_requests=1)}, 2, [1.5, 0.5]),
     "evenly without either": ({key(): Charge(), key("bob"): Charge()}, 3, [1.5, 1.5]),
