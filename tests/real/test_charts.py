@@ -76,6 +76,7 @@ def test_the_autoscaler_owns_the_replicas_and_uses_metrics_that_the_gateway_has(
     text = render("edge", values).stdout
     objects = {found["kind"]: found for found in yaml.safe_load_all(text) if found}
     autoscaler = objects["HorizontalPodAutoscaler"]
+    autoscaler["metadata"]["namespace"] = "default"  # the one that exists here
     control_plane.run("kubectl", "create", "--dry-run=server", "-f", "-", stdin=json.dumps(autoscaler))
     assert "replicas" not in objects["Deployment"]["spec"]
     names = [each["pods"]["metric"]["name"] for each in autoscaler["spec"]["metrics"]]
