@@ -57,6 +57,8 @@ A typical order is `request_id`, `access_log`, `tracing`, `forwarded_headers`, `
 VARIABLES = {
     "praxis-forge": {
         "FORGE_KIND": "The kind program to run, instead of the one on PATH.",
+        "COLUMNS": "The width to which `status` fits its table. Default: the terminal's, and none in a pipe.",
+        "FORGE_TESTED_LAB": "Set by `praxis-forge test`, to hand its Compose flags to the command.",
         "FORGE_MIN_UPTIME": "The seconds that a program without a probe must stay up to be ready. Default: 4, plus a service's wait for a CPU.",
         "DOCKER_HOST": "The address of the Docker engine.",
         "DOCKER_CONFIG": "The Docker client's configuration, with its plugins and proxies, instead of `~/.docker`.",

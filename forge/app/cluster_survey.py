@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,6 +18,7 @@ from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
 from forge.plan.readiness import Cause, Verdict, not_judged
+from forge.plan.reports.status import WorkloadStatus
 from forge.plan.step_traits import awaits_readiness
 from forge.plan.values import Desired, Key, Recorded
 from forge.stack.custom_resources import is_custom
@@ -39,7 +40,12 @@ class ClusterSurvey:
     builds: NodeBuilds
     records: Mapping[Key, Recorded]
 
-    def verdicts(self, steps: Sequence[Recorded], look: Look) -> list[tuple[Key, ObjectRef, Verdict]]:
+    def verdicts(
+        self,
+        steps: Sequence[Recorded],
+        look: Look,
+        on_workload: Callable[[Key, WorkloadStatus], None] = lambda *_: None,
+    ) -> list[tuple[Key, ObjectRef, Verdict]]:
         """Return the verdict on each object of these steps and each workload that they own, with its step."""
         position = {key: index for index, key in enumerate(self.desired)}
         steps = sorted(steps, key=lambda step: position.get(step.key, -1))
@@ -47,6 +53,8 @@ class ClusterSurvey:
         verdicts = parallel_map(lambda one: _judge(one, look), targets, _WORKERS)
         found = []
         for target, verdict in zip(targets, verdicts, strict=True):
+            if isinstance(target, WorkloadTarget) and (workload := target.status(verdict)):
+                on_workload(target.owner, workload)
             is_definition = target.ref.kind in _DEFINITIONS and not is_custom(target.ref.api_version)
             if verdict.cause is not Cause.NONE or not is_definition:
                 found.append((target.owner, target.ref, verdict))

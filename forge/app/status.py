@@ -17,8 +17,8 @@ from forge.errors import ForgeError
 from forge.plan.faults import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.readiness import Verdict
-from forge.plan.reports.status import HealthReport, LabStatus, ResourceStatus, resource_status
+from forge.plan.readiness import Verdict, not_judged
+from forge.plan.reports.status import HealthReport, LabStatus, ResourceStatus, WorkloadStatus, resource_status
 from forge.plan.resources import ForwardResource
 from forge.plan.restarts import RestartTrigger
 from forge.plan.values import Desired, Key, Observed, Owner, Phase
@@ -151,6 +151,12 @@ def _judge_workloads(
     desired = desired_state.resources if desired_state else {}
     clusters = desired_state.clusters if desired_state else {}
     verdicts: dict[Key, dict[str, Verdict]] = {}
+    workloads: dict[Key, list[WorkloadStatus]] = {}
+
+    def add_workload(step: Key, workload: WorkloadStatus) -> None:
+        if workload.ref.uid in live_state.held:
+            workload = replace(workload, verdict=not_judged())
+        workloads.setdefault(step, []).append(workload)
 
     def judge_cluster(cluster: Key) -> list[str]:
         builds = NodeBuilds(adapters, cluster.name, clusters.get(cluster), desired, records)
@@ -160,7 +166,7 @@ def _judge_workloads(
             if (key.kind, key.cluster) == ("step", cluster.name) and key in live
         ]
         survey = ClusterSurvey(adapters, lab.state_dir, cluster.name, desired, builds, records)
-        for step, ref, verdict in survey.verdicts(steps, look):
+        for step, ref, verdict in survey.verdicts(steps, look, add_workload):
             if ref.uid not in live_state.held:
                 verdicts.setdefault(step, {})[str(ref)] = verdict
         return list(builds.earlier_builds(records))
@@ -168,7 +174,10 @@ def _judge_workloads(
     for warnings in parallel_map(judge_cluster, running, _WORKERS):
         for warning in warnings:
             note(f"warning: {warning}")
-    return {step: HealthReport.of_objects(named) for step, named in verdicts.items()}
+    reports = {step: HealthReport.of_objects(named) for step, named in verdicts.items()}
+    for step, found in workloads.items():
+        reports[step] = replace(reports.get(step, HealthReport()), workloads=tuple(found))
+    return reports
 
 
 def _probe_forwards(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime
 
 from forge.plan.objects import Object, ObjectRef
@@ -18,7 +19,8 @@ def workload_status(cluster: str, live: Object, pods: Sequence[Object], verdict:
     created = live["metadata"].get("creationTimestamp")
     created_at = datetime.fromisoformat(created).timestamp() if created else 0.0
     ready, wanted = _counts(live)
-    return WorkloadStatus(cluster, ObjectRef.of(live), verdict, ready, wanted, restarts, created_at)
+    ref = replace(ObjectRef.of(live), uid=live["metadata"].get("uid", ""))
+    return WorkloadStatus(cluster, ref, verdict, ready, wanted, restarts, created_at)
 
 
 def _counts(live: Object) -> tuple[int, int]:

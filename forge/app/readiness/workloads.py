@@ -15,6 +15,7 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.readiness import Cause, Program, Verdict, judge
+from forge.plan.reports.status import WorkloadStatus
 from forge.plan.resources import ForwardResource
 from forge.plan.values import Key
 from forge.stack.custom_resources import is_custom
@@ -23,6 +24,7 @@ from forge.stack.owned_runs import is_run, judge_run
 from forge.stack.pod_status import creation_refusal, diagnostics, pods_of
 from forge.stack.readiness import program_of
 from forge.stack.rollout import KINDS
+from forge.stack.workload_status import workload_status
 
 _EVENT_DELAY_S = 2.0
 """How long after a Job's deletion its last status or Event may still be on its way."""
@@ -80,6 +82,12 @@ class WorkloadTarget:
             image_id = self.builds.image_id(one.image_id) if self.builds and one.builds else one.image_id
             containers.append(replace(one, image_id=image_id))
         return replace(program, containers=containers, reloaded_at=self.reloaded_at)
+
+    def status(self, verdict: Verdict) -> WorkloadStatus | None:
+        """Return what the last `observe` has seen, unless the workload is gone."""
+        if not self._objects:
+            return None
+        return workload_status(str(self.owner.cluster), self._objects[0], self._pods, verdict)
 
     def earlier_build(self) -> str:
         """Return the outdated image, if any, of an observed kind that no new build restarts."""

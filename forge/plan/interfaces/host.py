@@ -51,7 +51,7 @@ class NetworkUsage:
     ports: tuple[PortHolder, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, unsafe_hash=True)  # a frozen one takes several times as long to make
 class LogLine:
     """A line of a service's log.
 

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 class CaptureStep(WaitingStep):
     """Waits for a value in a resource and stores it as captures.<cluster>.<key>."""
 
+    SHOWN = ("key",)
     TEMPLATED = ("resource", "jsonpath", "key")
     USES_PROGRAMS = True
 

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 class ConfigMapStep(ObjectMetadata, ApplyStep):
     """Creates a ConfigMap."""
 
+    SHOWN = ("name",)
     TEMPLATED = ("data", "files", "labels", "annotations")
 
     type: Literal["configmap"] = Field(description="Create a ConfigMap.")

@@ -23,6 +23,7 @@ from forge.stack.task import RunnableStep, StepResult, StepTask
 class DeleteStep(RunnableStep):
     """Deletes a resource, or those in a manifest. Missing resources are ignored."""
 
+    SHOWN = ("resource", "path")
     TEMPLATED = ("resource", "path")
     DECLARES_NOTHING = True
 

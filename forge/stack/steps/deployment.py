@@ -21,6 +21,7 @@ from forge.stack.step import StepSources
 class DeploymentStep(ObjectMetadata, ApplyStep):
     """Creates a single-container Deployment."""
 
+    SHOWN = ("name", "image")
     TEMPLATED = ("image", "args", "labels", "annotations")
 
     type: Literal["deployment"] = Field(description="Create a single-container Deployment.")

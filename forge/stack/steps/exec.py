@@ -56,6 +56,7 @@ _GUARD_S = 30.0
 class ExecStep(RunnableStep):
     """Runs a command on this machine or on the cluster's nodes, without a shell."""
 
+    SHOWN = ("command",)
     TEMPLATED = ("command", "env", "stdin", "unless", "undo", "capture", "reads", "writes")
     RERUNS = True
     RUNS_COMMAND = True

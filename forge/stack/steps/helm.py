@@ -20,6 +20,7 @@ from forge.plan.interfaces.resource_kind import ApplyIntent
 from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import Chart, HelmRelease, Object, ObjectRef, StepOutput
 from forge.plan.ownership import ENVIRONMENT, ENVIRONMENT_ID
+from forge.plan.reports.run import VERBOSE_ONLY
 from forge.spec.fields import Flag, Label, NonBlank, RelativePath, Text, field_error
 from forge.stack.commands import command_failed, kube_contexts
 from forge.stack.directories import list_files
@@ -63,6 +64,7 @@ Unlike `helm uninstall` or `rollback`, a change of status deletes no object that
 class HelmStep(DriftCheckedStep, RunnableStep):
     """Installs or upgrades a Helm release."""
 
+    SHOWN = ("chart", "version")
     TEMPLATED = ("chart", "version", "values", "repo", "values_files")
     RERUNS = True
 
@@ -266,7 +268,7 @@ def _upgrade(
 
     def report(line: str) -> None:
         if not any(text in line for text in _REPAIRED):  # it is repaired below, or else it is in the error
-            task.context.progress(without_quoted_secrets(line))
+            task.context.progress(VERBOSE_ONLY + without_quoted_secrets(line))
 
     def run_once(*flags: str) -> CommandResult:
         try:

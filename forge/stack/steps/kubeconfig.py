@@ -23,6 +23,7 @@ from forge.stack.task import RunnableStep, StepResult, StepTask
 class KubeconfigStep(RunnableStep):
     """Writes a kubeconfig that authenticates as a ServiceAccount."""
 
+    SHOWN = ("target",)
     TEMPLATED = ("target",)
 
     type: Literal["kubeconfig"] = Field(description="Write a kubeconfig for a ServiceAccount.")

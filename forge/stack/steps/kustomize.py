@@ -28,6 +28,7 @@ _DIRECTORY_FIELDS = ("resources", "bases", "components", "generators", "transfor
 class KustomizeStep(ManifestFilesStep):
     """Builds a kustomization with kubectl and applies it."""
 
+    SHOWN = ("path",)
     TEMPLATED = ("path", "images", "patches")
     RERUNS = True
 

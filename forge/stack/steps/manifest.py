@@ -20,6 +20,7 @@ from forge.stack.template import Scope
 class ManifestStep(ManifestFilesStep):
     """Applies a manifest file or directory without templating."""
 
+    SHOWN = ("path",)
     TEMPLATED = ("path", "images", "patches")
 
     type: Literal["manifest"] = Field(description="Apply a manifest file or folder.")

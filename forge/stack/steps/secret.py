@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 class SecretStep(ObjectMetadata, ApplyStep):
     """Creates a Secret."""
 
+    SHOWN = ("name",)
     TEMPLATED = ("data", "files", "labels", "annotations")
 
     type: Literal["secret"] = Field(description="Create a Secret.")

@@ -21,6 +21,7 @@ from forge.stack.step import StepSources
 class ServiceStep(ObjectMetadata, ApplyStep):
     """Creates a Service for the pods of a deployment step."""
 
+    SHOWN = ("name",)
     TEMPLATED = ("labels", "annotations")
 
     type: Literal["service"] = Field(description="Create a Service.")

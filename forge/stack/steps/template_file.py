@@ -20,6 +20,7 @@ from forge.stack.template import render_file
 class TemplateFileStep(RunnableStep):
     """Renders a template to a file."""
 
+    SHOWN = ("target",)
     TEMPLATED = ("source", "target")
 
     type: Literal["template-file"] = Field(description="Render a file.")

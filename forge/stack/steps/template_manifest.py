@@ -19,6 +19,7 @@ from forge.stack.template import Scope, render_file
 class TemplateManifestStep(ManifestFilesStep):
     """Renders a manifest file and applies it."""
 
+    SHOWN = ("path",)
     TEMPLATED = ("path", "images", "patches")
 
     type: Literal["template-manifest"] = Field(description="Render and apply a manifest.")

@@ -17,6 +17,7 @@ from forge.stack.task import StepResult, StepTask
 class UrlStep(ManifestFilesStep):
     """Downloads a manifest, compares its checksum and applies it."""
 
+    SHOWN = ("url",)
     TEMPLATED = ("url", "sha256", "images", "patches")
     RERUNS = True
 

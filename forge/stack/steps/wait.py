@@ -29,6 +29,7 @@ _MAX_INTERVAL_S = 0.5
 class WaitStep(WaitingStep):
     """Waits until a resource meets a condition."""
 
+    SHOWN = ("resource", "condition")
     TEMPLATED = ("resource", "selector", "condition")
 
     type: Literal["wait"] = Field(description="Wait for a resource.")
