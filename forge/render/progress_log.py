@@ -62,11 +62,12 @@ class ProgressLog:
 
 
 def _is_news(event: ActionEvent) -> bool:
-    """Whether it is a script's output, or says how something that existed is changed."""
+    """Whether it is a script's output, or says more than that a new step applies its objects."""
     if event.type is not ActionEventType.PROGRESS or event.text == UNCHANGED:
         return False
     if event.text.startswith(VERBOSE_ONLY):
         return False
     if event.key.kind == "step" and event.key.name.endswith("-exec"):
         return True
-    return event.verb is not Verb.CREATE and not event.text.startswith("waiting")
+    is_new_step = event.key.kind == "step" and event.verb is Verb.CREATE
+    return not is_new_step and not event.text.startswith(("waiting", "pulling, "))

@@ -59,7 +59,37 @@ MODULES["0.7.0"] = (
     *("edge/arguments.py", "edge/key_commands.py", "edge/key_store.py"),
     *("edge/reports.py", "edge/reprice_command.py"),
 )
-MODULES["0.8.0"] = (*MODULES["0.7.0"], "forge/threads.py")
+MODULES["0.8.0"] = (
+    *MODULES["0.7.0"],
+    "forge/threads.py",
+    "e2e/catalog.py",
+    "e2e/scenarios/drain.py",
+    "edge/exchange.py",
+    "edge/filters/registry.py",
+    "edge/main.py",
+    "edge/request_state.py",
+    "edge/routing/token_cost.py",
+    "forge/app/faults/kind.py",
+    "forge/app/faults/kinds/__init__.py",
+    "forge/app/faults/kinds/traffic.py",
+    "forge/app/faults/network.py",
+    "forge/delete.py",
+    "forge/host/engine/client.py",
+    "forge/kubeyaml.py",
+    "forge/plan/faults.py",
+    "forge/plan/impairment.py",
+    "forge/plan/objects.py",
+    "forge/spec/fields.py",
+    "forge/spec/steps.py",
+    "forge/stack/apply.py",
+    "forge/stack/inputs.py",
+    "forge/stack/manifests.py",
+    "forge/stack/step.py",
+    "forge/stack/steps/helm.py",
+    "forge/stack/task.py",
+    "grid/scoring/constraints.py",
+)
+"""The list is closed. It also covers forge/cli/commands/fault.py, whose functions are tested as commands."""
 PROGRAMS = (
     *("forge", "forge.embedded", "forge.embedded.process", "grid.reconcile.main", "grid.sync.main"),
     *("edge", "edge.main", "edge.simulator", "edge.simulator.main", "e2e.main"),

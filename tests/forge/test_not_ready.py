@@ -233,7 +233,7 @@ def test_what_a_custom_resource_owns_and_reports_is_part_of_the_lab(lab):
     assert "BOOT FAILED" in waiting.result().stderr
 
     report(conditions=[{"type": "Ready", "status": "True"}])
-    assert "Deployment default/server" in lab("status", check=6).stdout
+    assert "dev/deployment/server" in lab("status", check=6).stdout
     lab.write(step | {"awaitReady": False}, wait=True)
     lab("up")
     lab("status")

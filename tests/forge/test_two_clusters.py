@@ -198,7 +198,7 @@ def test_the_graph_names_the_edge_between_the_clusters(empty: tuple[Forge, int])
 )
 def test_up_resumes_after_a_signal(empty: tuple[Forge, int], told: str, number: signal.Signals) -> None:
     forge, port = empty
-    with forge.running("up") as process:
+    with forge.running("up", "--verbose") as process:
         assert process.stderr is not None
         for line in process.stderr:
             if f"{told} creating" in line:

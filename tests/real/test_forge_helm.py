@@ -147,7 +147,9 @@ def test_a_chart_that_cannot_be_rendered_previews_no_deletion(release):
 
 
 def test_status_reports_the_rollout_of_a_release(release):
-    assert f"unhealthy: Deployment {release.namespace}/web" in release.forge("status", check=6).stdout
+    assert (
+        f"unhealthy: Deployment {release.namespace}/web" in release.forge("status", "--wide", check=6).stdout
+    )
 
 
 @pytest.mark.long

@@ -29,7 +29,7 @@ def test_a_release_installed_by_hand_is_judged_and_stays_the_users(lab):
     lab.configure(HELM)
     lab.run("kubectl set image deployment/web web=by-hand")
     assert "web did not become available" in lab.forge("up", "--wait", "--timeout=1", check=6).stderr
-    assert "unhealthy: Deployment" in lab.forge("status", check=6).stdout
+    assert "unhealthy: Deployment" in lab.forge("status", "--wide", check=6).stdout
     lab.forge("down")
     assert (lab.get("configmap/a"), lab.get("deployment/web", "..image")) == ('{"mine":"kept"}', "by-hand")
     assert "praxis" not in lab.get("secrets,configmaps,deployments", "..labels")
@@ -43,7 +43,7 @@ def test_a_release_that_an_earlier_forge_did_not_record_is_judged(lab):
     run_released(lab.forge, "0.7.0", "up")
     lab.forge("up")
     lab.configure(HELM)
-    assert "unhealthy: Deployment" in lab.forge("status", check=6).stdout
+    assert "unhealthy: Deployment" in lab.forge("status", "--wide", check=6).stdout
 
 
 @pytest.mark.parametrize("keeps_its_id", [True, pytest.param(False, marks=pytest.mark.long)])

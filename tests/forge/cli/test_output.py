@@ -143,7 +143,7 @@ def test_the_dry_runs_touch_nothing(lab: Forge) -> None:
 
 
 def test_progress_prints_one_timestamped_stderr_line_per_transition(lab: Forge) -> None:
-    done = lab("up")
+    done = lab("up", "--verbose")
     lines = done.stderr.splitlines()
     assert all(re.match(r"\d\d:\d\d:\d\d \w+/\w+ ", line) for line in lines), lines
     assert "critical path: network/lab -> service/one -> service/two" in done.stdout

@@ -1,0 +1,48 @@
+"""The table of `status`."""
+
+from forge.plan.objects import ObjectRef
+from forge.plan.readiness import Cause, Verdict
+from forge.plan.reports.status import Health, LabStatus, ResourceStatus, WorkloadStatus
+from forge.plan.values import Key, Observed, Phase
+from forge.render.overview import overview_lines
+from forge.render.style import Style
+
+
+def row(name, phase=Phase.PRESENT, unhealthy="", drift=(), workloads=()):
+    key = Key.parse(name)
+    health = Health.UNHEALTHY if unhealthy else Health.NONE
+    return ResourceStatus(
+        key, None, None, Observed(key, None, None, phase), health, unhealthy, drift, workloads=workloads
+    )
+
+
+def web(namespace, verdict, ready):
+    return WorkloadStatus(
+        "east", ObjectRef("apps/v1", "Deployment", namespace, "web"), verdict, ready, 1, 0, 1.0
+    )
+
+
+def shown(*rows, width=None):
+    status = LabStatus("demo", "docker", True, "", (row("cluster/east", Phase.RUNNING), *rows))
+    return overview_lines(status, 181.0, Style(), width)
+
+
+def test_sound_steps_and_networks_are_left_out():
+    step = row("step/east/a/01-helm", workloads=(web("shop", Verdict(), 1),))
+    assert shown(row("network/lab"), step)[:6] == [
+        "demo (docker): no problems",
+        "",
+        "NAME                   STATUS   READY  RESTARTS  AGE",
+        "cluster/east           running",
+        "  east/deployment/web  ready    1/1    0         3m",
+        "",
+    ]
+    assert shown(step, width=45)[2].split() == ["NAME", "STATUS", "READY", "AGE"]
+
+
+def test_a_problem_is_named_once_and_namesakes_get_their_namespace():
+    workloads = (web("a", Verdict(), 1), web("b", Verdict(Cause.STARTING, "no probe passed"), 0))
+    step = row("step/east/a/01-helm", unhealthy="Deployment b/web: no probe passed", workloads=workloads)
+    lines = shown(step, row("certificate/api", Phase.BROKEN, drift=("tls.crt gone",)))
+    assert lines[0] == "demo (docker): 2 problems"
+    assert lines[-2:] == ["! east/b/deployment/web: no probe passed", "! certificate/api: tls.crt gone"]
