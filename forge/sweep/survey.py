@@ -18,16 +18,18 @@ from forge.plan.lifetimes import completed_services
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Key, Phase, RecordPhase
 from forge.spec.lifetime import Lifetime
-from forge.spec.services import Service
+from forge.spec.services import NamedVolume, Service
 from forge.state import past_runs
 from forge.sweep.mount_writes import changed_files
 from forge.sweep.renewal import LabFacts, edited_programs, repeated_jobs, written_volumes
 from forge.sweep.workloads import losses_by_step
 
 
-def data_in_memory(service: Service) -> str:
+def data_in_memory(service: Service, volumes: Sequence[NamedVolume]) -> str:
     """Return the path of a tmpfs that is more than scratch space, if the service has one."""
     paths = [mount.partition(":")[0] for mount in service.tmpfs or ()]
+    in_memory = {volume.name for volume in volumes if volume.tmpfs}
+    paths += [mount.target for mount in service.volumes if mount.name in in_memory]
     return next((path for path in paths if not is_scratch(path)), "")
 
 
@@ -36,7 +38,9 @@ def find_facts(prepared: PreparedPlan) -> LabFacts:
     observed = prepared.observed
     programs = {key: live for key, live in observed.items() if key.kind == "service" or key.traits.is_cluster}
     facts = LabFacts(spec.services, [*written_volumes(spec.services, observed), *sorted(programs)])
-    facts.tmpfs = {one.name: data_in_memory(one) for one in spec.services if data_in_memory(one)}
+    for service in spec.services:
+        if path := data_in_memory(service, spec.volumes):
+            facts.tmpfs[service.name] = path
     for key, live in programs.items():
         if live.is_active and key.kind == "service":
             facts.running.add(key.name)

@@ -14,7 +14,7 @@ from forge.plan.faults import KINDS, TargetType
 from forge.plan.values import Phase
 from forge.spec.lifetime import Lifetime
 from forge.spec.model import Cluster
-from forge.spec.services import Service
+from forge.spec.services import NamedVolume, Service
 from forge.sweep.selection import Experiment
 from forge.sweep.survey import data_in_memory
 from forge.sweep.workloads import (
@@ -46,7 +46,7 @@ def list_experiments(lab: Lab) -> list[Experiment]:
     experiments: list[Experiment] = []
     for service in sorted(running, key=lambda service: dependents[service.name]):
         label = f"service/{service.name}" if service.name in ambiguous else service.name
-        experiments += _of_service(service, label, has_twin=images[service.image] > 1)
+        experiments += _of_service(service, spec.volumes, label, has_twin=images[service.image] > 1)
     if not spec.clusters:
         return experiments
 
@@ -72,7 +72,7 @@ def foresee_experiments(lab: Lab) -> list[Experiment] | None:
         return None
     experiments: list[Experiment] = []
     for service in spec.services:
-        experiments += _of_service(service, service.name, has_twin=False)
+        experiments += _of_service(service, spec.volumes, service.name, has_twin=False)
     return experiments
 
 
@@ -90,12 +90,14 @@ def _kinds(target: TargetType) -> list[FaultKind]:
     return [kind for kind in fault_kinds() if target in kind.swept]
 
 
-def _of_service(service: Service, label: str, *, has_twin: bool) -> Iterator[Experiment]:
+def _of_service(
+    service: Service, volumes: Sequence[NamedVolume], label: str, *, has_twin: bool
+) -> Iterator[Experiment]:
     """Yield the faults of one service, and mark those that would delete its data.
 
     A killed container keeps its files, apart from those in memory.
     """
-    path = data_in_memory(service)
+    path = data_in_memory(service, volumes)
     for kind in _kinds(TargetType.SERVICE):
         loss = f"it would delete the data in the tmpfs at {path}" if path and kind.ends_processes else ""
         target = f"service/{service.name}"

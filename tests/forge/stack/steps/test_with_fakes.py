@@ -18,6 +18,7 @@ from forge.plan import metallb
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.tools import CommandResult, HttpResponse
 from forge.plan.objects import StepOutput
+from forge.plan.reports.run import VERBOSE_ONLY
 from forge.plan.values import Change, Observed, Phase, Verb
 from forge.stack import kind
 from forge.stack.flatten import flatten
@@ -70,7 +71,8 @@ def test_helm_gets_its_values_by_a_private_file(fake: Fake, helm: Path, tmp_path
     with_access(lab, tmp_path)
     lab.write("charts/op/Chart.yaml", "name: op\n")
     lab.run(RELEASE)
-    args = lab.said[0].split()
+    said = [line.removeprefix(VERBOSE_ONLY) for line in lab.said]
+    args = said[0].split()
     chart = str(lab.folder / "lab" / "charts" / "op")
     assert args == [
         "args",
@@ -87,9 +89,9 @@ def test_helm_gets_its_values_by_a_private_file(fake: Fake, helm: Path, tmp_path
         "--reset-values",
         "--labels=dev.praxis.forge/environment=lab,dev.praxis.forge/environment-id=0123456789abcdef",
     ]
-    assert lab.said[1] == "mode 0o600"
-    end = lab.said.index("{")
-    values = yaml.safe_load("\n".join(lab.said[2:end]))
+    assert said[1] == "mode 0o600"
+    end = said.index("{")
+    values = yaml.safe_load("\n".join(said[2:end]))
     assert values == {"image": {"tag": "east"}, "ports": [1, 2], "on": True, "key": "s3cret-in-values"}
     assert any('"current-context": "kind-pre-east"' in line for line in lab.said)
 
