@@ -169,7 +169,7 @@ def test_an_image_that_is_missing_says_what_to_do(lab: Forge) -> None:
         f"image: {IMAGE}\n      network: environment\n      dependsOn",
         "image: praxis.test/absent:1\n      network: environment\n      dependsOn",
     )
-    done = lab("up", check=1)
+    done = lab("up", "--verbose", check=1)
     assert "praxis.test/absent:1" in done.stderr
     assert "needs image/praxis.test/absent:1, which failed" in done.stderr
     assert set(containers(lab)) == {"store"}

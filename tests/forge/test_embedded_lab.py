@@ -281,7 +281,8 @@ def test_a_service_that_exits_at_once_shows_why(lab: Forge) -> None:
     done = lab("up", check=6)
     assert "exited with 3" in done.stderr
     assert "no such database" in done.stderr
-    assert "needs service/store healthy, which failed" in done.stderr
+    assert "1 failed, 1 skipped" in done.stderr
+    assert "needs service/store healthy, which failed" in lab("up", "--verbose", check=6).stderr
 
 
 def test_an_image_without_a_process_is_refused_before_anything_is_done(lab: Forge) -> None:
