@@ -2,12 +2,16 @@
 
 import random
 import shlex
+import shutil
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
 from tests.forge.kit.compose import BOX, HEAD, DockerLab, write_files
+from tests.forge.kit.small_registry import registry
+from tests.kit.images import library_files, tar
 from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.docker
@@ -191,3 +195,31 @@ def test_a_test_service_runs_once_and_takes_only_its_new_volumes_with_it(lab):
     lab("down")
     assert lab("test", "--service=tests", check=3).stdout == "run\n"
     assert volumes(lab) == ["data.forge"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("command", ["pull", "build --pull"])
+def test_a_moved_tag_is_fetched_on_request_and_used_by_the_next_up(lab, command):
+    busybox = Path(shutil.which("busybox"))
+    tree = tar({"/bin/busybox": busybox, **library_files([busybox])})
+    with registry() as hub:
+
+        def publish(version):
+            return hub.publish(
+                "app", tree, {"Env": [f"V={version}"], "Cmd": ["/bin/busybox", "sleep", "600"]}
+            )
+
+        def running_version():
+            return lab("exec", "-T", "web", "/bin/busybox", "sh", "-c", "echo $V").stdout.strip()
+
+        image = publish(1)
+        source = f'image: "{image}"' if command == "pull" else "build: app"
+        compose = f"services: {{web: {{{source}, stop_signal: SIGKILL}}}}"
+        write_files(lab.folder, {"compose.yaml": compose, "app/Dockerfile": f"FROM {image}\nENV A=b\n"})
+        lab("up")
+        publish(2)
+        lab("up")
+        lab(*command.split())
+        assert running_version() == "1"
+        lab("up")
+        assert running_version() == "2"
