@@ -253,6 +253,10 @@ def _find(options: LabOptions, cwd: Path | None) -> Lab:
     config = (options.config or _nearest_config(cwd or Path.cwd())).absolute()
     if config.is_dir():
         config /= FILE
+    if options.config is None and options.compose.files and not _holds_a_lab(config.parent):
+        project = Path(options.compose.files[0]).parent  # as for Compose, the first file's folder
+        if _holds_a_lab(project):
+            config = project / FILE
     config = config.parent.resolve() / config.name
     state_dir = options.state_dir.resolve() if options.state_dir else _state_dir(config.parent, options.name)
     if options.compose == NO_FLAGS:
@@ -272,14 +276,18 @@ def _state_dir(root: Path, name: str | None) -> Path:
     return root / DIRECTORY / NAMED_LABS / name if name else root / DIRECTORY
 
 
+def _holds_a_lab(folder: Path) -> bool:
+    return (
+        (folder / FILE).is_file()
+        or (folder / DIRECTORY / STATE_FILE).is_file()
+        or (folder / DIRECTORY / NAMED_LABS).is_dir()
+    )
+
+
 def _nearest_config(cwd: Path) -> Path:
     """Search upwards for forge.yaml or a state, so that a deleted file never selects a parent's lab."""
     for folder in (cwd, *cwd.parents):
-        if (
-            (folder / FILE).is_file()
-            or (folder / DIRECTORY / STATE_FILE).is_file()
-            or (folder / DIRECTORY / NAMED_LABS).is_dir()
-        ):
+        if _holds_a_lab(folder):
             return folder / FILE
     return cwd / FILE
 

@@ -9,9 +9,10 @@ from forge.app import services
 from forge.app.lab import Lab
 from forge.app.reconcile.desired import plan_context
 from forge.app.run_options import RunListener, RunOptions
-from forge.app.up import up
+from forge.app.up import plan, up
 from forge.errors import UsageError
 from forge.kinds import service as service_kind
+from forge.plan.build_inputs import changed_inputs_text, edited_images_in_use
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.one_offs import OneOff, one_off_of
 from forge.plan.reports.run import RunOutcome
@@ -20,12 +21,34 @@ from forge.plan.values import Desired, Plan
 
 
 def start_needs(
-    lab: Lab, name: str, listener: RunListener, cancel: Cancel, request: RunOptions, command: str = "run"
+    lab: Lab,
+    name: str,
+    listener: RunListener,
+    cancel: Cancel,
+    request: RunOptions,
+    command: str = "run",
+    *,
+    rebuilds_running: bool = True,
 ) -> tuple[Plan, RunOutcome]:
-    """Provide the service's image, network, volumes and dependencies. It deletes no data."""
+    """Provide the service's image, network, volumes and dependencies. It deletes no data.
+
+    Without *rebuilds_running*, a running dependency keeps its image, as under Compose: a new container would
+    run its entrypoint again, which may reset a database.
+    """
     lab = replace(lab, named=(name,))
     request = replace(request, reach=replace(request.reach, with_named=False))
-    return up(lab, listener, cancel, services.only(lab, request, [name]), command)
+    request = services.only(lab, request, [name])
+    state = lab.store.read()
+    if not rebuilds_running and state is not None and state.suspension is None:
+        prepared = plan(lab, lambda _: None, request)
+        in_use = edited_images_in_use(prepared.plan, prepared.observed)
+        for image, users in in_use.items():
+            listener.note(
+                f"warning: the image of {', '.join(users)} is in use and is not built again, although "
+                f"{changed_inputs_text(prepared.observed[image])}; pass --build to replace it"
+            )
+        request = replace(request, left_alone=frozenset(in_use))
+    return up(lab, listener, cancel, request, command)
 
 
 def run(lab: Lab, one_off: OneOff, request: RunOptions) -> int:

@@ -46,7 +46,7 @@ class RunOptions:
         repeats_one_offs: Run the finished Compose services again. A save, a test and a sweep do not.
         known_state: If the state is still this, a live update is planned from its records.
         wait: A program that does not become ready is a failure, as with `spec.wait`. So is a failed repeat.
-        left_alone: Services that have exited, and that the run neither starts nor edits.
+        left_alone: Exited services that the run neither starts nor edits, and images that it does not build.
         stay_up_s: Shortens the last wait for programs without a probe, for a caller that then tests them
             itself.
     """

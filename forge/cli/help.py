@@ -43,12 +43,17 @@ _FOR_COMPOSE = {
 _FOR_COMPOSE_FLAGS = {
     "-f": "Use --compose-file FILE.",
     "--file": "Use --compose-file FILE.",
+    "-p": "For another project name, use --name NAME.",
     "--project-name": "Use --name NAME.",
     "--exit-code-from": "Use `praxis-forge test --service SERVICE`.",
     "--abort-on-container-exit": "Use `praxis-forge test --service SERVICE`.",
     "--force-recreate": "Use --replace service/NAME.",
     "--build-arg": "Write ${NAME} under the build's `args`, and export NAME.",
     "--scale": _FOR_COMPOSE["scale"],
+    "--attach": "Use `praxis-forge logs -f SERVICE` after `up`.",
+    "--services": "Use `praxis-forge service list`.",
+    **dict.fromkeys(("--quiet-pull", "--progress"), "Leave it out, or use --quiet."),
+    "--force-rm": "Leave it out.",
     "--rmi": "Use `docker image rm` after `down`.",
 }
 
@@ -62,6 +67,10 @@ def _with_advice(ctx: Any) -> Iterator[None]:
         flag = getattr(error, "option_name", "")
         if flag in _FOR_COMPOSE_FLAGS:
             ctx.fail(f"No such option: {flag}. {_FOR_COMPOSE_FLAGS[flag]}")
+        if flag in ("-t", "--timeout") and ctx.invoked_subcommand == "down":
+            ctx.fail(
+                f"No such option: {flag}. First run `praxis-forge service stop --grace SECONDS SERVICE`."
+            )
         raise
 
 

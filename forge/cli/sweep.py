@@ -93,6 +93,10 @@ def _bring_up(rounds: Rounds, console: Console, options: SweepOptions) -> None:
 
     with closing(ProgressDisplay(console)) as progress:
         rounds.begin(show, progress)
+    for image in sorted(rounds.kept_images):
+        console.note(
+            f"warning: {image} is not built again for newer mounted files; `praxis-forge up` does that"
+        )
     request = options.command or ""
     if options.url:
         url = probes.parse_url(options.url)

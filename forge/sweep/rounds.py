@@ -28,7 +28,7 @@ from forge.plan.values import Key, Phase, Plan
 from forge.sweep import discard
 from forge.sweep.mount_writes import MountWatch
 from forge.sweep.renewal import LabFacts, LabSurvey, Renewal, survey_of
-from forge.sweep.survey import NewerFiles, admit, find_facts, newer_files
+from forge.sweep.survey import NewerFiles, admit, find_facts, images_with_mounted_edits, newer_files
 from forge.sweep.workloads import lasting_volumes, list_items, running_workloads, setup_obstacles
 
 _LOG_TAIL = 1000
@@ -43,6 +43,7 @@ class Rounds:
     Attributes:
         facts: What decides that.
         servers: The services that ran at the baseline, and that a restart costs no tmpfs and no job's repeat.
+        kept_images: What it does not build again, because only mounted files have changed.
         is_halted: The sweep has ended services, and has not started them again yet.
     """
 
@@ -52,6 +53,7 @@ class Rounds:
         self._runner = Runner(located, replace(options, repeats_one_offs=False))
         self._timeline = Timeline(self._runner)
         self._mounts: dict[str, MountWatch] = {}
+        self.kept_images: frozenset[Key] = frozenset()
         self._workloads: list[FaultTarget] = []
         self.lab = Lab(located, timeline=self._timeline)
         self.facts = LabFacts()
@@ -86,7 +88,8 @@ class Rounds:
                 up.resume_if_suspended(lab, listener.note, cancel, options)
         prepared = up.plan(lab, lambda _: None, options)
         self.facts = find_facts(prepared)
-        if self.facts.exited:
+        self.kept_images = images_with_mounted_edits(prepared)
+        if self.facts.exited or self.kept_images:
             self._leave_alone(self.facts.exited)
             options = replace(options, left_alone=self._runner.options.left_alone)
             prepared = up.plan(lab, lambda _: None, options)
@@ -101,7 +104,7 @@ class Rounds:
     def _leave_alone(self, names: Collection[str]) -> None:
         """Keep restores and restarts from starting these services as dependencies."""
         keys = frozenset(Key("service", name) for name in names)
-        self._runner.options = replace(self._runner.options, left_alone=keys)
+        self._runner.options = replace(self._runner.options, left_alone=keys | self.kept_images)
 
     def newer_files(self) -> list[NewerFiles]:
         """Return the files that the services which ran before the sweep may not have read."""

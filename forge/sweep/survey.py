@@ -12,9 +12,11 @@ from forge.app.user_folders import folder_in_use, user_folders
 from forge.errors import UsageError
 from forge.host.data_folders import holds_data
 from forge.host.written_files import is_scratch
+from forge.plan.build_inputs import edited_images_in_use
 from forge.plan.deletion_policy import DeletionPolicy
 from forge.plan.editor_files import is_editor_file
 from forge.plan.lifetimes import completed_services
+from forge.plan.resources import ImageResource
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Key, Phase, RecordPhase
 from forge.spec.lifetime import Lifetime
@@ -61,6 +63,30 @@ def find_facts(prepared: PreparedPlan) -> LabFacts:
     if facts.jobs:
         facts.data = next(_older_data(prepared, facts), "")
     return facts
+
+
+def images_with_mounted_edits(prepared: PreparedPlan) -> frozenset[Key]:
+    """Return the images in use whose changed files are all mounted too, and so count as newer mounted files.
+
+    Such a file may be a log that the service wrote, and a build would replace the service for it.
+    """
+    root = prepared.lab.root
+    services = {service.name: service for service in prepared.desired_state.spec.spec.services}
+    found = set()
+    for key, users in edited_images_in_use(prepared.plan, prepared.observed).items():
+        image = prepared.plan.desired[key].resource
+        if not isinstance(image, ImageResource) or image.build is None:
+            continue
+        mounted: set[Path] = set()
+        for name in services.keys() & users:
+            mounted.update(
+                (root / mount.source).resolve() for mount in services[name].volumes if mount.source
+            )
+        context = (root / image.build.context).resolve()
+        changed = [context / name for name in prepared.observed[key].changed_inputs]
+        if all(mounted.intersection((file, *file.parents)) for file in changed):
+            found.add(key)
+    return frozenset(found)
 
 
 def _has_exited(key: Key, prepared: PreparedPlan) -> bool:

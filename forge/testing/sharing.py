@@ -159,7 +159,7 @@ class SharedLab:
         if not older:
             self._lab.down()
             return
-        self._say(f"removing {self._lab.config}")
+        self._say(f"removing the lab of {self._lab.config}")
         retention = Retention(older=frozenset(json.loads(older)))
         Runner(self._located, DEFAULTS).apply(
             lambda listener, cancel, options: down.down(

@@ -19,11 +19,15 @@ def with_resumed(desired: Mapping[Key, Desired], recorded: Mapping[Key, Recorded
 
 
 def with_left_alone(
-    desired: Mapping[Key, Desired], observed: Mapping[Key, Observed], exited: Collection[Key]
+    desired: Mapping[Key, Desired], observed: Mapping[Key, Observed], keys: Collection[Key]
 ) -> Mapping[Key, Desired]:
-    """Want the *exited* services as they are, even if edited. Their dependents inherit what they need."""
-    if not exited:
+    """Want these built images and exited services as they are, even if edited.
+
+    The dependents of such a service inherit what it needs.
+    """
+    if not keys:
         return desired
+    exited = {key for key in keys if key.kind == "service"}
 
     def needs_of(one: Desired) -> Iterator[Need]:
         for need in one.needs:
@@ -38,6 +42,8 @@ def with_left_alone(
             found = observed[key].fingerprint if key in observed else None
             as_it_is = replace(one, start=False, fingerprint=found or one.fingerprint)
             wanted[key] = replace(as_it_is, needs=(), watched=(), replaces_with=())
+        elif key in keys and key in observed:
+            wanted[key] = replace(one, in_place=False, start=False)
         else:
             wanted[key] = replace(one, needs=tuple(dict.fromkeys(needs_of(one))))
     return wanted

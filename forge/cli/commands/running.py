@@ -114,7 +114,10 @@ def run(
         bool, Option("-P", "--service-ports", help="Publish the service's ports.")
     ] = False,
     timeout: Timeout = TIMEOUT_S,
-    _always: Annotated[bool, always_so("--build", "-i", "--interactive", "-t", "--tty")] = False,
+    build: Annotated[
+        bool, Option("--build", help="Also rebuild and replace running dependencies whose files changed.")
+    ] = False,
+    _always: Annotated[bool, always_so("-i", "--interactive", "-t", "--tty")] = False,
 ) -> None:
     """Run a service once, after starting what it needs.
 
@@ -146,7 +149,9 @@ def run(
         run_plan(
             "up",
             console,
-            lambda listener, cancel: one_offs.start_needs(lab, name, listener, cancel, request),
+            lambda listener, cancel: one_offs.start_needs(
+                lab, name, listener, cancel, request, rebuilds_running=build
+            ),
             detail=Detail.BEFORE_COMMAND,
         )
         code = one_offs.run(lab, one_off, request)

@@ -223,3 +223,36 @@ def test_a_moved_tag_is_fetched_on_request_and_used_by_the_next_up(lab, command)
         assert running_version() == "1"
         lab("up")
         assert running_version() == "2"
+
+
+@pytest.mark.long
+def test_a_file_in_a_mounted_build_context_restarts_no_service_unasked(lab):
+    compose = f"""
+services:
+  db: {{image: "{BOX}", command: serve}}
+  web: {{build: app, command: serve, depends_on: [db], volumes: ["./app/src:/src"]}}
+  proxy: {{image: "{BOX}", command: serve, depends_on: [web]}}
+"""
+    files = {"app/Dockerfile": f"FROM {BOX}\nCOPY . /built\n", "app/src/main": "1"}
+    write_files(lab.folder, {"compose.yaml": compose, **files})
+    sweep = ("fault", "sweep", "--command", "true", "--hold", "1", "--rest", "1", "pause:db", "kill:proxy")
+
+    def restarts_web(*command):
+        started = ("inspect", "--format={{.State.StartedAt}}", f"{lab.folder.name}-web")
+        before = lab.docker(*started)
+        done = lab(*command, check=None)
+        assert done.returncode == 0 or "kill:proxy" in done.stdout, done.stderr
+        return lab.docker(*started) != before
+
+    lab("up")
+    write_files(lab.folder, {"app/src/debug.log": "1"})
+    assert not restarts_web("run", "--rm", "proxy", "true")
+    assert not restarts_web(*sweep)
+    assert "src/debug.log; pass --build" in lab("run", "--rm", "proxy", "true").stderr
+    assert restarts_web("run", "--rm", "--build", "proxy", "true")
+
+    write_files(lab.folder, {"app/src/main": "2"})
+    lab("build")
+    assert restarts_web("run", "--rm", "proxy", "true")
+    write_files(lab.folder, {"app/not-mounted": "1"})
+    assert restarts_web(*sweep)
