@@ -36,7 +36,7 @@ def started(forge, tmp_path):
     """The output of `up` for a lab that needs three flags to select."""
     FakeLab(tmp_path / "my lab").write(FILE)
     command, flags = ForkedForge(tmp_path), ("-c", "my lab", "--state-dir", "state", "--runtime", "embedded")
-    yield command(*flags, "up").stdout
+    yield command(*flags, "up", "--verbose").stdout
     run([*flags, "down"])
 
 
