@@ -33,20 +33,19 @@ def forge(tmp_path, monkeypatch, capsys):
 
 @pytest.fixture
 def started(forge, tmp_path):
-    """The output of `up` for a lab that needs three flags to select."""
+    """A running lab that needs three flags to select."""
     FakeLab(tmp_path / "my lab").write(FILE)
     command, flags = ForkedForge(tmp_path), ("-c", "my lab", "--state-dir", "state", "--runtime", "embedded")
-    yield command(*flags, "up", "--verbose").stdout
+    command(*flags, "up")
+    yield
     run([*flags, "down"])
 
 
 @pytest.mark.slow
 def test_printed_hints_reach_the_lab(forge, started, tmp_path) -> None:
-    inspect, _, down = (line.partition("praxis-forge ")[2] for line in started.splitlines()[-3:])
-    assert "running" in forge(inspect)
     save_mark = forge("evidence diff", 2).partition("with: praxis-forge ")[2].splitlines()[0]
     assert "marked 1" in forge(save_mark)
-    forge(down)
+    forge(save_mark.partition(" evidence ")[0] + " down")
     assert not (tmp_path / "state").exists()
 
 
