@@ -141,7 +141,7 @@ def _state(resource: ResourceStatus) -> str:
     if live is None:
         return "not created" if resource.recorded is None else "missing"
     if live.phase is Phase.FAILED and live.exit_code is not None:
-        return f"exited with {live.exit_code}"
+        return f"failed: exited with {live.exit_code}"
     if resource.health is not Health.NONE and (resource.ok or resource.health is Health.UNHEALTHY):
         return resource.health.value
     if live.phase is Phase.PRESENT or resource.key.traits.in_sequence:
