@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import os
 import posixpath
+import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
+from pathlib import PurePosixPath
 
 import httpx
 
@@ -25,27 +27,36 @@ class RequestFailed(Exception):
 
 
 class Landing:
-    """Where requests end before the faults. One that later ends elsewhere, as at a login form, has failed."""
+    """Where requests end before the faults. One that later ends elsewhere, as at a login form, has failed.
+
+    Attributes:
+        paths: Those to which the first requests were redirected.
+        is_settled: The first requests are over.
+    """
 
     def __init__(self) -> None:
         self.paths: set[str] = set()
-        self.is_direct = False
         self.is_settled = False
+        self._is_direct = False
+        self._pages: set[bytes] = set()
 
     def check(self, asked: httpx.URL, answered: httpx.URL) -> None:
         if answered.raw_path == asked.raw_path:
-            self.is_direct = self.is_direct or not self.paths
-        elif not self.is_settled and not self.is_direct:
+            self._is_direct = self._is_direct or not self.paths
+            return
+        page = re.sub(rb"\d+", b"0", answered.raw_path)  # a POST may lead to /orders/1, /orders/2, ...
+        if not self.is_settled and not self._is_direct:
             self.paths.add(answered.path)
-        elif self.is_direct or not self._is_as_before(answered.path):
+            self._pages.add(page)
+        elif not self._is_as_before(answered.path, page):
             raise RequestFailed(f"a redirect leads to {answered.path}, unlike at first")
 
-    def _is_as_before(self, path: str) -> bool:
-        if len(self.paths) < 2:
+    def _is_as_before(self, path: str, page: bytes) -> bool:
+        if len(self._pages) < 2:
+            return page in self._pages
+        if len(self.paths) < 2:  # only the query varies
             return path in self.paths
-        return path.startswith(
-            posixpath.commonpath(self.paths)
-        )  # a POST may lead to /orders/1, /orders/2, ...
+        return PurePosixPath(path).is_relative_to(posixpath.commonpath(self.paths))
 
 
 def parse_url(text: str) -> httpx.URL:

@@ -41,6 +41,13 @@ def test_a_redirect_is_followed_only_within_the_lab(location, why):
         ("/starting", "/cart", False),
         ("/orders/1 /orders/2", "/orders/3", False),
         ("/orders/1 /orders/2", "/login", True),
+        ("/1 /2", "/login", True),
+        ("/users/1 /users/2", "/users/login", True),
+        ("/index.php?page=cart", "/index.php?page=login", True),
+        ("/done?id=ab /done?id=cd", "/done?id=ef", False),
+        ("/done?id=ab /done?id=cd", "/done/login", True),
+        ("/post/ab /post/cd", "/post/ef", False),
+        ("/post/ab /post/cd", "/poster-login", True),
     ],
 )
 def test_a_request_must_end_where_it_did_before_the_faults(at_first, later, fails):
