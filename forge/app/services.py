@@ -19,7 +19,7 @@ from forge.plan.deletion_policy import DeletionPolicy
 from forge.plan.faults import services_with_full_disks
 from forge.plan.interfaces.host import AS_SERVICE, CommandSettings, Host
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.lifetimes import with_exit_judged
+from forge.plan.lifetimes import EXITED, with_exit_judged
 from forge.plan.reports.run import RunOutcome
 from forge.plan.runtimes import traits_of
 from forge.plan.shutdown import report_forced_end
@@ -89,6 +89,8 @@ def restart(
     lab: Lab, names: Sequence[str], listener: RunListener, cancel: Cancel, request: RunOptions
 ) -> tuple[Plan, RunOutcome]:
     """Restart services but not their dependencies. Plans first, so that a refusal stops nothing."""
+    left_alone = _finished_one_offs(lab, request) - set(only(lab, request, names).only)
+    request = replace(request, left_alone=request.left_alone | left_alone)
     prepared = plan(lab, listener.note, only(lab, request, names))
     DeletionPolicy("service restart").admit(prepared.plan)
     stop(lab, names, listener, open_host=request.open_host, is_cancelled=cancel.is_set)
@@ -102,6 +104,22 @@ def restart(
             hint=f"when the lock is free, run: praxis-forge service start {' '.join(names)}",
             changed=True,
         ) from error
+
+
+def _finished_one_offs(lab: Lab, request: RunOptions) -> set[Key]:
+    """Return what ended with 0 after `up` and was never seen to listen. It may be a seed."""
+    if lab.store.read() is None:
+        return set()
+    found = observe_services(lab, request.open_host, is_quick=True)
+    lifetimes = lab.load().environment.spec.lifetimes
+    finished = set()
+    for name, live in found.live.items():
+        record = found.state.resources[live.key]
+        if name not in lifetimes or record.has_listened or record.resume:
+            continue
+        if with_exit_judged(live, lifetimes[name], record).detail == EXITED:
+            finished.add(live.key)
+    return finished
 
 
 def execute(
