@@ -190,10 +190,11 @@ def _run_rounds(
                 for line in table.lines(row):
                     console.line(console.hint(line))
             result.final_problem = run.finish()
+            if rounds.survey.renewal is not Renewal.DISCARD:
+                rounds.note_late_jobs()
+                result.not_started = sorted(rounds.facts.jobs | rounds.facts.exited)
             if result.final_problem:
                 result.mending_command = rounds.mending_command()
-            if rounds.survey.renewal is not Renewal.DISCARD:
-                result.not_started = sorted(rounds.facts.jobs | rounds.facts.exited)
             if rounds.survey.renewal is not announced.renewal:
                 status.close()
                 console.line(

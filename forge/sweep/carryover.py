@@ -22,12 +22,12 @@ class Layout:
     """How the services of a running lab belong together.
 
     Attributes:
-        ports: Those on which each running service listens.
+        ports: Those on which each running service listens, or None if they cannot be seen.
         entrance: The service that gets the sweep's requests, if that is known. Nothing can replace it.
     """
 
     services: Mapping[str, Service]
-    ports: Mapping[str, Collection[int]]
+    ports: Mapping[str, set[int] | None]
     entrance: str = ""
 
     def stand_ins(self, name: str) -> set[str]:
@@ -40,10 +40,14 @@ class Layout:
         }
 
     def _are_alike(self, first: str, second: str) -> bool:
-        if set(self.ports[first]) & set(self.ports[second]):
+        ours, theirs = self.ports[first], self.ports[second]
+        if ours is None and theirs is None:
             return True
-        if bool(self.ports[first]) != bool(self.ports[second]):  # a server and its worker
-            return False
+        if ours is not None and theirs is not None:
+            if ours & theirs:
+                return True
+            if bool(ours) != bool(theirs):  # a server and its worker
+                return False
         return self._program(first) == self._program(second)
 
     def _program(self, name: str) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections import deque
 from pathlib import Path
 
 _NO_DATA = (".forge", ".git", "__pycache__")
@@ -12,44 +12,52 @@ _MAX_ENTRIES = 50_000
 
 
 class MountWatch:
-    """Compares a path with what it was at first. One that cannot be listed counts as written."""
+    """Compares a path with what it was at first. One that cannot be listed wholly counts as written."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._first = _listing(path)
-        self._is_written = self._first is None
+        self._first = _Listing(path)
+        self._is_written = not self._first.is_whole
 
     def is_written(self) -> bool:
-        self._is_written = self._is_written or _listing(self._path) != self._first
+        if not self._is_written:
+            now = _Listing(self._path)
+            self._is_written = not now.is_whole or now.changed_at != self._first.changed_at
         return self._is_written
 
 
 def changed_files(path: Path, since: float) -> list[Path]:
-    """List the files at or below a path that have changed after a Unix time."""
-    return sorted(file for file, at in (_listing(path) or {}).items() if at > since)
+    """List the files at or below a path that are seen to have changed after a Unix time."""
+    return sorted(file for file, at in _Listing(path).changed_at.items() if at > since)
 
 
-def _listing(path: Path) -> dict[Path, float] | None:
-    """Return when each file last changed, and 0 for each folder. None if that does not show all writes."""
-    found = {}
-    try:
+class _Listing:
+    """When each file last changed, and 0 for each folder. The upper folders come first."""
+
+    def __init__(self, path: Path) -> None:
+        self.changed_at: dict[Path, float] = {}
+        self.is_whole = True
+        pending = deque([path])
+        while pending and len(self.changed_at) <= _MAX_ENTRIES:
+            try:
+                pending += self._read(pending.popleft())
+            except OSError:  # such as a database's folder, a socket or a device
+                self.is_whole = False
+        if pending:
+            self.is_whole = False
+
+    def _read(self, path: Path) -> list[Path]:
+        """Note a file or the entries of a folder, and return the folders among them."""
         if path.is_file():
-            return {path: path.stat().st_ctime}
-        for file, at in _entries(path) if path.exists() else ():
-            found[file] = at
-            if len(found) > _MAX_ENTRIES:
-                return None
-    except OSError:  # also for a socket or a device
-        return None
-    return found
-
-
-def _entries(folder: Path) -> Iterator[tuple[Path, float]]:
-    for entry in list(os.scandir(folder)):
-        if entry.name in _NO_DATA:
-            continue
-        if entry.is_dir(follow_symlinks=False):
-            yield Path(entry), 0.0
-            yield from _entries(Path(entry))
-        else:
-            yield Path(entry), entry.stat(follow_symlinks=False).st_ctime
+            self.changed_at[path] = path.stat().st_ctime
+            return []
+        folders = []
+        for entry in list(os.scandir(path)) if path.exists() else ():
+            if entry.name in _NO_DATA:
+                continue
+            if entry.is_dir(follow_symlinks=False):
+                folders.append(Path(entry))
+                self.changed_at[Path(entry)] = 0.0
+            else:
+                self.changed_at[Path(entry)] = entry.stat(follow_symlinks=False).st_ctime
+        return folders

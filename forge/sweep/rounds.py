@@ -23,8 +23,10 @@ from forge.errors import ForgeError
 from forge.plan.faults import FaultTarget
 from forge.plan.folders import writable_sources
 from forge.plan.interfaces.progress import Cancel
+from forge.plan.lifetimes import completed_services
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Phase, Plan
+from forge.spec.lifetime import Lifetime
 from forge.sweep import discard
 from forge.sweep.mount_writes import MountWatch
 from forge.sweep.renewal import LabFacts, LabSurvey, Renewal, survey_of
@@ -42,7 +44,6 @@ class Rounds:
 
     Attributes:
         facts: What decides that.
-        servers: The services that ran at the baseline, and that a restart costs no tmpfs and no job's repeat.
         kept_images: What it does not build again, because only mounted files have changed.
         is_halted: The sweep has ended services, and has not started them again yet.
     """
@@ -57,7 +58,7 @@ class Rounds:
         self._workloads: list[FaultTarget] = []
         self.lab = Lab(located, timeline=self._timeline)
         self.facts = LabFacts()
-        self.servers: list[str] = []
+        self._running: set[str] = set()  # at the baseline
         self.is_halted = False
 
     @property
@@ -116,20 +117,34 @@ class Rounds:
                 found += newer_files(self.located.root, service, started_at, self.facts)
         return found
 
-    def ports(self) -> dict[str, set[int]]:
-        """Return the ports on which each running service is seen to listen."""
+    def ports(self) -> dict[str, set[int] | None]:
+        """Return the ports on which each running service listens, or None if they cannot be seen."""
         found = observe_services(self.located, is_quick=True)
         declared = {service.name for service in self.facts.services}
         running = [live for name, live in found.live.items() if live.is_active and name in declared]
-        return {live.key.name: found.host.listening_ports(live) or set() for live in running}
+        return {live.key.name: found.host.listening_ports(live) for live in running}
 
     def look_again(self) -> None:
         """Note what runs, what has completed and which mounts were written. Call it before any fault."""
-        running = self.services_in(Phase.RUNNING)
-        self.servers = sorted(running - self.facts.jobs - self.facts.tmpfs.keys())
+        self._running = self.services_in(Phase.RUNNING) - self.facts.jobs
         self.facts.jobs = self.services_in(Phase.COMPLETED)
         self._leave_alone(self.facts.jobs | self.facts.exited)
         self._look_at_mounts()
+
+    def note_late_jobs(self) -> None:
+        """Count what has completed since the baseline as a job, so that no restart repeats it."""
+        found = observe_services(self.located, is_quick=True)
+        observed = {live.key: live for live in found.live.values()}
+        lifetimes = self.lab.spec().lifetimes
+        for name in completed_services(observed, found.state.resources) & self._running:
+            if lifetimes.get(name) is Lifetime.UNKNOWN:
+                self.facts.jobs.add(name)
+        self._leave_alone(self.facts.jobs | self.facts.exited)
+
+    @property
+    def servers(self) -> list[str]:
+        """The services that ran at the baseline, and that a restart costs no tmpfs and no job's repeat."""
+        return sorted(self._running - self.facts.jobs - self.facts.tmpfs.keys())
 
     def _look_at_mounts(self) -> None:
         self.facts.written = sorted(source for source, mount in self._mounts.items() if mount.is_written())
@@ -153,8 +168,10 @@ class Rounds:
     def renew(self) -> None:
         """Discard the lab or restart its servers, if the survey allows that."""
         self._look_at_mounts()
-        if self.survey.renewal is Renewal.RESTART and self.servers:
-            self.restart(self.servers)
+        if self.survey.renewal is Renewal.RESTART:
+            self.note_late_jobs()
+            if self.servers:
+                self.restart(self.servers)
         elif self.survey.renewal is Renewal.DISCARD:
             self._note_halt()
             self._leave_alone(())
@@ -183,7 +200,7 @@ class Rounds:
         """Return what starts the programs of a lab that has not recovered again."""
         if self.is_halted:
             return "`praxis-forge up`"
-        ended = sorted(set(self.servers) - self.services_in(Phase.RUNNING))
+        ended = sorted(self._running - self.facts.jobs - self.services_in(Phase.RUNNING))
         if not ended and (self.lab.spec().clusters or not self.servers):
             return "`praxis-forge stop`, and then `praxis-forge start`"
         return f"`praxis-forge service restart {' '.join(ended or self.servers)}`"

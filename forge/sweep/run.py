@@ -131,7 +131,7 @@ class Sweep:
         # A service that exits because its dependency is gone is a result of that fault.
         self._lab.expect_crash(*(service.name for service in self._lab.spec().services))
 
-    def rows(self, experiments: Sequence[Experiment], ports: Mapping[str, set[int]]) -> Iterator[Row]:
+    def rows(self, experiments: Sequence[Experiment], ports: Mapping[str, set[int] | None]) -> Iterator[Row]:
         """Run the experiments in turn, and yield a row for each."""
         failure = ""
         confirmed: set[str] = set()

@@ -1,5 +1,6 @@
 """What a sweep discards, repeats, restarts and judges. No lab runs."""
 
+import os
 from dataclasses import replace
 from pathlib import Path
 
@@ -18,7 +19,7 @@ from forge.plan.values import (
 )
 from forge.spec.services import Service
 from forge.sweep.carryover import Layout, remembered_round, with_carryover_judged
-from forge.sweep.mount_writes import MountWatch
+from forge.sweep.mount_writes import MountWatch, changed_files
 from forge.sweep.outcomes import Outcome, Row
 from forge.sweep.renewal import (
     LabFacts,
@@ -28,6 +29,7 @@ from forge.sweep.renewal import (
 )
 from forge.sweep.selection import Experiment
 from forge.sweep.workloads import Workload, lasting_volumes
+from tests.forge.kit.compose import write_files
 
 
 def service(name, *needs, **fields):
@@ -151,6 +153,24 @@ def test_a_mount_is_data_once_it_is_written(tmp_path, action, name, expected):
     assert mount.is_written() == expected
 
 
+@pytest.mark.parametrize("obstacle", ["closed", "large"])
+def test_an_edit_is_found_beside_a_folder_that_cannot_be_listed(tmp_path, monkeypatch, obstacle):
+    write_files(tmp_path, dict.fromkeys(["app.py", "data/a/1", "data/b/2", "data/c/3"], ""))
+    scandir = os.scandir
+
+    def refuse_data(path):  # a mode would not stop root
+        if path == tmp_path / "data":
+            raise PermissionError(path)
+        return scandir(path)
+
+    if obstacle == "closed":
+        monkeypatch.setattr("os.scandir", refuse_data)
+    else:
+        monkeypatch.setattr("forge.sweep.mount_writes._MAX_ENTRIES", 3)
+    assert changed_files(tmp_path, 0.0) == [tmp_path / "app.py"]
+    assert MountWatch(tmp_path).is_written()
+
+
 def test_only_the_volumes_that_services_write_are_theirs():
     db = Service.model_validate({"name": "db", "image": "x", "volumes": ["data:/data", "seed:/seed:ro"]})
     existing = [Key("volume", name) for name in ("data", "seed", "db", "db/var/lib", "other/var/lib")]
@@ -188,6 +208,14 @@ def test_a_stand_in_has_the_same_port_or_the_same_program(image, ports, expected
 
 
 @pytest.mark.parametrize(
+    ("image", "ports", "expected"), [("other", None, {"b"}), ("box", {80}, {"b"}), ("other", {80}, set())]
+)
+def test_ports_that_cannot_be_seen_may_be_the_same(image, ports, expected):
+    layout = Layout(by_name([service("a"), service("b", image=image)]), {"a": None, "b": ports})
+    assert layout.stand_ins("a") == expected
+
+
+@pytest.mark.parametrize(
     ("command", "expected"), [("exec redis-server b.conf", {"b"}), ("nginx", set()), ("uvicorn", set())]
 )
 def test_without_an_image_the_program_is_the_first_word_after_the_shell(command, expected):
@@ -201,5 +229,5 @@ def test_without_an_image_the_program_is_the_first_word_after_the_shell(command,
 @pytest.mark.parametrize(("used", "expected"), [(["a", "b"], True), (["a", "b", "c"], True), (["b"], False)])
 def test_what_depends_on_a_server_is_its_standby_only_if_they_share_a_client(used, expected):
     graph = by_name([service("a"), service("b", "a"), service("c"), service("proxy", *used)])
-    layout = Layout(graph, dict.fromkeys(("a", "b", "proxy"), (80,)), entrance="proxy")
+    layout = Layout(graph, {name: {80} for name in ("a", "b", "proxy")}, entrance="proxy")
     assert ("b" in layout.stand_ins("a")) == ("a" in layout.stand_ins("b")) == expected

@@ -2,10 +2,11 @@
 
 import json
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
-from forge.app import stop
+from forge.app import services, stop
 from forge.errors import Unhealthy, UsageError
 from forge.plan.faults import FaultTarget, TargetType
 from forge.plan.folders import FolderWriter
@@ -131,6 +132,39 @@ def test_a_running_lab_is_restarted_only_on_request(lab, may_restart):
     rounds = lab.begin(may_restart=may_restart)
     assert lab.changes_by(rounds.renew) == ({"stop_service db", "start_service db"} if may_restart else set())
     assert rounds.mending_command() == "`praxis-forge service restart db`"
+
+
+def test_a_seed_that_ends_after_the_baseline_is_not_restarted(lab):
+    lab.declare(seed={"composeDefaults": True}, web={"dependsOn": ["seed"]}, worker=SERVER)
+    lab.up()
+    rounds = lab.begin(may_restart=True)
+    for name in ("seed", "worker"):
+        lab.machine.containers[f"lab-{name}"].has_exited = True
+    assert lab.changes_by(rounds.renew) == {"stop_service web", "start_service web", "start_service worker"}
+    assert rounds.mending_command() == "`praxis-forge service restart web worker`"
+
+
+@pytest.mark.parametrize(("name", "starts"), [("seed", False), ("db", True), ("worker", True)])
+def test_the_mending_command_starts_an_exited_dependency_only_if_it_is_a_server(lab, name, starts):
+    lab.machine.listening["db"] = {5432}
+    fields = {"composeDefaults": True} | (SERVER if name == "worker" else {})
+    lab.declare(**{name: fields}, web={"dependsOn": [name]})
+    lab.up()
+    lab.machine.containers[f"lab-{name}"].has_exited = True
+
+    def restarted(named):
+        restart = partial(services.restart, lab.lab, [named], lab.listener, lab.cancel, lab.request)
+        return f"start_service {name}" in lab.changes_by(restart)
+
+    assert (restarted("web"), restarted(name)) == (starts, True)
+
+
+def test_a_crashed_service_with_a_tmpfs_is_part_of_the_mending(lab):
+    lab.declare(db=SERVER, cache=SERVER | {"tmpfs": ["/data"]})
+    lab.up()
+    rounds = lab.begin()
+    lab.machine.containers["lab-cache"].exits_with = 1
+    assert rounds.mending_command() == "`praxis-forge service restart cache`"
 
 
 @pytest.mark.parametrize("what", ["edited", "failed", "pruned", "rebuilt"])
