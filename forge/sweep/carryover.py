@@ -80,6 +80,24 @@ class Layout:
         return (self._direct(client) | named) - {client}
 
 
+def round_to_wait_out(experiment: Experiment, earlier: Sequence[Row], layout: Layout) -> Experiment | None:
+    """Return the last of the *earlier* faults after which a proxy may avoid a stand-in of this target.
+
+    Its outcome does not matter, since a proxy also avoids the server on which requests have timed out.
+    Nor do declared dependencies, since a replica fails with any service that it uses.
+    """
+    name = experiment.target.removeprefix("service/")
+    for one in reversed(earlier):
+        if not experiment.target.startswith("service/"):
+            is_related = _is_same_program(one.experiment, experiment)
+        else:
+            hit = one.experiment.target.removeprefix("service/")
+            is_related = hit not in (name, layout.entrance) and bool(layout.stand_ins(name))
+        if one.requests and is_related:
+            return one.experiment
+    return None
+
+
 def remembered_round(
     experiment: Experiment, earlier: Sequence[Row], survey: LabSurvey, layout: Layout
 ) -> Experiment | None:
@@ -108,12 +126,16 @@ def with_carryover_judged(row: Row, remembered: Experiment | None) -> Row:
 def _may_have_caused(earlier: Row, experiment: Experiment, layout: Layout) -> bool:
     may_have_failed_over = earlier.outcome is not Outcome.DOWN
     if not experiment.target.startswith("service/"):
-        is_another = bool(experiment.pod) or earlier.experiment.target != experiment.target
-        is_stand_in = is_another and earlier.experiment.program == experiment.program
-        return is_stand_in and may_have_failed_over
+        return may_have_failed_over and _is_same_program(earlier.experiment, experiment)
     name = experiment.target.removeprefix("service/")
     hit = earlier.experiment.target.removeprefix("service/")
     stand_ins = layout.stand_ins(name)
     if hit in stand_ins:
         return may_have_failed_over
     return hit != name and hit in layout.with_dependencies(stand_ins)  # a replica fails with its database
+
+
+def _is_same_program(earlier: Experiment, experiment: Experiment) -> bool:
+    """Whether an earlier fault may have hit another pod or cluster that runs the same."""
+    is_another = bool(experiment.pod) or earlier.target != experiment.target
+    return is_another and earlier.program == experiment.program

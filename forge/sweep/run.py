@@ -36,7 +36,7 @@ from forge.plan.lifetimes import IF_A_JOB, command_to_run
 from forge.plan.listeners import DOES_NOT_LISTEN
 from forge.plan.reports.status import Health
 from forge.plan.values import Key, Phase
-from forge.sweep.carryover import Layout, remembered_round, with_carryover_judged
+from forge.sweep.carryover import Layout, remembered_round, round_to_wait_out, with_carryover_judged
 from forge.sweep.intervals import Interval, Period, count_intervals
 from forge.sweep.outcomes import Outcome, Row, judge, of_both_tries
 from forge.sweep.probes import Probe, RequestFailed
@@ -174,11 +174,12 @@ class Sweep:
         name = f"{experiment} again" if head_start_s else str(experiment)
         quiet_s = head_start_s + (self._timing.baseline_s if experiment.has_twin else 0.0)
         problem = self._prepare(f"before {name}", quiet_s)
-        remembered = remembered_round(experiment, earlier, self._rounds.survey, self._layout)
-        if remembered and not problem and not self._may_renew:
-            problem = self._await_cooldown(remembered)
+        awaited = round_to_wait_out(experiment, earlier, self._layout)
+        if awaited and not problem and not self._may_renew:
+            problem = self._await_cooldown(awaited)
         if problem:
             raise _LabDoesNotWork(problem)
+        remembered = remembered_round(experiment, earlier, self._rounds.survey, self._layout)
         row = with_carryover_judged(self._round(experiment), remembered)
         if self._has_met_a_fault:
             if not self._is_first_fault:
@@ -188,15 +189,15 @@ class Sweep:
                 self._rounds.keep_logs(name, experiment.target)
         return row
 
-    def _await_cooldown(self, remembered: Experiment) -> str:
+    def _await_cooldown(self, earlier: Experiment) -> str:
         """Give a proxy the time to use a restored server again. Return why the lab does not work, or "".
 
         A second try after an outage would not do: by then, the fault may hit what has become the standby.
         """
-        left_s = self._ended_at[remembered] + self._timing.recovery_s - time.time()
+        left_s = self._ended_at[earlier] + self._timing.recovery_s - time.time()
         if left_s <= 0:
             return ""
-        self._progress(f"waiting {left_s:.0f} s (--recovery) for the lab to get over {remembered}")
+        self._progress(f"waiting {left_s:.0f} s (--recovery) for the lab to get over {earlier}")
         self._sender.resume()
         _hold(left_s)
         return self._await_working()

@@ -14,7 +14,7 @@ from forge.sweep.run import require_an_answer
 from forge.sweep.selection import Experiment
 from tests.forge.sweep.scripted_lab import SECRET, TIMING, Effect, ScriptedLab, status_row
 
-A, B = (Experiment("kill", f"service/{name}", name) for name in "ab")
+A, B, DB = (Experiment("kill", f"service/{name}", name) for name in ("a", "b", "db"))
 TWIN = replace(A, has_twin=True)
 HARMLESS = Effect()
 OUTAGE = Effect(outage_s=4)
@@ -107,6 +107,24 @@ def test_an_outage(lab, survey, experiments, effects, expected):
     assert outcomes(swept(lab, experiments, effects)) == expected
     assert bool(lab.sweep.finish()) == ("broken" in expected)
     assert bool(lab.renewed_at) == (survey is not NEVER_RENEWED)
+
+
+@pytest.mark.parametrize(
+    ("survey", "experiments", "effects", "waits"),
+    [
+        pytest.param(NEVER_RENEWED, [A, B], [HARMLESS, HARMLESS], 1, id="after a failover"),
+        pytest.param(NEVER_RENEWED, [A, B], [OUTAGE, HARMLESS], 1, id="after timeouts on the other replica"),
+        pytest.param(NEVER_RENEWED, [B, A, B], [OUTAGE, HARMLESS, HARMLESS], 2, id="it was down before"),
+        pytest.param(NEVER_RENEWED, [DB, B], [OUTAGE, HARMLESS], 1, id="after an undeclared dependency"),
+        pytest.param(NEVER_RENEWED, [A, DB], [HARMLESS, OUTAGE], 0, id="nothing could take over"),
+        pytest.param(NEVER_RENEWED, [A, A], [HARMLESS, HARMLESS], 0, id="only it was hit"),
+        pytest.param(LabSurvey(), [A, B], [HARMLESS, HARMLESS], 0, id="the proxy is new"),
+    ],
+)
+def test_a_replicas_fault_waits_out_a_proxys_cooldown(lab, survey, experiments, effects, waits):
+    lab.survey = survey
+    swept(lab, experiments, effects)
+    assert sum("to get over" in line for line in lab.progress) == waits
 
 
 def test_later_rounds_name_older_data_and_give_replicas_time_to_join(lab):
