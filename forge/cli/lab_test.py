@@ -58,7 +58,8 @@ class LabTest:
         """Return the command's exit code, or Forge's own if the lab did not come up or cannot be removed."""
         with api.Lab(self.lab, self.options) as opened:
             shared = SharedLab.join(opened, self.console.note)
-            with cancel_on_signal(self.console.note_from_signal) as cancel:
+            # `timeout`, `make` and CI runners send a second signal unasked. The watchdog then cleans up.
+            with cancel_on_signal(self.console.note_from_signal, shared.watchdog_pids) as cancel:
                 code = self._attempt(shared, cancel)
                 if code:
                     self._save_logs()

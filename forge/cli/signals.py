@@ -11,7 +11,7 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from types import FrameType
 
@@ -39,16 +39,17 @@ class SignalCancel(threading.Event):
 
 
 @contextmanager
-def cancel_on_signal(note: Callable[[str], None]) -> Iterator[SignalCancel]:
+def cancel_on_signal(note: Callable[[str], None], spared: Collection[int] = ()) -> Iterator[SignalCancel]:
     """Yield an event that a signal sets. Call from the main thread only.
 
-    *note* runs in the signal handler, so it must not take a lock.
+    *note* runs in the signal handler, so it must not take a lock. The children whose ids are *spared*
+    outlive a second signal.
     """
     stop = SignalCancel()
 
     def handle(number: int, _frame: FrameType | None) -> None:
         if stop.is_set():
-            _kill_children()
+            _kill_children(spared)
             os._exit(128 + number)
         stop.set_by_signal(number)
         note("stopping: finishing running actions and saving the state; interrupt again to kill")
@@ -106,9 +107,11 @@ def _handled_by(handle: Callable[[int, FrameType | None], None]) -> Iterator[Non
             signal.signal(number, handler)
 
 
-def _kill_children() -> None:
+def _kill_children(spared: Collection[int] = ()) -> None:
     """SIGKILL each child process, and its whole process group if it leads one, as a health check does."""
     for child in psutil.Process().children():
+        if child.pid in spared:
+            continue
         with suppress(ProcessLookupError, PermissionError):
             if os.getpgid(child.pid) == child.pid:
                 os.killpg(child.pid, signal.SIGKILL)

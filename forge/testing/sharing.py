@@ -79,6 +79,10 @@ class SharedLab:
             )
         return shared
 
+    @property
+    def watchdog_pids(self) -> tuple[int, ...]:
+        return (self._watchdog.pid,) if self._watchdog else ()
+
     @contextmanager
     def turn(self) -> Iterator[None]:
         """Exclude other processes, and afterwards restore the faults that are new. Turns may nest."""

@@ -13,6 +13,7 @@ from tests.forge.kit.compose import HEAD, write_files
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.praxis_forge import processes_left, read_until
 from tests.kit.docker_engine import new_name
+from tests.kit.eventually import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -101,6 +102,17 @@ def test_a_runners_sigterm_reaches_the_command_once_and_the_lab_goes(lab, send):
         send(test.pid, signal.SIGTERM)
         assert test.wait() == 41
     assert not (lab.folder / ".forge").exists()
+
+
+def test_after_a_second_signal_during_up_the_lab_still_goes(lab):
+    slow_seed = SPEC.replace("echo ran >>seeds", "touch began; exec sleep 900")
+    write_files(lab.folder, {"forge.yaml": HEAD % new_name() + slow_seed})
+    with start(lab, "test", "true", stderr=subprocess.DEVNULL) as test:
+        eventually((lab.folder / "began").exists)
+        test.send_signal(signal.SIGINT)
+        test.send_signal(signal.SIGTERM)
+        assert test.wait() == 143
+    eventually(lambda: not (lab.folder / ".forge").exists())
 
 
 def test_ctrl_c_on_a_terminal_reaches_the_command_once_and_the_lab_goes(lab):
