@@ -27,7 +27,7 @@ from forge.stack.handover import with_metadata
 from forge.stack.helm.handover import take_from_chart
 from forge.stack.ignored_fields import DriftCheckedStep, may_have_placeholders
 from forge.stack.inputs import File, StepInput
-from forge.stack.kustomized import build_kustomized, unused_images
+from forge.stack.kustomized import build_kustomized, images_in, unused_images
 from forge.stack.manifests import ManifestDocument, read
 from forge.stack.other_labs import other_lab, taken
 from forge.stack.recreate import delete_for_recreation
@@ -90,8 +90,10 @@ class ManifestFilesStep(ApplyStep):
 
     def run(self, task: StepTask) -> StepResult:
         documents = self.documents(task.sources)
-        for name in unused_images(self.images, [one.object for one in documents]):
-            task.context.note(f"warning: {task.key}: `images` names {name}, which none of its objects uses")
+        objects = [one.object for one in documents]
+        for name in unused_images(self.images, objects):
+            used = ", ".join(sorted(set(images_in(objects)))) or "no image"
+            task.context.note(f"warning: {task.key}: `images` names {name}, but its objects use {used}")
         return apply_documents(task, documents)
 
     def _final_manifests(self, sources: StepSources) -> Iterable[tuple[str, bytes]]:

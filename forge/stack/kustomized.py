@@ -60,6 +60,16 @@ def unused_images(images: Iterable[ImageOverride], built: Sequence[Object]) -> I
             yield image.name
 
 
+def images_in(value: object) -> Iterator[str]:
+    """Yield the images of the containers in an object, or in a list of objects."""
+    if isinstance(value, dict):
+        if isinstance(value.get("image"), str):
+            yield value["image"]
+        value = list(value.values())
+    for inner in value if isinstance(value, list) else ():
+        yield from images_in(inner)
+
+
 class _Dumper(yaml.SafeDumper):
     """Quotes the strings that Go may read as numbers, but not words: a patched value inherits the quotes."""
 

@@ -7,7 +7,7 @@ import pytest
 from forge.errors import OperationFailed
 from forge.spec.kustomize import ImageOverride
 from forge.spec.redaction.values import without_secrets
-from forge.stack.kustomized import unused_images
+from forge.stack.kustomized import images_in, unused_images
 from tests.forge.spec.reading import problems
 
 APP = """\
@@ -117,6 +117,12 @@ def test_a_bad_patch_applies_nothing_and_is_not_quoted(fake, patch):
 def test_an_image_that_nothing_uses_is_named():
     images = [ImageOverride(name=name, newTag="2") for name in ("host:5000/app", "host:5000/ap")]
     assert list(unused_images(images, [{"image": "host:5000/app:2"}])) == ["host:5000/ap"]
+
+
+def test_the_images_to_choose_from_are_found_at_any_depth():
+    pod = {"initContainers": [{"image": "first"}], "containers": [{"image": "second", "args": ["image"]}]}
+    schema = {"properties": {"image": {"type": "string"}}}
+    assert list(images_in([{"spec": {"template": {"spec": pod}}}, schema])) == ["first", "second"]
 
 
 @pytest.mark.parametrize(
