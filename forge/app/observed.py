@@ -19,6 +19,7 @@ from forge.plan.fingerprint import has_other_key, keyed
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.lifetimes import with_exit_judged
+from forge.plan.objects import ObjectRef
 from forge.plan.pushes import pushed_images
 from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.runtimes import traits_of
@@ -225,12 +226,24 @@ def _observe_contents(
     # A record with another id is from an earlier cluster of this name.
     current = {key: record for key, record in records.items() if record.id == cluster.id}
     # `check_drift` returns the records, with an empty fingerprint for each whose objects have changed.
+    changed: dict[Key, Collection[ObjectRef]] = {}
     with ThreadPoolExecutor(1) as pool:
         images = pool.submit(_observe_node_images, live_state, resource, loads_by_image)
-        checked = dict(check_drift(name, current, desired, live_state.lab, live_state.held, partial=partial))
+        checked = dict(
+            check_drift(
+                name,
+                current,
+                desired,
+                live_state.lab,
+                live_state.held,
+                partial=partial,
+                all_records=recorded.values(),
+                on_change=changed.__setitem__,
+            )
+        )
     seen = dict(images.result())
     for key, record in checked.items():
-        seen[key] = from_record(live_state, key, record)
+        seen[key] = from_record(live_state, key, record, changed.get(key, ()))
         if key in desired:
             seen[key] = _with_drift(seen[key], desired[key], live_state.lab)
     return seen
@@ -288,8 +301,10 @@ def _observe_node_images(
     }
 
 
-def from_record(live_state: ObservedState, key: Key, record: Recorded) -> Observed:
-    """Convert a record to an observation. An empty fingerprint marks drift."""
+def from_record(
+    live_state: ObservedState, key: Key, record: Recorded, changed: Collection[ObjectRef] = ()
+) -> Observed:
+    """Convert a record to an observation. An empty fingerprint marks drift, as of the *changed* objects."""
     phase = Phase.PRESENT
     detail = ""
     if record.phase is not RecordPhase.CREATED:
@@ -300,6 +315,8 @@ def from_record(live_state: ObservedState, key: Key, record: Recorded) -> Observ
         phase, detail = Phase.BROKEN, PENDING
     elif not record.fingerprint:
         phase, detail = Phase.BROKEN, "it was modified outside Forge"
+        if names := sorted(map(str, changed)):
+            detail += f": {names[0]}" if len(names) == 1 else f": {names[0]} and {len(names) - 1} more"
     return Observed(
         key,
         live_state.owner,

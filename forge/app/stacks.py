@@ -171,7 +171,15 @@ def _excuse_deleted(lines: list[ObjectStatus], survey: ClusterSurvey) -> list[Ob
     if all(line.readiness is not Readiness.GONE for line in lines):
         return lines
     records = {key: record for key, record in survey.records.items() if key.cluster == survey.cluster}
-    checked = check_drift(survey.cluster, records, survey.desired, survey.lab, (), partial=True)
+    checked = check_drift(
+        survey.cluster,
+        records,
+        survey.desired,
+        survey.lab,
+        (),
+        partial=True,
+        all_records=survey.records.values(),
+    )
     intact = {key for key, record in checked if record.fingerprint}
     return [line for line in lines if line.readiness is not Readiness.GONE or line.step not in intact]
 

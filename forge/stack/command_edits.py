@@ -16,11 +16,27 @@ from dataclasses import dataclass
 
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import CommandEdit, Object, ObjectRef
-from forge.plan.values import Key, Recorded
+from forge.plan.values import Desired, Key, Recorded
 from forge.stack.drift import observe_objects
 from forge.stack.field_sets import MISSING, FieldPath, paths_in, pointer_to, value_at
 from forge.stack.ignored_fields import is_ignored
 from forge.stack.inventory import Identity
+
+
+def awaited_steps(step: Key, desired: Mapping[Key, Desired]) -> dict[str, list[Key]]:
+    """Return the steps that end before *step* begins, by cluster and in order."""
+    awaited: set[Key] = set()
+    pending = [step]
+    while pending:
+        key = pending.pop()
+        needed = {need.key for need in desired[key].needs} if key in desired else set()
+        pending.extend(needed - awaited)
+        awaited |= needed
+    found: dict[str, list[Key]] = {}
+    for key in desired:
+        if key in awaited and key.kind == "step":
+            found.setdefault(str(key.cluster), []).append(key)
+    return found
 
 
 def last_edits(records: Iterable[Recorded]) -> dict[tuple[str, Identity], CommandEdit]:
@@ -80,7 +96,7 @@ class EditWatch:
 
     Args:
         step: The command's step.
-        earlier: The steps before it, in order.
+        earlier: The steps before it in the cluster of *kube*, in order.
         key: The lab's key for hashes.
     """
 
@@ -96,7 +112,9 @@ class EditWatch:
         for record in steps:
             applied |= {ref.identity: (str(record.key), ref) for ref in record.objects}
         now = observe_objects(kube, [ref for _, ref in applied.values()])
-        edits = [*self._own_edits, *last_edits(steps).values()]
+        cluster = earlier[0].cluster if earlier else step.cluster
+        elsewhere = [one for one in records.values() if one.key.cluster != cluster and one.key != step]
+        edits = [*self._own_edits, *last_edits([*steps, *elsewhere]).values()]
         self._before: dict[Identity, _Before] = {}
         for identity, (applied_by, ref) in applied.items():
             seen = now.get(ref)

@@ -29,7 +29,7 @@ from forge.spec.model import Cluster, Environment
 from forge.spec.rules.template_uses import render_static
 from forge.spec.stacks import ForEachStep, Step
 from forge.stack.cluster_view import ClusterView
-from forge.stack.command_edits import EditWatch
+from forge.stack.command_edits import EditWatch, awaited_steps
 from forge.stack.commands import first_captures
 from forge.stack.deleted_jobs import LookupWithDeletedJobs
 from forge.stack.dependencies import reruns
@@ -154,14 +154,13 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         context.intend(ApplyIntent(identity))  # record the cluster, so a failed step's file is cleaned up
     first_captures(resource.cluster, context)  # before this step replaces its record
     undo_replaced(resource, view, context)
-    watch = _watch_edits(desired, view, context)
+    watches = _watch_edits(desired, view, context) if runs_a_command(desired) else {}
     done = run(str(desired.key), resource, context, view, identity, recreate=change.verb is Verb.REPLACE)
     edits: tuple[CommandEdit, ...] = ()
-    if watch is not None:
-        with suppress(
-            OperationFailed
-        ):  # it may have restarted the API server, and must not run again for that
-            edits = watch.edits(done.objects)
+    for cluster, watch in watches.items():
+        # The command may have restarted the API server, and must not run again for that.
+        with suppress(OperationFailed):
+            edits += watch.edits(done.objects if cluster == resource.cluster else ())
     wanted = {ref.identity for ref in done.objects}
     dropped = ApplyIntent(
         identity,
@@ -185,12 +184,17 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     )
 
 
-def _watch_edits(desired: Desired, view: ClusterView, context: ApplyContext) -> EditWatch | None:
-    if runs_a_command(desired):
-        earlier = keys_before(desired.key, view.steps)
+def _watch_edits(desired: Desired, view: ClusterView, context: ApplyContext) -> dict[str, EditWatch]:
+    """Watch the step's cluster, and those with steps that it waits for. Others may change meanwhile."""
+    resource = _resource_of(desired)
+    earlier = awaited_steps(desired.key, context.desired)
+    earlier[resource.cluster] = keys_before(desired.key, view.steps)
+    watches = {}
+    for cluster, steps in earlier.items():
         with suppress(OperationFailed):  # the command may be what makes an object readable
-            return EditWatch(view.kube, desired.key, earlier, context.records(), _resource_of(desired).key)
-    return None
+            kube = view.kube if cluster == resource.cluster else context.kube(cluster)
+            watches[cluster] = EditWatch(kube, desired.key, steps, context.records(), resource.key)
+    return watches
 
 
 def _cannot_repeat(resource: StepResource, view: ClusterView, context: ApplyContext) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Collection, Hashable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
@@ -18,22 +18,32 @@ from forge.stack.inventory import identities
 
 
 class StepOverlaps:
-    """Indexes the steps of one running cluster by the objects, outputs and capture keys they touch."""
+    """Indexes the steps of one running cluster by the objects, outputs and capture keys they touch.
+
+    Args:
+        declared: The resources of all clusters, because a command may change the objects of another one.
+    """
 
     def __init__(
-        self, view: ClusterView, steps: Mapping[Key, StepResource], records: Mapping[Key, Recorded]
+        self,
+        view: ClusterView,
+        steps: Mapping[Key, StepResource],
+        records: Mapping[Key, Recorded],
+        declared: Collection[Key],
     ) -> None:
         self._view = view
         self._steps = steps
         self._records = records
+        self._declared = declared
         self._position = {key: index for index, key in enumerate(steps)}
         self._manifests: dict[Key, dict[Hashable, Object]] = {}
         self._writers: dict[Hashable, list[Key]] = defaultdict(list)
         self._followers: dict[Hashable, list[Key]] = defaultdict(list)
         self._editors: dict[str, list[Key]] = defaultdict(list)
-        for key, step in steps.items():
+        for key in declared:
             for edit in records[key].edits if key in records else ():
                 self._editors[edit.applied_by].append(key)
+        for key, step in steps.items():
             for item in self._recorded(key):
                 self._writers[item].append(key)
             for ref in (*view.deleted_by(step), *view.captured_by(step)):
@@ -70,7 +80,7 @@ class StepOverlaps:
         is_guarded = bool(commands) and all(leaf.may_be_edited() for leaf in commands)
         if key in self._records and (is_edited or not is_guarded):
             writers = {edit.applied_by for edit in self._records[key].edits} - {str(key)}
-            yield from (other for other in map(Key.parse, sorted(writers)) if other in self._steps)
+            yield from (other for other in map(Key.parse, sorted(writers)) if other in self._declared)
 
     def _is_superseded(self, key: Key, by: Key, declared: set[Hashable]) -> bool:
         """Whether a step only installs releases that a later one has *declared*, and so upgrades whole."""

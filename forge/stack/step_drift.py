@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache
@@ -55,18 +55,25 @@ def check_drift(
     held: Collection[str],
     *,
     partial: bool = False,
+    all_records: Iterable[Recorded] = (),
+    on_change: Callable[[Key, Collection[ObjectRef]], None] = lambda *_: None,
 ) -> Iterator[tuple[Key, Recorded]]:
     """Yield the records that still have something live, clearing the fingerprint of any that drifted.
 
     What a later step or its command did is not drift, nor is a change to a workload whose UID is `held`.
-    A `partial` run, such as `service start`, leaves manual edits to files and zones alone.
+
+    Args:
+        partial: Leave manual edits to files and zones alone, as `service start` does.
+        all_records: Those of the whole lab, because a command may change the objects of another cluster.
+        on_change: Gets each step whose objects have drifted, with those objects.
     """
     refs = {ref for record in records.values() for ref in record.objects}
     now = observe_objects(lab.kube(cluster), refs) if refs else {}
     steps = steps_of(cluster, desired)
     position = {key: index for index, key in enumerate(steps)}
     last_writer = {ref.identity: key for key in steps if key in records for ref in records[key].objects}
-    edits = last_edits(records.values())
+    elsewhere = [record for record in all_records if record.key.cluster != cluster]
+    edits = last_edits([*records.values(), *elsewhere])
 
     @cache
     def view() -> ClusterView:
@@ -93,6 +100,8 @@ def check_drift(
         changed = {ref for ref in last_written.values() if not is_intact(key, ref)}
         if any(map(is_helm_ref, changed)) and key in steps:
             changed -= _superseded(record, view().releases_after(steps[key]))
+        if changed:
+            on_change(key, changed)
         intact = not changed
         written = all(files.exists(name) for kind, name in record.outputs if kind != "zone")
         edited = (

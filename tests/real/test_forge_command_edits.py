@@ -55,7 +55,7 @@ def test_a_patch_is_made_once_and_goes_with_its_step(lab, step, path):
     assert "canary" not in (lab.forge.folder / ".forge/state.json").read_text()
 
     lab.run(adding("by-hand"))
-    assert "modified outside Forge" in lab.forge("status", check=6).stdout
+    assert f"outside Forge: Deployment {lab.namespace}/d" in lab.forge("status", check=6).stdout
     lab.forge("up")
     assert settled_args(lab) == "own canary"
 

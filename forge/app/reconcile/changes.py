@@ -117,7 +117,7 @@ class _Clusters:
         view = self.view_of(cluster)
         if view is None:
             return None
-        return StepOverlaps(view, steps_of(cluster, self._desired), self._live.recorded)
+        return StepOverlaps(view, steps_of(cluster, self._desired), self._live.recorded, self._desired)
 
 
 def _as_broken(observed: Mapping[Key, Observed], causes: Mapping[Key, str]) -> dict[Key, Observed]:

@@ -265,6 +265,7 @@ class Executor:
             deletions=self._tools.deletions,
             secrets=lambda: self._tools.secrets().texts(only_secret=True),
             note=self._tools.note,
+            desired=self.desired,
         )
 
 

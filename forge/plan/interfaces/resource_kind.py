@@ -106,6 +106,7 @@ class ApplyContext:
         is_live_update: A service is replaced for an edit, so its old process gets little time to end.
         secrets: Returns the values to mask in a command's output, before its lines are cut.
         note: Prints a line that stays, unlike *progress*.
+        desired: All resources of the run.
     """
 
     host: Host
@@ -126,6 +127,7 @@ class ApplyContext:
     is_live_update: bool = False
     secrets: Callable[[], Collection[str]] = tuple
     note: Callable[[str], None] = lambda _: None
+    desired: Mapping[Key, Desired] = field(default_factory=dict)
 
     @property
     def clusters(self) -> Clusters:
