@@ -51,10 +51,16 @@ def is_custom(api_version: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class AwaitedState:
-    """What the last `wait` step asks of a resource. is_lasting: no later step may have ended that state."""
+    """What the last `wait` step asks of a resource.
+
+    Attributes:
+        is_lasting: No later step is known to have ended that state.
+        has_later_steps: One of them may have ended it all the same, through an operator that is slow.
+    """
 
     condition: WaitCondition
     is_lasting: bool = True
+    has_later_steps: bool = False
 
     def is_met_by(self, resource: Object) -> bool:
         return evaluate_condition(self.condition, [resource]).state is WaitState.MET
@@ -77,6 +83,8 @@ def judge_by_wait(resource: Object, awaited: AwaitedState) -> Verdict:
     reason = result.reason.removeprefix(f"{ObjectRef.of(resource)}: ")
     seen = "; ".join(dict.fromkeys((reason, *_reports(resource))))
     if awaited.is_lasting:
+        if awaited.has_later_steps:
+            seen += "; if a later step ends that state, add a `wait` step for the next one"
         return Verdict(Cause.STARTING, f"it no longer meets its last `wait` step: {seen}")
     return not_judged(
         f"not judged: a later step may have ended the state of its `wait` step: {seen}; "

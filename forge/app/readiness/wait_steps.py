@@ -68,7 +68,9 @@ def last_waits(
             followers = frozenset(later for later, step in parts[position:] if not step.ONLY_WAITS)
             is_rewritten = ref.identity in _written_by(followers - {key}, records)
             has_lasted = ref.uid in records[key].lasting and not is_rewritten
-            state = AwaitedState(condition, is_lasting=has_lasted or not followers)
+            state = AwaitedState(
+                condition, is_lasting=has_lasted or not followers, has_later_steps=bool(followers)
+            )
             found[ref.identity] = LastWait(
                 key, ref, state, state.is_met_by(live), ref.identity in applied, followers
             )

@@ -108,6 +108,15 @@ def test_a_state_that_a_later_step_ends_fails_nothing(lab, is_added_later):
     assert lab.verdicts(timeout_s=0.05) == FAILS
 
 
+@pytest.mark.parametrize("later", [[], [LATER]], ids=["the last step", "a step follows"])
+def test_a_state_that_ends_after_the_run_names_the_remedy_if_a_step_may_be_the_cause(lab, later):
+    lab.steps(wait(), *later)
+    lab.up()
+    lab.report("Done")
+    (line,) = (one for one in stacks.status(lab.lab, None, None, lab.request) if not one.readiness.is_ok)
+    assert ("add a `wait` step for the next one" in line.reason) == bool(later)
+
+
 def test_a_later_step_does_not_excuse_what_broke_before_it(lab):
     lab.steps(wait())
     lab.up()
