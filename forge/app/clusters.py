@@ -87,9 +87,13 @@ def kubeconfig(
 
 def _document(found: RecordedClusters, names: Sequence[str], *, network: bool) -> KubeconfigDocument:
     documents = []
+    taken: set[str] = set()
     for name in _select(found, names):
         access = found.adapters.clusters.access(name)
         config = private_kubeconfig.read(access.kubeconfig, access.context)
+        while config.context in taken:  # as in two files of k3s or kubeadm; kubectl refuses a repeated name
+            config = config.with_name(f"{config.context}-{name}")
+        taken.add(config.context)
         documents.append(
             json.loads((config.with_server(access.network_server) if network else config).text())
         )

@@ -19,6 +19,7 @@ import pytest
 from forge.host.kube import kubeconfig
 from forge.host.kube.client import KubernetesClient
 from forge.host.kube.session import ApiSession
+from tests.forge.kit.compose import HEAD
 from tests.forge.kit.kube_contract import KubeContract
 
 pytestmark = pytest.mark.apiserver
@@ -170,3 +171,19 @@ class TestRealApiServer(KubeContract):
     def kube(self, control_plane):
         with closing(KubernetesClient(ApiSession("real", control_plane.kubeconfig, ""))) as client:
             yield client
+
+
+def test_a_test_command_reaches_two_clusters_whose_contexts_have_one_name(lab):
+    document = json.loads(lab.cluster.kubeconfig.read_text())
+    clusters = []
+    for name in ("west", "east"):
+        document["contexts"][0]["context"]["namespace"] = name
+        lab.write(f"{name}.json", json.dumps(document))
+        clusters.append({"name": name, "driver": "existing", "kubeconfig": f"{name}.json"})
+    spec = {"runtime": {"provider": "embedded"}, "clusters": clusters}
+    lab.write("forge.yaml", f"{HEAD % lab.namespace}\nspec: {json.dumps(spec)}\n")
+
+    shown = json.loads(lab.forge("test", "--", "kubectl", "config", "view", "-ojson").stdout)
+
+    namespaces = {one["name"]: one["context"]["namespace"] for one in shown["contexts"]}
+    assert (shown["current-context"], namespaces) == ("real", {"real": "west", "real-east": "east"})
