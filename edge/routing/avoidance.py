@@ -54,7 +54,9 @@ def is_own(candidate: Candidate, route: Route) -> bool:
 
 def suspects(route: Route, registry: HealthRegistry) -> StableIds:
     """Return the candidates that take no work until the gateway's probe has been answered."""
-    return tuple([each.stable_id for each in route.candidates if registry.holds_requests(each.stable_id)])
+    servers = registry.troubled
+    troubled = [each.stable_id for each in route.candidates if each.stable_id in servers]
+    return tuple([key for key in troubled if servers[key].holds_requests])
 
 
 def exclusions(
@@ -129,11 +131,12 @@ def _find_troubles(route: Route, query: RouteQuery, registry: HealthRegistry, no
     for candidate in route.candidates:
         key = candidate.stable_id
         state = registry.avoided_as(candidate.cluster, now)
-        if state is State.SERVING and registry.refuses_another_route(key, query.path):
-            continue
-        if state is State.SERVING:
+        server = registry.troubled.get(key)
+        if server is not None and state is State.SERVING:
+            if server.refuses_another_route(query.path):
+                continue
             state = registry.avoided_as(key, now)
-        failure = registry.unconfirmed_failure(key, query.tenant, now)
+        failure = None if server is None else server.unconfirmed_failure(query.tenant, now)
         if failure is not None and failure.is_final and state is not State.DOWN:
             state = State.FAILING
         if state is State.FAILING or state is State.DOWN:
@@ -150,7 +153,7 @@ def _find_troubles(route: Route, query: RouteQuery, registry: HealthRegistry, no
         elif key in query.tried:
             # A request is only retried if it never reached the backend, so its content did not cause this.
             continue
-        elif _is_least_request(query) and registry.holds_requests(key):  # it waits for the probe
+        elif _is_least_request(query) and server is not None and server.holds_requests:  # until the probe
             troubles.unproven += (key,)
         elif failure is not None:
             troubles.unproven += (key,)

@@ -77,8 +77,9 @@ class AttemptReport:
     retry_after_s: the wait that the server asked for; 0 if none.
     is_only_tenant: the gateway has seen no other tenant.
     is_priced: the server is a first choice that bills, so leaving it does not begin the paying.
+    is_external: the server is a third party's.
     path: the route.
-    wording: that of a refusal; empty if it cannot be about the server.
+    wording: that of a refusal that blames the request; empty if it cannot be about the server.
     """
 
     result: Result
@@ -91,6 +92,7 @@ class AttemptReport:
     is_only_tenant: bool = False
     may_be_working: bool = False
     is_priced: bool = False
+    is_external: bool = False
     path: bytes = b""
     wording: bytes = b""
 
@@ -117,7 +119,7 @@ class ServerHealth:
     refuses_probes: it takes the probe for a bad request, so clients' requests have to decide.
     passed_probes: the paths at which it has ever answered a probe.
     good_paths, good_path: the paths at which it has ever answered a client, and the latest of them.
-    refusal, refused_path: the wording in which it refuses everybody, and where; empty if it does not.
+    refusals: the wording in which it refuses everybody, by path. The first is the next to probe.
     avoid_until: when it may be tried again.
     listed_at: since when Grid had reported it as up, at its last failure.
     progress_at: when it last began or completed an answer.
@@ -135,18 +137,16 @@ class ServerHealth:
         self.passed_probes: set[bytes] = set()
         self.good_paths: set[bytes] = set()
         self.good_path = b""
-        self.refusal = b""
-        self.refused_path = b""
+        self.refusals: dict[bytes, bytes] = {}
         self.avoid_until = 0.0
         self.listed_at = 0.0
         self.progress_at = -math.inf
         self._failed_at = -math.inf
         self._probed_at = -math.inf
-        self._probe_refused_at = -math.inf
         self._avoid_s = 0.0
         self._asked_for_time = False
         self._abandoned = 0
-        self._refusals = RefusalRun()
+        self._run = RefusalRun()
         self._routes: dict[bytes, RouteRecord] = {}
         # Unlike the state, these two last until it answers, however rarely clients ask.
         self._has_failed = False
@@ -168,13 +168,13 @@ class ServerHealth:
         return self._routes.setdefault(path if path in self.good_paths else b"", RouteRecord())
 
     def refuses_another_route(self, path: bytes) -> bool:
-        """Whether its failure is that of one route that used to work, and says nothing about *path*."""
-        return bool(self.refusal) and path != self.refused_path and self.refused_path in self.good_paths
+        """Whether its failure is that of routes that used to work, and says nothing about *path*."""
+        return bool(self.refusals) and path not in self.refusals and self.good_paths.issuperset(self.refusals)
 
     def is_known_to_refuse(self, result: Result, wording: bytes, tenant: str | None) -> bool:
         """Whether a refusal only repeats what is known, so that its request was a trial."""
         if result is Result.REFUSED:
-            return wording == self.refusal
+            return wording in self.refusals.values()
         return self._has_failed or tenant in self._witnesses
 
     def unconfirmed_failure(self, tenant: str | None, now: float) -> UnconfirmedFailure | None:
@@ -184,13 +184,11 @@ class ServerHealth:
         return failure
 
     def observe(self, report: AttemptReport, now: float) -> None:
-        """Take the outcome of a client's request."""
+        """Take any outcome of a client's request but an answer, which is `progress`."""
         result = report.result
         self.is_circuit_open = result is Result.CIRCUIT_OPEN
         self._count_refusal(report, now)
-        if result is Result.SUCCESS:
-            self.progress(report.sent_at, now, is_complete=True, path=report.path)
-        elif self._refuses_everything(report, now):
+        if self._refuses_everything(report, now):
             self._suspect(report, now, _AFTER_SILENCE_S)
         elif result is Result.REFUSED:
             self._observe_bad_request(report, now)
@@ -216,13 +214,13 @@ class ServerHealth:
         self.progress_at = now
         self.is_circuit_open = False
         self._abandoned = 0
+        is_newer = sent_at >= self._failed_at
         if is_complete:
             self._note_answer(path)
+        if is_complete and is_newer:
+            self._forget_failure(path)
         if self.refuses_another_route(path):
             return
-        is_newer = sent_at >= self._failed_at
-        if is_complete and is_newer:
-            self._forget_failure()
         if self.unconfirmed:
             self.drop_unconfirmed(sent_at)
             self._witnesses.intersection_update(self.unconfirmed)
@@ -247,16 +245,18 @@ class ServerHealth:
 
     def probe_passed(self, path: bytes) -> None:
         self.passed_probes.add(path)
-        self._refusals.reset()
-        self._forget_failure()
-        self.clear("passed a probe")
+        self._run.reset()
+        self._forget_failure(path)
+        if self.refuses_another_route(path):
+            self._end_suspicion()
+        else:
+            self.clear("passed a probe")
 
     def refuses_everybody(self, report: AttemptReport, now: float) -> None:
         """Take it as failing at a route, but keep away only the tenants that it has just refused there."""
-        if not self.refuses_another_route(report.path):
-            self.refused_path = report.path
         self._avoid(State.FAILING, report, now, 0.0)
-        self.refusal = report.wording
+        if report.wording not in self.refusals.values():
+            self._note_refusal(report)
         tenants = self.route(report.path).tenants
         for tenant in tenants:
             self.unconfirmed[tenant] = UnconfirmedFailure(
@@ -275,8 +275,7 @@ class ServerHealth:
             self._avoid(State.BUSY, failure, now, BRIEFLY_S)
         else:
             self._avoid(State.FAILING, failure, now, _AFTER_ERRORS_S)
-            self.refusal = failure.wording
-            self.refused_path = failure.path
+            self._note_refusal(failure)
 
     def drop_unconfirmed(self, until: float) -> None:
         """Forget the unconfirmed failures that arose up to the time *until*."""
@@ -309,12 +308,21 @@ class ServerHealth:
         if self._routes:
             self._routes.pop(path, None)
             self._routes.pop(b"", None)
-        self._refusals.reset()
+        self._run.reset()
         self.suspicion = None
 
-    def _forget_failure(self) -> None:
+    def _note_refusal(self, report: AttemptReport) -> None:
+        self.refusals.pop(report.path, None)
+        if report.wording:
+            self.refusals[report.path] = report.wording
+
+    def _forget_failure(self, path: bytes) -> None:
+        """An answer at *path* refutes everything but the refusals of other routes that used to work."""
+        self.refusals.pop(path, None)
+        if self.refuses_another_route(path):
+            return
+        self.refusals.clear()
         self.refuses_probes = False
-        self.refusal = b""
         self._has_failed = False
         self._witnesses.clear()
 
@@ -328,15 +336,15 @@ class ServerHealth:
     def _count_refusal(self, report: AttemptReport, now: float) -> None:
         result = report.result
         if result is Result.ABANDONED or result is Result.SILENCE:  # that request was running
-            self._refusals.reset()
-        elif result not in (Result.SUCCESS, Result.REFUSED, Result.UNREACHABLE, Result.CIRCUIT_OPEN):
-            self._refusals.add(now)
+            self._run.reset()
+        elif result not in (Result.REFUSED, Result.UNREACHABLE, Result.CIRCUIT_OPEN):
+            self._run.add(now)
 
     def _refuses_everything(self, report: AttemptReport, now: float) -> bool:
         """Return whether a refusal that blames load is no longer believed."""
         if report.result not in (Result.SHED, Result.UNAVAILABLE) or report.may_be_working:
             return False
-        return self._refusals.is_long(now)
+        return self._run.is_long(now)
 
     def _observe_bad_request(self, report: AttemptReport, now: float) -> None:
         """Ask for a probe after several in a row, since the server may be refusing everybody."""
@@ -345,10 +353,11 @@ class ServerHealth:
         route = self.route(report.path)
         route.refusals += 1
         route.add_witness(report.tenant, report.wording)
-        should_work = report.path in self.good_paths or not self.good_paths
+        is_new_api = not self.good_paths and (report.is_priced or report.is_external)
+        should_work = report.path in self.good_paths or is_new_api
         is_shared = should_work and route.refusals >= _ERRORS_IN_A_ROW and len(route.tenants) > 1
-        was_just_probed = self.refuses_probes and now - self._probe_refused_at < _AFTER_ERRORS_S
-        if report.wording == self.refusal or (report.is_priced and is_shared):
+        was_just_probed = now - route.probe_refused_at < _AFTER_ERRORS_S
+        if report.wording in self.refusals.values() or (is_shared and not report.can_probe):
             self.refuses_everybody(report, now)
         elif report.can_probe and route.refusals >= _REFUSED_IN_A_ROW and not was_just_probed:
             route.refusals = 0
@@ -357,12 +366,13 @@ class ServerHealth:
     def _probe_refused(self, failure: AttemptReport, now: float) -> None:
         """Leave the judgement to clients' requests, since this server has never accepted the probe."""
         self.suspicion = None
-        if self.state is State.FAILING and (self.refusal or not self.refuses_probes):
+        self.route(failure.path).probe_refused_at = now
+        if self.refuses_another_route(failure.path):
+            return
+        if self.state is State.FAILING and (self.refusals or not self.refuses_probes):
             self.avoid_until = now
-            self.refusal = failure.wording
-            self.refused_path = failure.path
+            self._note_refusal(failure)
         self.refuses_probes = True
-        self._probe_refused_at = now
 
     def _observe_refused_account(self, report: AttemptReport, now: float) -> None:
         """A client's header can cause a 401, and its output limit a 402, so get a second opinion if any."""
@@ -427,7 +437,8 @@ class ServerHealth:
             self.suspicion = report.result
 
     def _avoid(self, state: State, report: AttemptReport, now: float, default_s: float) -> None:
-        self.refusal = b""
+        if not report.wording:  # this failure is the whole server's
+            self.refusals.clear()
         self._has_failed |= state is State.FAILING
         self._asked_for_time = report.retry_after_s > 0
         self._avoid_s = report.retry_after_s or default_s

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from edge.routing.health import ServerHealth, State, UnconfirmedFailure
+from edge.routing.health import ServerHealth, State
 from grid.contract.overlay import MAX_ALL_CANDIDATES
 
 _FORGET_S: Final = 60.0  # a server that no request tries has probably left the overlay
@@ -96,15 +96,3 @@ class HealthRegistry:
         if server is None or now >= server.avoid_until:
             return State.SERVING
         return server.state
-
-    def unconfirmed_failure(self, key: str, tenant: str | None, now: float) -> UnconfirmedFailure | None:
-        server = self.troubled.get(key)
-        return None if server is None else server.unconfirmed_failure(tenant, now)
-
-    def refuses_another_route(self, key: str, path: bytes) -> bool:
-        server = self.troubled.get(key)
-        return server is not None and server.refuses_another_route(path)
-
-    def holds_requests(self, key: str) -> bool:
-        server = self.troubled.get(key)
-        return server is not None and server.holds_requests

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from typing import Final
 
@@ -52,6 +53,7 @@ class RouteRecord:
         refusals: The refusals that blamed the request, since the last probe.
         wording: That of the last such refusal.
         tenants: Who met the errors, or the refusals in that wording.
+        probe_refused_at: When it last refused a probe in this way.
     """
 
     def __init__(self) -> None:
@@ -59,6 +61,7 @@ class RouteRecord:
         self.refusals = 0
         self.wording = b""
         self.tenants: set[str | None] = set()
+        self.probe_refused_at = -math.inf
 
     def add_witness(self, tenant: str | None, words: bytes) -> None:
         if words != self.wording:

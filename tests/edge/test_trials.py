@@ -1,6 +1,7 @@
 """No client pays with an error for finding out whether a server still refuses."""
 
 import asyncio
+from collections import Counter
 
 import pytest
 
@@ -11,6 +12,9 @@ from tests.kit.backends import OK, backend
 
 pytestmark = pytest.mark.slow
 
+CHAT = b"/v1/chat/completions"
+MESSAGES = b"/v1/messages"
+SPEECH = b"/v1/audio/speech"
 EMBEDDINGS = b"/v1/embeddings"
 UNLOADED = refusal(400, "model is not loaded")
 PRICED = {"spending": {"input_price": 1, "output_price": 1}}
@@ -33,16 +37,19 @@ async def add(office, answer, **settings):
         pytest.param(refusal(503, "Loading model"), PRICED, id="loading", marks=pytest.mark.long),
     ],
 )
+@PACES
 @in_virtual_time
-async def test_rare_requests_reach_the_fallback_until_the_repair(tmp_path, refused, settings, tenants):
+async def test_rare_requests_reach_the_fallback_until_the_repair(
+    tmp_path, pause_s, refused, settings, tenants
+):
     async with Office(tmp_path) as office:
         keys = [office.key, create_key(tmp_path / "keys.json", "bob")]
         server = await add(office, refused, **settings)
         paid = await office.add_fallback()
         await office.start()
         statuses = []
-        for count, pause_s in enumerate([0.5] * 6 + [15, 90]):
-            await asyncio.sleep(pause_s)
+        for count, wait_s in enumerate([pause_s] * 6 + [15, 90]):
+            await asyncio.sleep(wait_s)
             statuses.append((await office.ask(key=keys[count % tenants])).status)
         server.answer = lambda _, wire: wire.send(OK)
         await asyncio.sleep(11)
@@ -67,6 +74,55 @@ async def test_only_the_route_that_stopped_working_loses_its_traffic(tmp_path, p
             assert (await office.ask("embed", path=EMBEDDINGS)).status == 200
             await office.ask("chat")
     assert prompts(paid) == ["chat"] * 3
+
+
+@PACES
+@pytest.mark.parametrize("repaired", [CHAT, MESSAGES])
+@in_virtual_time
+async def test_two_routes_that_refuse_in_their_own_words_leave_and_return_apart(tmp_path, pause_s, repaired):
+    refusals = {}
+
+    async def answer(request, wire):
+        await wire.send(refusals.get(request.line.split()[1], OK))
+
+    async def statuses(rounds):
+        return [(await office.ask(path.decode(), path=path)).status for path in [CHAT, MESSAGES] * rounds]
+
+    async with Office(tmp_path, pause_s) as office:
+        await add(office, answer)
+        paid = await office.add_fallback()
+        await office.start()
+        await statuses(1)
+        refusals |= {CHAT: UNLOADED, MESSAGES: refusal(400, "No models loaded.")}
+        await statuses(3)
+        assert await statuses(3) == [200] * 6
+        del refusals[repaired]
+        await asyncio.sleep(10)
+        assert await statuses(2) == [200] * 4
+    assert sorted(Counter(prompts(paid)).values()) == [3, 5]
+    assert prompts(paid).count(repaired.decode()) == 3
+
+
+@PACES
+@pytest.mark.parametrize(("has_worked", "tenants", "paid_for"), [(True, 2, 3), (True, 1, 0), (False, 2, 0)])
+@in_virtual_time
+async def test_a_route_without_probes_leaves_if_it_worked_and_refuses_two_tenants(
+    tmp_path, pause_s, has_worked, tenants, paid_for
+):
+    async with Office(tmp_path, pause_s) as office:
+        keys = [office.key, create_key(tmp_path / "keys.json", "bob")]
+        server = await add(office, OK)
+        paid = await office.add_fallback()
+        await office.start()
+        if has_worked:
+            await office.ask(path=SPEECH)
+        server.answer = lambda _, wire: wire.send(refusal(400, "No voice is installed."))
+        for count in range(8):
+            await office.ask(key=keys[count % tenants], path=SPEECH)
+        server.answer = lambda _, wire: wire.send(OK)
+        await asyncio.sleep(6)
+        await office.ask("repaired", path=SPEECH)
+    assert prompts(paid) == ["hi"] * paid_for
 
 
 @PACES

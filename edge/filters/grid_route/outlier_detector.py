@@ -169,7 +169,8 @@ class OutlierDetector:
         elif exchange.fault is not None:
             self._record(exchange, result, exchange.fault.cause.value)
         else:
-            self._record(exchange, result, "error event", words=b"error event")
+            error = b"" if exchange.usage is None else exchange.usage.error
+            self._record(exchange, result, "error event", words=_wording_of(exchange, 200, error))
 
     def did_no_work(self, exchange: Exchange, reply: Reply) -> bool:
         """Return whether the response proves that the server did not start on the request, and judge it."""
@@ -206,8 +207,7 @@ class OutlierDetector:
         cause = f"status {reply.status}" if reply.status >= 300 else "error event"
         if may_lack_path(reply.status, exchange.excerpt):
             self._note_path_miss(exchange)
-        is_too_long = says_prompt_is_too_long(exchange.excerpt, exchange.request.body)
-        words = b"" if is_too_long else wording(reply.status, exchange.excerpt)
+        words = _wording_of(exchange, reply.status, exchange.excerpt)
         self._record(exchange, result, cause, retry_after_s or 0.0, words)
 
     def _note_path_miss(self, exchange: Exchange) -> None:
@@ -262,8 +262,9 @@ class OutlierDetector:
             is_only_tenant=len(self.registry.tenants) == 1,
             may_be_working=self._may_be_working(exchange, result),
             is_priced=_is_priced(exchange),
+            is_external=exchange.is_external,
             path=exchange.probe_path,
-            wording=words,
+            wording=words if result is Result.REFUSED else b"",
         )
         server.observe(report, self._now())
         server.listed_at = self._overlays.listed_at.get(key, 0.0)
@@ -308,10 +309,8 @@ class OutlierDetector:
             return b""
         server = self.registry.server(key, exchange.cluster or "", exchange.model or "")
         path = exchange.probe_path
-        if server.refusal:
-            path = server.refused_path
-        elif path not in server.good_paths or not api_of(path):
-            path = server.good_path or path
+        if path not in server.good_paths or not api_of(path):
+            path = next(iter(server.refusals), server.good_path or path)
         return path if api_of(path) else b""
 
     def _may_probe(self, exchange: Exchange) -> bool:
@@ -336,6 +335,10 @@ class OutlierDetector:
         prober.target = target
         prober.load = self.load
         prober.wake()
+
+
+def _wording_of(exchange: Exchange, status: int, error: bytes) -> bytes:
+    return b"" if says_prompt_is_too_long(error, exchange.request.body) else wording(status, error)
 
 
 def _client_can_cause_404(exchange: Exchange) -> bool:

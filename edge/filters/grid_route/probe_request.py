@@ -66,11 +66,10 @@ class ProbeTarget:
         return found is not None and found.is_hop
 
 
-def all_routes(path: bytes, given: Input) -> list[bytes]:
-    """Return the inference routes beside *path* for which such a body can be built."""
+def all_routes(path: bytes) -> list[bytes]:
+    """Return the inference routes beside *path*."""
     base = path.removesuffix(api_of(path))
-    routes = [base + each.removeprefix("/v1").encode() for each in INFERENCE_PATHS]
-    return [each for each in routes if given is Input.NONE or api_of(each)]
+    return [base + each.removeprefix("/v1").encode() for each in INFERENCE_PATHS]
 
 
 def api_of(path: bytes) -> bytes:
@@ -82,11 +81,11 @@ def api_of(path: bytes) -> bytes:
 
 
 def build_probe(
-    target: ProbeTarget, path: bytes, now: Callable[[], float], given: Input = Input.SMALLEST
+    target: ProbeTarget, path: bytes, now: Callable[[], float], given: Input
 ) -> tuple[Cluster, Request] | None:
-    """Return the probe with the server's credential, path and model name; None if the chain refuses it."""
+    """Return the probe with the server's credential, path and model name; None if there is no such probe."""
     route_target = target.find()
-    if route_target is None:
+    if route_target is None or (given is not Input.NONE and not api_of(path)):
         return None
     request = Request(path)
     request.method = b"POST"

@@ -71,9 +71,12 @@ class Prober:
         return self._timer is None and self._late is None
 
     def wake(self) -> None:
-        """Start probing if the server needs it, and no probe is running or planned."""
+        """Start probing if the server needs it, and no probe is running. New refusals end a pause."""
         if self._timer is not None:
-            return
+            is_running = self._current is not None or bool(self._variants)
+            if is_running or self._server.suspicion is not Result.REFUSED:
+                return
+            self._timer.cancel()
         if self._server.suspicion is not None:
             self._timer = asyncio.get_running_loop().call_later(0, self._begin)
         elif self._server.state is State.FAILING:
@@ -93,6 +96,8 @@ class Prober:
         if chain is None or self.target.find() is None:
             self._conclude(None, "reconfigured")
             return
+        if server.suspicion is None and server.refusals:
+            self.target = replace(self.target, path=next(iter(server.refusals)))
         patience_s = _PATIENCE_AFTER_ABANDONED_S if server.suspicion is Result.ABANDONED else _PATIENCE_S
         self._sent_at = self._now()
         self._count += 1
@@ -133,7 +138,8 @@ class Prober:
             self._on_fault(outcome)
         else:
             failure = self._judge_refusal(path, outcome, error or body)
-            if failure.result is Result.REFUSED and not self._server.refusal and self._clients_get(failure):
+            is_news = failure.result is Result.REFUSED and path not in self._server.refusals
+            if is_news and self._clients_get(failure):
                 self._send_variants(failure, Input.NONE)
             else:
                 self._conclude(failure)
@@ -144,7 +150,7 @@ class Prober:
     def _send_variants(self, refused: AttemptReport, given: Input) -> None:
         """Ask the refused route again. A server that has never answered may have any other."""
         self._refused = refused
-        for path in [refused.path] if self._server.good_paths else all_routes(refused.path, given):
+        for path in [refused.path] if self._server.good_paths else all_routes(refused.path):
             request = self._request(path, given, partial(self._on_variant, refused, given, path))
             if request is not None:
                 self._variants[path] = request
@@ -183,7 +189,7 @@ class Prober:
 
     def _pass(self, path: bytes) -> None:
         self._server.probe_passed(path)
-        self._conclude(None)
+        self._end(keeps_late=False)
 
     def _on_fault(self, cause: Cause) -> None:
         result = BY_CAUSE[cause].result
@@ -234,6 +240,13 @@ class Prober:
         return self.load.has_work_from_before(self.load.backend(self.target.cluster), self._sent_at)
 
     def _conclude(self, failure: AttemptReport | None, cause: str = "passed a probe") -> None:
+        if failure is None:
+            self._server.clear(cause)
+        else:
+            self._server.probe_failed(failure, self._now())
+        self._end(keeps_late=failure is not None)
+
+    def _end(self, *, keeps_late: bool) -> None:
         self._count += 1
         if self._timer is not None:
             self._timer.cancel()
@@ -244,13 +257,8 @@ class Prober:
         self._refused = None
         while self._variants:
             self._variants.popitem()[1].cancel()
-        if failure is None and self._late is not None:
+        if self._late is not None and not keeps_late:
             self._late.cancel()
             self._late = None
-        server = self._server
-        if failure is None:
-            server.clear(cause)
-        else:
-            server.probe_failed(failure, self._now())
-        self._registry.publish(self._key, server)
+        self._registry.publish(self._key, self._server)
         self.wake()

@@ -6,6 +6,7 @@ from edge.money.token_usage import read_answer
 from edge.routing.error_text import event_result, status_result
 from edge.routing.health import BRIEFLY_S, AttemptReport, Result, ServerHealth, State
 from edge.routing.health_registry import HealthRegistry
+from tests.edge.routing.health_reports import show
 
 
 def seen(result, **more):
@@ -52,7 +53,7 @@ def test_what_the_evidence_amounts_to(reports, pause_s, state, is_suspect):
     for count, each in enumerate(reports):
         now = 1.0 + count * pause_s
         registry.expire({}, now)
-        server.observe(each, now)
+        show(server, each, now)
         registry.publish("id", server)
     if pause_s and reports[-1].result is Result.CIRCUIT_OPEN:  # a success a minute ago is no news
         is_suspect = True
@@ -61,10 +62,10 @@ def test_what_the_evidence_amounts_to(reports, pause_s, state, is_suspect):
 
 def test_an_answer_that_was_asked_for_before_the_failure_does_not_undo_it():
     server = ServerHealth("own", "llama")
-    server.observe(seen(Result.NOT_READY), 5.0)
-    server.observe(seen(Result.SUCCESS, sent_at=4.0), 6.0)
+    show(server, seen(Result.NOT_READY), 5.0)
+    show(server, seen(Result.SUCCESS, sent_at=4.0), 6.0)
     assert server.state is State.FAILING
-    server.observe(seen(Result.SUCCESS, sent_at=7.0), 8.0)
+    show(server, seen(Result.SUCCESS, sent_at=7.0), 8.0)
     assert server.state is State.SERVING
 
 
@@ -73,7 +74,7 @@ def test_refusals_and_answers_in_turn_are_one_busy_spell():
     registry.on_change = lambda server, _: changes.append(server.state)
     server = registry.server("id", "own", "llama")
     for tenth, result in enumerate([Result.SHED, Result.SUCCESS] * 50 + [Result.SUCCESS] * 20):
-        server.observe(seen(result, sent_at=tenth / 10), tenth / 10)
+        show(server, seen(result, sent_at=tenth / 10), tenth / 10)
         registry.publish("id", server)
     assert changes == [State.BUSY, State.SERVING]
     assert not registry.troubled
@@ -82,7 +83,7 @@ def test_refusals_and_answers_in_turn_are_one_busy_spell():
 def test_one_request_at_a_time_tries_a_server_that_was_down():
     registry = HealthRegistry()
     server = registry.server("own", "own")
-    server.observe(seen(Result.UNREACHABLE), 0.0)
+    show(server, seen(Result.UNREACHABLE), 0.0)
     registry.publish("own", server)
     assert [registry.avoided_as("own", at) for at in (0.0, BRIEFLY_S)] == [State.DOWN, State.SERVING]
     registry.start_trial("own", BRIEFLY_S)
@@ -148,6 +149,6 @@ def test_only_the_structure_of_an_answer_shows_a_failure(body, has_failed):
 
 def test_a_good_start_does_not_end_a_failure():
     server = ServerHealth("own", "llama")
-    server.observe(seen(Result.NOT_READY), 5.0)
+    show(server, seen(Result.NOT_READY), 5.0)
     server.progress(6.0, 7.0, is_complete=False)
     assert server.state is State.FAILING

@@ -6,19 +6,21 @@ import pytest
 
 from edge.routing.health import AttemptReport, Result, ServerHealth, State
 from edge.routing.refusals import RefusalRun
+from tests.edge.routing.health_reports import show
 
 PROBES = {"can_probe": True}
 ALONE = {"is_only_tenant": True}
 
 
 def report(result, at, **more):
+    wording = b"400" if result == "refused" else b""
     return AttemptReport(
-        Result(result), result, **{"sent_at": at, "tenant": "alice", "wording": b"400", **more}
+        Result(result), result, **{"sent_at": at, "tenant": "alice", "wording": wording, **more}
     )
 
 
 def met(result, at=100.0, **more):
-    return lambda server: server.observe(report(result, at, **more), at)
+    return lambda server: show(server, report(result, at, **more), at)
 
 
 def began(at, sent_at):
@@ -26,13 +28,11 @@ def began(at, sent_at):
 
 
 def probe(result, at=100.0):
-    return lambda server: server.probe_failed(
-        report(result, at, wording=b"400" if result == "refused" else b""), at
-    )
+    return lambda server: server.probe_failed(report(result, at), at)
 
 
 def probe_passed(server):
-    server.probe_passed(b"/v1/chat/completions")
+    server.probe_passed(b"")
 
 
 def refuses_everybody(server):
