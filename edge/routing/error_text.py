@@ -44,6 +44,7 @@ _TOO_LONG: Final = re.compile(
     rb"\(\d+ tokens\) (?:exceeds the available|is larger than the max) context size"  # llama.cpp
     rb"|exceed_context_size_error|the request exceeds the available context size"
     rb"|maximum (?:context|model) length (?:is |of |\()\d+|context length is only \d+"  # vLLM, SGLang
+    rb"|length \d+ exceeds the max_model_len|\d+\) is too long to fit into the model"  # vLLM
     rb"|\(\d+ tokens\) (?:is longer than the model|exceeds the maximum allowed length)"  # SGLang
     rb"|prompt is too long|context_length_exceeded"  # SGLang's images, Anthropic, OpenAI
 )
@@ -78,7 +79,7 @@ def status_result(status: int, text: bytes, request_body: bytes | bytearray = b"
 
 def _bad_request_result(status: int, text: bytes, request_body: bytes | bytearray) -> Result:
     """Classify a 400 or 404, which is the client's mistake unless the server's own words say otherwise."""
-    if _BLAMES_A_FIELD.search(text):
+    if blames_a_field(text):
         return Result.REFUSED
     if status == 404:
         return Result.ERROR if _says(_NO_MODEL, text, request_body) else Result.REFUSED
@@ -89,7 +90,7 @@ def _bad_request_result(status: int, text: bytes, request_body: bytes | bytearra
 
 def says_model_is_gone(text: bytes, request_body: bytes | bytearray) -> bool:
     """Return whether an error opens with the lack of the model, as llama.cpp's 400 does."""
-    return not _BLAMES_A_FIELD.search(text) and _says(_MODEL_IS_GONE, text, request_body)
+    return not blames_a_field(text) and _says(_MODEL_IS_GONE, text, request_body)
 
 
 def says_prompt_is_too_long(text: bytes, request_body: bytes | bytearray) -> bool:
@@ -97,9 +98,14 @@ def says_prompt_is_too_long(text: bytes, request_body: bytes | bytearray) -> boo
     return any(words not in request_body for words in _TOO_LONG.findall(text))
 
 
+def blames_a_field(text: bytes) -> bool:
+    """Return whether an error names a parameter of the request, other than its model."""
+    return _BLAMES_A_FIELD.search(text) is not None
+
+
 def may_lack_path(status: int, text: bytes) -> bool:
     """Return whether an error may mean that the server has nothing at the request's path."""
-    return status in (404, 405) and not _BLAMES_A_FIELD.search(text)
+    return status in (404, 405) and not blames_a_field(text)
 
 
 def _says(wording: re.Pattern[bytes], text: bytes, request_body: bytes | bytearray) -> bool:

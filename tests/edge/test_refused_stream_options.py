@@ -6,6 +6,7 @@ import pytest
 
 from tests.edge.kit.model_servers import STREAM_END, STREAM_HEAD, chunk, refusal
 from tests.edge.kit.short_form_gateway import Office, in_virtual_time
+from tests.edge.kit.two_hops import response
 from tests.kit.backends import backend
 
 pytestmark = pytest.mark.slow
@@ -36,3 +37,30 @@ async def test_a_refused_request_is_sent_again_without_it(tmp_path, refused, req
         month = json.loads((await office.get(b"/v1/spend")).body)["month"]
     assert [b"include_usage" in request.body for request in api.received] == asked
     assert month["usd"] == month["estimated_usd"] == statuses.count(200)
+
+
+VAGUE = refusal(400, "Invalid request.")
+BLAMES_SEED = response(400, body=b'{"error": {"message": "Not a number.", "param": "seed"}}')
+BAD = {"seed": "bad"}
+UNNAMED_ROWS = {
+    "it was the field": (VAGUE, b"stream_options", [{}, {}], [200, 200], [True, False, False]),
+    "it was not": (VAGUE, b"bad", [BAD, {"seed": 1}], [400, 200], [True, False, True]),
+    "the API has accepted it": (VAGUE, b"bad", [{}, BAD], [200, 400], [True, True]),
+    "it blames another": (BLAMES_SEED, b"bad", [BAD], [400], [True]),
+}
+
+
+@pytest.mark.parametrize(
+    ("error", "refused", "requests", "statuses", "asked"), UNNAMED_ROWS.values(), ids=UNNAMED_ROWS
+)
+@in_virtual_time
+async def test_a_refusal_that_does_not_name_the_field(tmp_path, error, refused, requests, statuses, asked):
+    async def answer(request, wire):
+        await wire.send(error if refused in request.body else ANSWER)
+
+    async with backend(answer) as api, Office(tmp_path) as office:
+        spending = {"input_price": 1, "output_price": 1}
+        office.model["servers"] = [{"url": f"http://127.0.0.1:{api.port}", "spending": spending}]
+        await office.start()
+        assert [(await office.ask(stream=True, **each)).status for each in requests] == statuses
+    assert [b"include_usage" in request.body for request in api.received] == asked

@@ -1,5 +1,8 @@
 """Ask an upstream for the usage of a stream, and do without it where the upstream refuses that.
 
+An API need not say what it objects to. So until a priced one has accepted the field, any refusal that blames
+nothing else may be about it.
+
 A refusal is remembered only once the same request has passed without `stream_options`, and only for requests
 with the same fields. Azure, for one, refuses it just beside `data_sources`, and one client's choice of fields
 must not turn everybody's charges into estimates.
@@ -13,6 +16,7 @@ from typing import Final
 from edge.chain import Exchange, Reply
 from edge.filters.metering.fields import member_names, with_usage, without_usage
 from edge.filters.metering.usage_event import UsageEventRemover
+from edge.routing.error_text import blames_a_field, says_prompt_is_too_long
 
 log = logging.getLogger("edge.usage")
 
@@ -34,6 +38,7 @@ class UsageRequests:
 
     def __init__(self) -> None:
         self._refused_at: dict[int, float] = {}
+        self._accepting: set[tuple[str | None, str | None]] = set()
         self._asked: dict[Exchange, bytes | bytearray] = {}
         self._resent: dict[Exchange, int] = {}
 
@@ -55,7 +60,9 @@ class UsageRequests:
     def end_attempt(self, exchange: Exchange, *, is_answered: bool = False) -> None:
         """Release the attempt, and remember the refusal if it was answered only without the field."""
         exchange.amend = None
-        self._asked.pop(exchange, None)
+        was_asked = self._asked.pop(exchange, None) is not None
+        if was_asked and is_answered and _is_priced(exchange) and len(self._accepting) < _MAX_REMEMBERED:
+            self._accepting.add((exchange.cluster, exchange.model))
         kind = self._resent.pop(exchange, None)
         if kind is None or not is_answered:
             return
@@ -70,13 +77,24 @@ class UsageRequests:
         return refused_at is not None and exchange.clock() - refused_at < _REMEMBER_S
 
     def _amend(self, exchange: Exchange, reply: Reply) -> bool:
-        """Remove the field from the request if *reply* objects to it, and return whether it does."""
-        names_field = b"stream_options" in exchange.excerpt or b"include_usage" in exchange.excerpt
-        if reply.status not in (400, 422) or not names_field:
+        """Remove the field from the request if *reply* may object to it, and return whether it may."""
+        if reply.status not in (400, 422) or not self._may_object(exchange):
             return False
         self._resent[exchange] = _kind_of(exchange, self._asked.pop(exchange))
         exchange.request.body = without_usage(exchange.request.body)
         return True
+
+    def _may_object(self, exchange: Exchange) -> bool:
+        error = exchange.excerpt
+        if b"stream_options" in error or b"include_usage" in error:
+            return True
+        if not _is_priced(exchange) or (exchange.cluster, exchange.model) in self._accepting:
+            return False
+        return not blames_a_field(error) and not says_prompt_is_too_long(error, exchange.request.body)
+
+
+def _is_priced(exchange: Exchange) -> bool:
+    return exchange.usage is not None and exchange.usage.is_priced_upstream
 
 
 def _kind_of(exchange: Exchange, body: bytes | bytearray) -> int:
