@@ -19,6 +19,7 @@ from edge.keys.key_store import (
     configured_models,
     create_key,
     expiry_time,
+    first_mistake,
     list_keys,
     may_have_other_edges,
     revoke_keys,
@@ -74,6 +75,9 @@ def edit_keys(args: argparse.Namespace, config: Path) -> int:
     failure = outcome.failure
     if failure:
         _warn(f"{failure}; other gateways get the key once this one reaches the store")
+    mistake = None if args.keys_file else first_mistake(config, os.environ)
+    if mistake is not None:
+        _warn(f"no gateway accepts this key until you fix {mistake}")
     if args.models:
         _warn_of_unknown_models(args.models, config)
     return print_text(f"{key}\n")

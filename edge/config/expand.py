@@ -14,6 +14,7 @@ from typing import Annotated
 
 from pydantic import AfterValidator, ValidationInfo
 
+IS_UNSET = "is not set and has no default"
 _REFERENCE = re.compile(r"\$\{([^}]*)\}")
 _NAME = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)(?::-(.*))?", re.DOTALL)
 
@@ -45,7 +46,7 @@ def expand(text: str, environ: Mapping[str, str], *, brackets: bool = False) -> 
         name, default = parsed[1], parsed[2]
         chosen = environ.get(name) or default
         if chosen is None:
-            raise ValueError(f"the variable {name} is not set and has no default")
+            raise ValueError(f"the variable {name} {IS_UNSET}")
         is_bare = brackets and not text.endswith("[", 0, found.start()) and _is_ipv6(chosen)
         return f"[{chosen}]" if is_bare else chosen
 

@@ -17,7 +17,7 @@ from pathlib import Path
 from pydantic import TypeAdapter, ValidationError
 
 from edge.config import document
-from edge.config.expand import FilePath, LoadContext
+from edge.config.expand import IS_UNSET, FilePath, LoadContext
 from edge.config.load import load_partial, read_text
 from edge.config.problems import ConfigRejected
 from edge.config.short_form import is_short_form
@@ -89,6 +89,15 @@ def may_have_other_edges(config: Path, environ: Mapping[str, str]) -> bool:
         if any(entry.options.get("overlay_file") for entry in chain.filters):
             return True
     return gateway.store is not None
+
+
+def first_mistake(config: Path, environ: Mapping[str, str]) -> str | None:
+    """Return why a gateway would reject *config*, apart from variables, which it may have and we do not."""
+    try:
+        problems = load_partial(config, environ).problems
+    except ConfigRejected as rejected:
+        problems = rejected.problems
+    return next((str(problem) for problem in problems if IS_UNSET not in problem.why), None)
 
 
 def configured_models(config: Path, environ: Mapping[str, str]) -> set[str] | None:

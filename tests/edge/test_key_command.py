@@ -173,6 +173,15 @@ def test_an_unclear_limit_creates_no_key(run, option, value):
     assert option in told
 
 
+@pytest.mark.parametrize(
+    ("line", "warns"), [("timeout_sec: 5", True), ("listen: ${ONLY_THE_GATEWAY_HAS_IT}", False), ("", False)]
+)
+def test_a_new_key_that_a_typo_keeps_from_the_gateway_gets_a_warning(run, line, warns):
+    Path("praxis.yaml").write_text(SHORT + line)
+    code, _, told = run("key", "create", "alice")
+    assert (code, "no gateway accepts this key until you fix praxis.yaml:5" in told) == (0, warns)
+
+
 def test_a_model_that_the_configuration_lacks_gets_a_warning(run):
     code, key, told = run("key", "create", "alice", "--models", "m,typo")
     assert (code, stored()) == (0, [entry("alice", key)])
