@@ -4,7 +4,7 @@ import pytest
 
 from edge.routing.error_text import says_prompt_is_too_long
 from tests.edge.kit.model_servers import STREAM_END, STREAM_HEAD, chunk, error, refusal
-from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts
+from tests.edge.kit.short_form_gateway import EACH_PACE, Office, in_virtual_time, prompts
 from tests.kit.backends import OK, backend
 
 LLAMA_CPP = "request (3630 tokens) exceeds the available context size (2048 tokens), try increasing it"
@@ -17,6 +17,11 @@ ON = {"fallback_when_too_long": True}
         (LLAMA_CPP, True),
         ("This model's maximum context length is 4096 tokens. However, your prompt contains", True),
         ("The decoder prompt (length 5000) is longer than the maximum model length of 4096.", True),
+        ("The engine prompt length 5000 exceeds the max_model_len 4096. Please reduce prompt.", True),
+        ("Input length (5000) exceeds model's maximum context length (4096).", True),
+        ("The prompt (total length 5000) is too long to fit into the model (context length 4096).", True),
+        ("The input (5000 tokens) is longer than the model's context length (4096 tokens).", True),
+        ("Requested token count exceeds the model's maximum context length of 4096 tokens.", True),
         ("Input length (5000 tokens) exceeds the maximum allowed length (4090 tokens).", True),
         ("Multimodal prompt is too long after expanding multimodal tokens.", True),
         ("max_tokens=9000 cannot be greater than max_model_len=4096.", False),
@@ -39,14 +44,17 @@ def test_which_errors_are_about_the_context(message, is_too_long):
         pytest.param(ON | {"usd_per_day": 0}, False, False, 429, 0, id="no budget"),
     ],
 )
+@EACH_PACE
 @in_virtual_time
-async def test_only_the_long_prompts_move(tmp_path, caplog, settings, stream, has_larger, status, paid_for):
+async def test_only_the_long_prompts_move(
+    tmp_path, caplog, pause_s, settings, stream, has_larger, status, paid_for
+):
     refused = STREAM_HEAD + chunk(error(400, LLAMA_CPP)) + STREAM_END if stream else refusal(400, LLAMA_CPP)
 
     async def answer(request, wire):
         await wire.send(refused if b"long" in request.body else OK)
 
-    async with backend(answer) as small, Office(tmp_path) as office:
+    async with backend(answer) as small, Office(tmp_path, pause_s) as office:
         office.model["servers"] = [f"http://127.0.0.1:{small.port}"]
         if has_larger:
             await office.add()

@@ -6,11 +6,17 @@ import functools
 import json
 from contextlib import AsyncExitStack
 
+import pytest
+
 from edge.keys.key_store import create_key
 from tests.edge.kit import raw_http
 from tests.edge.kit.in_process_gateway import edge, write
 from tests.edge.kit.model_servers import HABITS, ModelServer, now
 from tests.kit.virtual_time import VirtualTimeLoop
+
+EACH_PACE = pytest.mark.parametrize(
+    "pause_s", [pytest.param(0, id="busy"), pytest.param(60, id="one a minute", marks=pytest.mark.long)]
+)
 
 
 def in_virtual_time(test):

@@ -9,7 +9,7 @@ import pytest
 from edge.keys.key_store import revoke_keys
 from edge.server.overload import raise_descriptor_limit
 from tests.edge.kit.model_servers import STREAM_HEAD, chunk, now
-from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts
+from tests.edge.kit.short_form_gateway import EACH_PACE, Office, in_virtual_time, prompts
 from tests.kit.backends import backend
 
 pytestmark = pytest.mark.slow
@@ -50,15 +50,18 @@ async def test_a_refusal_is_tried_elsewhere_only_if_the_operator_says_so(tmp_pat
 
 @STREAMS
 @pytest.mark.parametrize("ailment", ["broken", "lost its models"])
+@EACH_PACE
 @in_virtual_time
-async def test_a_server_that_fails_at_once_draws_no_traffic_until_it_is_sound(tmp_path, ailment, stream):
+async def test_a_server_that_fails_at_once_draws_no_traffic_until_it_is_sound(
+    tmp_path, pause_s, ailment, stream
+):
     async with Office(tmp_path) as office:
         bad, _ = await office.add(), await office.add()
         await office.start()
         await bad.fall_ill(ailment)
         for _ in range(30):
             office.later("work 2", stream=stream)
-            await asyncio.sleep(0.5)
+            await asyncio.sleep(pause_s or 0.5)
         assert len(prompts(bad)) == 5
         await bad.restart()
         await asyncio.sleep(5)
@@ -67,9 +70,10 @@ async def test_a_server_that_fails_at_once_draws_no_traffic_until_it_is_sound(tm
 
 
 @STREAMS
+@EACH_PACE
 @in_virtual_time
-async def test_one_timeout_at_a_hung_server_is_the_last(tmp_path, stream):
-    async with Office(tmp_path) as office:
+async def test_one_timeout_at_a_hung_server_is_the_last(tmp_path, pause_s, stream):
+    async with Office(tmp_path, pause_s) as office:
         own, paid = await office.add(), await office.add_fallback()
         await office.start(timeout_secs=15)
         await own.fall_ill("hung")
@@ -80,8 +84,9 @@ async def test_one_timeout_at_a_hung_server_is_the_last(tmp_path, stream):
 
 
 @pytest.mark.parametrize("is_hung", [False, True])
+@EACH_PACE
 @in_virtual_time
-async def test_clients_that_give_up_move_only_off_a_hung_server(tmp_path, is_hung):
+async def test_clients_that_give_up_move_only_off_a_hung_server(tmp_path, pause_s, is_hung):
     async with Office(tmp_path) as office:
         own, paid = await office.add(), await office.add_fallback()
         await office.start()
@@ -91,13 +96,15 @@ async def test_clients_that_give_up_move_only_off_a_hung_server(tmp_path, is_hun
             asking = office.later("endless", stream=True)
             await asyncio.sleep(5)
             asking.cancel()
+            await asyncio.sleep(pause_s)
     assert bool(prompts(paid)) == is_hung
 
 
 @pytest.mark.parametrize("path", [b"/v1/chat/completions", b"/v1/responses"])
+@EACH_PACE
 @in_virtual_time
-async def test_a_clients_bad_requests_do_not_move_its_good_ones(tmp_path, path):
-    async with Office(tmp_path) as office:
+async def test_a_clients_bad_requests_do_not_move_its_good_ones(tmp_path, pause_s, path):
+    async with Office(tmp_path, pause_s) as office:
         await office.add()
         paid = await office.add_fallback()
         await office.start(timeout_secs=5)
@@ -108,8 +115,9 @@ async def test_a_clients_bad_requests_do_not_move_its_good_ones(tmp_path, path):
     assert not paid.backend.received
 
 
+@EACH_PACE
 @in_virtual_time
-async def test_a_server_that_one_long_stream_fills_is_not_hung(tmp_path):
+async def test_a_server_that_one_long_stream_fills_is_not_hung(tmp_path, pause_s):
     async def answer(request, wire):
         if b"long" in request.body:
             await wire.send(STREAM_HEAD)
@@ -118,7 +126,7 @@ async def test_a_server_that_one_long_stream_fills_is_not_hung(tmp_path):
                 await asyncio.sleep(1)
         await wire.until_closed()
 
-    async with backend(answer) as own, Office(tmp_path) as office:
+    async with backend(answer) as own, Office(tmp_path, pause_s) as office:
         office.model["servers"] = [f"http://127.0.0.1:{own.port}"]
         paid = await office.add_fallback()
         await office.start(timeout_secs=15)
@@ -129,9 +137,10 @@ async def test_a_server_that_one_long_stream_fills_is_not_hung(tmp_path):
     assert not prompts(paid)
 
 
+@EACH_PACE
 @in_virtual_time
-async def test_one_timeout_at_the_fallback_sends_nobody_to_a_failing_server(tmp_path):
-    async with Office(tmp_path) as office:
+async def test_one_timeout_at_the_fallback_sends_nobody_to_a_failing_server(tmp_path, pause_s):
+    async with Office(tmp_path, pause_s) as office:
         own, _ = await office.add(), await office.add_fallback()
         await office.start(timeout_secs=5)
         await own.fall_ill("wrong key")
@@ -139,9 +148,10 @@ async def test_one_timeout_at_the_fallback_sends_nobody_to_a_failing_server(tmp_
     assert statuses == [401, 504, 200]
 
 
+@EACH_PACE
 @in_virtual_time
-async def test_a_refused_key_is_logged_once_with_its_server(tmp_path, caplog):
-    async with Office(tmp_path) as office:
+async def test_a_refused_key_is_logged_once_with_its_server(tmp_path, pause_s, caplog):
+    async with Office(tmp_path, pause_s) as office:
         own, _ = await office.add(), await office.add_fallback()
         await office.start()
         await own.fall_ill("wrong key")
