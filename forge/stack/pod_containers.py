@@ -13,6 +13,7 @@ from forge.plan.objects import Object
 from forge.stack import in_place
 
 SYSTEM_NAMESPACES = ("kube-system", "local-path-storage", "metallb-system")
+WITH_PODS = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job", "CronJob", "Pod")
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,18 +123,20 @@ def is_selected(cluster: str, pod: Object, patterns: Collection[str], *, is_appl
     is_system = namespace in SYSTEM_NAMESPACES and not is_applied
     if not patterns:
         return not is_system
-    kind, workload = workload_of(pod)
     names = [namespace, f"{cluster}/{namespace}"]
-    for name in (
-        workload,
-        f"{kind.lower()}/{workload}",
-        pod["metadata"]["name"],
-        f"pod/{pod['metadata']['name']}",
-    ):
-        names += [name, f"{cluster}/{name}", f"{namespace}/{name}", f"{cluster}/{namespace}/{name}"]
+    names += names_of_object(cluster, namespace, *workload_of(pod))
+    names += names_of_object(cluster, namespace, "Pod", pod["metadata"]["name"])
     if not is_system:
         names += [cluster, f"cluster/{cluster}"]
     return matches_any(names, patterns)
+
+
+def names_of_object(cluster: str, namespace: str, kind: str, name: str) -> list[str]:
+    """Return each way to name a workload or pod, from `web` to `east/shop/deployment/web`."""
+    names = []
+    for short in (name, f"{kind.lower()}/{name}"):
+        names += [short, f"{cluster}/{short}", f"{namespace}/{short}", f"{cluster}/{namespace}/{short}"]
+    return names
 
 
 def matches_any(names: Collection[str], patterns: Collection[str]) -> bool:

@@ -26,7 +26,14 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object
 from forge.plan.values import Key, Recorded, RecordPhase
-from forge.stack.pod_containers import containers_of, is_selected, matches_any, workload_of
+from forge.stack.pod_containers import (
+    WITH_PODS,
+    containers_of,
+    is_selected,
+    matches_any,
+    names_of_object,
+    workload_of,
+)
 from forge.state.model import State
 from forge.threads import CANCEL_POLL_S, in_background, parallel_map
 
@@ -93,7 +100,7 @@ class LabLogs:
             clusters = []
         listed = parallel_map(partial(self._pods, adapters, found.state), clusters, _WORKERS)
         pods = list(chain.from_iterable(listed))
-        self._check_names(found.live, clusters, pods)
+        self._check_names(found.state, found.live, clusters, pods)
 
         readers: dict[object, Callable[[], Iterable[LogLine]]] = {}
         for name, service in found.live.items():
@@ -191,15 +198,24 @@ class LabLogs:
         return [(cluster, pod) for pod in pods]
 
     def _check_names(
-        self, services: Collection[str], clusters: Collection[str], pods: list[tuple[str, Object]]
+        self,
+        state: State,
+        services: Collection[str],
+        clusters: Collection[str],
+        pods: list[tuple[str, Object]],
     ) -> None:
         for name in self._request.names:
-            if name in clusters or any(_is_selected_service(one, [name], services) for one in services):
+            if name.removeprefix("cluster/") in clusters:
+                continue
+            if any(_is_selected_service(one, [name], services) for one in services):
                 continue
             if any(is_selected(cluster, pod, [name]) for cluster, pod in pods):
                 continue
             if self._request.follow:
                 self._note(f"nothing matches {name!r} yet")
+                continue
+            if why := _why_without_log(state, name):
+                self._note(f"{name} {why}")
                 continue
             workloads = [workload_of(pod)[1] for cluster, pod in pods if is_selected(cluster, pod, ())]
             raise UsageError(
@@ -243,6 +259,18 @@ class LabLogs:
 def _opened(lines: Iterator[LogLine]) -> Iterator[LogLine]:
     """Wait for the first line here, so that many logs can open at once."""
     return chain(list(islice(lines, 1)), lines)
+
+
+def _why_without_log(state: State, name: str) -> str:
+    """Say why a name that `status` lists selects no log. Returns "" for any other name."""
+    for key, record in state.resources.items():
+        if key.kind == "forward" and name == str(key):
+            return "has no log of its own; name the workload that it leads to"
+        for ref in record.objects:
+            is_named = name in names_of_object(str(key.cluster), ref.namespace, ref.kind, ref.name)
+            if is_named and ref.kind in WITH_PODS:
+                return "has no running pod, and a deleted pod leaves no log"
+    return ""
 
 
 def _is_selected_service(name: str, patterns: Collection[str], services: Collection[str]) -> bool:
