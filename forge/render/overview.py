@@ -168,6 +168,8 @@ def _table(rows: Sequence[_Row], now: float, style: Style, width: int | None) ->
     """Leave out empty columns, and in a narrow terminal those that say least."""
     if not rows:
         return []
+    if width is not None:
+        rows = list(_with_one_address_each(rows))
     columns = dict(zip(_HEADING, zip(*(_cells(row, now) for row in rows), strict=True), strict=True))
     columns = {name: cells for name, cells in columns.items() if any(cells)}
 
@@ -175,7 +177,7 @@ def _table(rows: Sequence[_Row], now: float, style: Style, width: int | None) ->
         return table([tuple(columns), *zip(*columns.values(), strict=True)], Style())
 
     has_restarts = not set(columns.get("RESTARTS", ())) <= {"", "0"}
-    for name in ("AGE",) if has_restarts else ("RESTARTS", "AGE"):
+    for name in ("AGE", "READY") if has_restarts else ("RESTARTS", "AGE", "READY"):
         if width is not None and max(map(len, lines())) > width:
             columns.pop(name, None)
     heading, *body = lines()
@@ -186,6 +188,14 @@ def _table(rows: Sequence[_Row], now: float, style: Style, width: int | None) ->
     return painted
 
 
+def _with_one_address_each(rows: Sequence[_Row]) -> Iterator[_Row]:
+    """Continue a row on further lines. In a pipe it stays one line, for `grep`."""
+    for row in rows:
+        yield replace(row, addresses=row.addresses[:1])
+        for address in row.addresses[1:]:
+            yield _Row("", "", addresses=[address])
+
+
 def _cells(row: _Row, now: float) -> tuple[str, ...]:
     age = _age(now - row.since) if row.since else ""
     return row.name, row.status, row.ready, row.restarts, age, ", ".join(row.addresses)
@@ -193,6 +203,6 @@ def _cells(row: _Row, now: float) -> tuple[str, ...]:
 
 def _age(seconds: float) -> str:
     for unit, length in _UNITS:
-        if seconds >= 2 * length:
+        if seconds >= length:
             return f"{seconds // length:.0f}{unit}"
-    return f"{max(seconds, 0):.0f}s"
+    return f"{int(max(seconds, 0))}s"

@@ -41,7 +41,7 @@ def describe_event(event: ActionEvent) -> str:
         case ActionEventType.STARTED:
             return doing
         case ActionEventType.PROGRESS:
-            return f"{doing}: {event.text}"
+            return event.text if event.text.startswith("waiting") else f"{doing}: {event.text}"
         case ActionEventType.ACTED:
             done = "" if event.verb is Verb.WAIT else f"{event.text or completed}, "
             return f"{done}waiting until it is ready"

@@ -1,5 +1,7 @@
 """The table of `status`."""
 
+from dataclasses import replace
+
 from forge.plan.objects import ObjectRef
 from forge.plan.readiness import Cause, Verdict
 from forge.plan.reports.status import Health, LabStatus, ResourceStatus, WorkloadStatus
@@ -46,3 +48,10 @@ def test_a_problem_is_named_once_and_namesakes_get_their_namespace():
     lines = shown(step, row("certificate/api", Phase.BROKEN, drift=("tls.crt gone",)))
     assert lines[0] == "demo (docker): 2 problems"
     assert lines[-2:] == ["! east/b/deployment/web: no probe passed", "! certificate/api: tls.crt gone"]
+
+
+def test_further_addresses_get_lines_of_their_own_but_not_in_a_pipe():
+    service = replace(row("service/mail", Phase.RUNNING), endpoints=("127.0.0.1:1025", "127.0.0.1:8025"))
+    assert shown(service)[4].endswith("127.0.0.1:1025, 127.0.0.1:8025")
+    first, second = shown(service, width=80)[4:6]
+    assert first.index("127.0.0.1:1025") == second.index("127.0.0.1:8025")

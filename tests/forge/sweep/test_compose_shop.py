@@ -10,6 +10,7 @@ import httpx
 import pytest
 
 from tests.forge.kit.compose import compose_environ
+from tests.forge.kit.golden import assert_status
 from tests.forge.kit.praxis_forge import Forge
 from tests.forge.kit.server_images import nginx_image, postgres_image, redis_image
 from tests.forge.kit.sweeps import outcome_by_hand
@@ -119,3 +120,11 @@ def test_a_running_and_edited_lab_has_the_same_rows_and_is_mended_as_the_sweep_s
     assert "had changed" not in output
     forge(*re.search("To mend it, run `praxis-forge (.*)`", output)[1].split())
     assert httpx.get("http://127.0.0.1:8080/", trust_env=False).is_success
+
+
+@pytest.mark.long
+def test_status_of_the_healthy_and_the_broken_shop(forge):
+    forge("up", "--wait")
+    assert_status(forge, "compose-shop-healthy")
+    forge("fault", "kill", "db")
+    assert_status(forge, "compose-shop-broken")

@@ -1,0 +1,71 @@
+"""`status` of real labs, healthy and broken. The sweep's test of compose-shop has that lab's."""
+
+import re
+
+import pytest
+
+from tests.e2e.kit.grid_labs import copied
+from tests.forge.kit.golden import FOLDER, assert_status, with_fixed_ages
+from tests.forge.kit.praxis_forge import Forge
+from tests.kit.eventually import eventually
+from tests.kit.guides import blocks
+from tests.kit.ports import free_port
+
+
+def section(name, place):
+    return re.search(rf"(?s)==== {place}, .*?\n(.*?)(\n====|\Z)", (FOLDER / f"{name}.txt").read_text())[1]
+
+
+@pytest.fixture
+def environ(tmp_path):
+    return {"FORGE_RUNTIME": "embedded", "XDG_STATE_HOME": str(tmp_path / "xdg")}
+
+
+@pytest.mark.parametrize("page", ["README.md", "docs/index.md"])
+def test_the_first_screen_shows_the_real_status(page):
+    assert section("readme-healthy", "80 columns") in with_fixed_ages(blocks(page, "console")[0])
+
+
+def test_a_healthy_grid_edge_fits_in_40_lines():
+    assert len(section("grid-edge-healthy", "80 columns").splitlines()) <= 40
+
+
+@pytest.mark.slow
+def test_the_readmes_lab(tmp_path, environ):
+    port = str(free_port())
+    (tmp_path / "forge.yaml").write_text(blocks("README.md", "yaml")[0].replace("18090", port))
+    forge = Forge(tmp_path, environ, 240)
+    try:
+        forge("up")
+        assert_status(forge, "readme-healthy", {port: "18090"})
+        forge("fault", "kill", "east/deployment/web")
+        assert_status(forge, "readme-broken", {port: "18090"})
+        logs = forge("logs", "cluster/east", "east/deployment/web", "west/deployment/web", "forward/web")
+        assert "Serving HTTP" in logs.stdout
+        assert "forward/web has no log" in logs.stderr
+        assert "FG0408" in forge("logs", "east/deployment/wbe", check=2).stderr
+    finally:
+        forge("down")
+
+
+def has_reached_all_sites(text):
+    return "InferenceProvider sim-west" in text and text.count("GridSite provider-west") == 2
+
+
+@pytest.mark.long
+def test_grid_edge(tmp_path, environ):
+    forge = Forge(copied(tmp_path).parent, environ, 600)
+    try:
+        forge("up")
+        found = forge.data("status")
+        renamed = {found["environment"]: "grid-edge", r"http://127[\d.]+": "http://127.60.34.31"}
+        for edge, shown in (("us-east", "38443"), ("eu-west", "38444")):
+            address = forge("service", "port", f"grid-edge-{edge}", "8443").stdout.strip()
+            renamed[address] = f"127.0.0.1:{shown}"
+        assert_status(forge, "grid-edge-healthy", renamed)
+        forge("fault", "kill", "provider-west/deployment/sim")
+        forge("fault", "pause", "grid-edge-eu-west")
+        eventually(lambda: forge("ps").stdout, has_reached_all_sites, within_s=120)
+        assert_status(forge, "grid-edge-broken", renamed)
+    finally:
+        forge("down")
