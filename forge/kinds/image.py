@@ -10,8 +10,10 @@ from __future__ import annotations
 
 import hashlib
 import posixpath
+from collections.abc import Sequence
 from dataclasses import replace
 from graphlib import CycleError, TopologicalSorter
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from forge.errors import OperationFailed
@@ -31,6 +33,7 @@ if TYPE_CHECKING:
     from forge.plan.build_file import BuildFile
 
 KIND: Final = "image"
+_SAVED_LOGS = "lab-logs"
 _DEFAULT_FILES = ("Containerfile", "Dockerfile")
 _BUILD_FILES = (*_DEFAULT_FILES, ".dockerignore")
 
@@ -146,7 +149,9 @@ def _hash_files(
 ) -> tuple[str, dict[str, str], dict[str, str]]:
     """Return one hash of the files that no rule maps, the digests of those mapped, and of the others."""
     # The state changes with every run, so an image whose context holds it would never be up to date.
-    state = DockerIgnore.parse("\n".join(_state_paths(build, files)))
+    # Nor may the logs that a failed `test` has saved make the next one replace the services.
+    logs = _in_context(build, files, [files.unwatched().path(".") / _SAVED_LOGS])
+    state = DockerIgnore.parse("\n".join([*_state_paths(build, files), *logs]))
     ignored = DockerIgnore(_ignored(build, files).rules + state.rules)
     found = hashlib.sha256()
     mapped = {}
@@ -174,8 +179,12 @@ def _short_hash(digest: str, key: bytes) -> str:
 def _state_paths(build: Build, files: Files) -> list[str]:
     """Return the lab's state directories that lie in the build context, relative to it."""
     unwatched = files.unwatched()
-    folders = (unwatched.path(".forge"), unwatched.path(".") / ".forge")
-    paths = [posixpath.relpath(folder, unwatched.path(build.context)) for folder in folders]
+    return _in_context(build, files, [unwatched.path(".forge"), unwatched.path(".") / ".forge"])
+
+
+def _in_context(build: Build, files: Files, folders: Sequence[Path]) -> list[str]:
+    context = files.unwatched().path(build.context)
+    paths = [posixpath.relpath(folder, context) for folder in folders]
     return [path for path in paths if path.split("/")[0] not in (".", "..")]
 
 

@@ -219,6 +219,14 @@ class TestImage:
         assert found.resource.build.args["SPEED"].reveal() == "fast"
         assert (found.owned, found.in_place) == (False, True)
 
+    @pytest.mark.parametrize(("folder", "same"), [("lab-logs", True), (".forge", True), ("logs", False)])
+    def test_what_forge_itself_writes_is_no_build_input(self, root, folder, same):
+        spec = self.SPEC.replace("context: src", "context: ., file: src/Dockerfile")
+        before = self.desired(root, spec).fingerprint
+        (root / folder).mkdir()
+        (root / folder / "web.log").write_text("failed")
+        assert (self.desired(root, spec).fingerprint == before) is same
+
     @pytest.mark.parametrize(
         ("path", "same"),
         [
