@@ -89,6 +89,8 @@ def init(
     from forge.spec.procfile import is_procfile_name
 
     config = flags.config or Path("forge.yaml")  # never the lab of a parent folder
+    if flags.config is None and flags.compose_files and is_compose(Path(flags.compose_files[0])):
+        config = Path(flags.compose_files[0])
     compose_file = None
     procfile = None
     if is_compose(config):

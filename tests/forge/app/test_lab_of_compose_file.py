@@ -3,6 +3,7 @@
 import pytest
 
 from forge.app.lab import LabOptions, find
+from forge.cli.main import run
 from forge.spec.compose.project import ComposeRequest
 
 
@@ -13,3 +14,11 @@ def test_the_lab_beside_the_file_counts_only_outside_any_other(tmp_path, labs, c
         (tmp_path / folder / "forge.yaml").touch()
     options = LabOptions(compose=ComposeRequest((str(tmp_path / "dev/x.yml"),), (), ()))
     assert find(options, tmp_path).config == tmp_path / chosen / "forge.yaml"
+
+
+def test_config_init_includes_the_chosen_file(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "dev").mkdir()
+    (tmp_path / "dev/x.yml").write_text("services: {db: {image: db}}\n")
+    assert run(["--compose-file", "dev/x.yml", "config", "init"]) == 0
+    assert "- x.yml" in (tmp_path / "dev/forge.yaml").read_text()
