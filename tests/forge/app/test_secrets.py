@@ -2,7 +2,6 @@
 
 import base64
 from contextlib import closing
-from types import SimpleNamespace
 
 import pytest
 
@@ -16,6 +15,7 @@ from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import Machine
 from tests.forge.kit.fake_kube_api import kube_with, manifest
 from tests.forge.kit.fake_lab import HEAD, FakeLab, file
+from tests.forge.kit.fake_material import FakeMaterial, Shelf
 
 
 def secrets_in(kind, content):
@@ -48,19 +48,16 @@ def test_a_password_of_any_container_is_secret(group, given):
 
 
 def test_a_generated_secret_may_be_missing_but_not_unreadable(tmp_path, monkeypatch):
-    def read_secret(name):
-        raise ForgeError("FG0205", f"cannot read secret {name}")
-
     fake = FakeLab(tmp_path)
     fake.write(HEAD + "  secrets: [{name: key}]\n")
     loaded = fake.lab.load()
-    monkeypatch.setattr(Adapters, "material", SimpleNamespace(read_secret=read_secret))
+    monkeypatch.setattr(Adapters, "material", FakeMaterial(Shelf()))
     with closing(Adapters(fake.lab, "embedded", Owner("", ""))) as adapters:
         assert not local_secrets(loaded, None, adapters).secret
         value = tmp_path / secret_path("key")
         value.parent.mkdir(parents=True)
         value.touch()
-        with pytest.raises(ForgeError, match="cannot read secret key"):
+        with pytest.raises(ForgeError, match="secret key"):
             local_secrets(loaded, None, adapters)
 
 
