@@ -7,9 +7,9 @@ failure and reports what is left.
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -33,6 +33,7 @@ from forge.app.retention import (
 )
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.secrets import captured_secrets
+from forge.app.services import existing as existing_services
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError, UsageError
 from forge.host.files import LabFiles
@@ -57,6 +58,17 @@ _OPENS_DATA = ("secret", "authority")
 """The kinds that stay with a kept volume: its database may need the generated password."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Removal:
+    """How one command removes resources."""
+
+    listener: RunListener
+    cancel: Cancel
+    parallel: int
+    factories: RuntimeFactories
+    grace_s: float | None = None
+
+
 def down(
     lab: Lab,
     listener: RunListener,
@@ -66,9 +78,11 @@ def down(
     dry_run: bool = False,
     request: RunOptions = DEFAULTS,
     retention: Retention = AS_DECLARED,
+    grace_s: float | None = None,
 ) -> tuple[Plan, RunOutcome] | None:
     """Remove the lab's resources and then its state. Returns None if there is no state.
 
+    *grace_s* replaces each service's own grace period.
     Raises ForgeError before any change if the state is damaged or the engine is unreachable.
     """
     lab = replace(lab, is_going_down=True)
@@ -106,7 +120,7 @@ def down(
         past_runs.remember(lab.root, completed_services(observed, present))
         for one_off in _one_offs(state, factories):  # first, because they hold the network and the volumes
             delete.one_off(one_off, state.owner, factories.host(state.runtime), DeletionPolicy(DOWN))
-        outcome = _run(lab, state, plan, observed, listener, cancel, parallel, factories)
+        outcome = _run(lab, state, plan, observed, _Removal(listener, cancel, parallel, factories, grace_s))
         if outcome.is_complete and state.runtime:
             remember_kept(lab, state, plan, observed, retention)
         return plan, outcome
@@ -156,7 +170,11 @@ def plan_cluster_deletion(
     if name not in clusters:
         hint = f"available clusters: {', '.join(clusters) or 'none'}"
         raise UsageError("FG0784", f"this lab has no cluster called {name!r}", hint=hint, changed=False)
-    return _plan(lab, state, request.factories(lab, state.owner), name)
+
+    def is_part(key: Key) -> bool:
+        return key.cluster == name or key == Key("cluster", name)
+
+    return _plan(lab, state, request.factories(lab, state.owner), is_part)
 
 
 def delete_cluster(
@@ -171,30 +189,70 @@ def delete_cluster(
         journal = Journal(lab.store, lab.state(), now)
         factories = request.factories(lab, journal.state.owner)
         journal.activity.begin(f"cluster delete {name}", len(plan.actions))
-        deletions = DeletionPolicy(CLUSTER_DELETE)
-        outcome = _remove(
-            lab, journal, plan, observed, deletions, listener, cancel, request.parallel, factories
-        )
+        how = _Removal(listener, cancel, request.parallel, factories)
+        outcome = _remove(lab, journal, plan, observed, DeletionPolicy(CLUSTER_DELETE), how)
         if plan.is_empty:  # already deleted outside Forge
             journal.remove_record(Key("cluster", name))
         return plan, outcome
+
+
+def remove_services(
+    lab: Lab,
+    names: Sequence[str],
+    listener: RunListener,
+    cancel: Cancel,
+    *,
+    parallel: int = 8,
+    dry_run: bool = False,
+    grace_s: float | None = None,
+) -> tuple[Plan, RunOutcome] | None:
+    """`down SERVICE`: remove services with their anonymous volumes. Returns None if there is no state.
+
+    Raises UsageError FG0408 for a name that neither the lab nor forge.yaml has.
+    """
+    state = lab.store.read()
+    if state is None:
+        return None
+    selected = existing_services(lab, names)
+    for name in selected:
+        if Key("service", name) not in state.resources:
+            hint = "`praxis-forge status` lists the services"
+            raise UsageError("FG0408", f"this lab has no service called {name!r}", hint=hint, changed=False)
+
+    def is_part(key: Key) -> bool:
+        if key.kind == "volume" and not is_named_volume(key):
+            return key.name.partition("/")[0] in selected
+        return key.kind == "service" and key.name in selected
+
+    factories = DEFAULTS.factories(lab, state.owner)
+    if dry_run:
+        plan, _ = _plan(lab, state, factories, is_part)
+        listener.plan(plan)
+        return plan, RunOutcome((), {}, {}, {})
+    with lab.locked(state.owner.environment, "praxis-forge down", listener.note, cancel.is_set):
+        journal = Journal(lab.store, lab.state(), now)
+        plan, observed = _plan(lab, journal.state, factories, is_part)
+        listener.plan(plan)
+        present = {key: record for key, record in journal.state.resources.items() if key in observed}
+        past_runs.remember(lab.root, completed_services(observed, present))
+        journal.activity.begin(f"down {' '.join(selected)}", len(plan.actions))
+        how = _Removal(listener, cancel, parallel, factories, grace_s)
+        return plan, _remove(lab, journal, plan, observed, DeletionPolicy(DOWN), how)
 
 
 def _plan(
     lab: Lab,
     state: State,
     factories: RuntimeFactories,
-    cluster: str | None = None,
+    is_part: Callable[[Key], bool] = lambda _: True,
     retention: Retention = AS_DECLARED,
 ) -> tuple[Plan, dict[Key, Observed]]:
-    """Plan the removal of the lab, or of one cluster, from what exists now. Also returns what it observed."""
+    """Plan the removal of the lab, or of a part, from what exists now. Also returns what it observed."""
     name = state.owner.environment
     if not state.runtime:
         return Plan(name, "", ()), {}
     live = _observed_state(state, factories)
-    observed = observe_lab(live, {}, {})
-    if cluster is not None:
-        observed = {k: o for k, o in observed.items() if k.cluster == cluster or k == Key("cluster", cluster)}
+    observed = {key: one for key, one in observe_lab(live, {}, {}).items() if is_part(key)}
 
     spared = spared_volumes(lab, state, observed, retention)
     for key in filter(is_named_volume, observed):
@@ -250,11 +308,9 @@ def _run(
     state: State,
     plan: Plan,
     observed: dict[Key, Observed],
-    listener: RunListener,
-    cancel: Cancel,
-    parallel: int,
-    factories: RuntimeFactories,
+    how: _Removal,
 ) -> RunOutcome:
+    factories = how.factories
     journal = Journal(lab.store, state, now, required=False)
     journal.begin_operation("down", state.runtime, state.allocation)
     deletions = DeletionPolicy(DOWN)
@@ -262,7 +318,7 @@ def _run(
         state_cleanup.delete_state(lab.store, state.kept, has_kept_data=False)
         return RunOutcome((), {}, {}, {})
     journal.activity.begin("down", len(plan.actions))
-    outcome = _remove(lab, journal, plan, observed, deletions, listener, cancel, parallel, factories)
+    outcome = _remove(lab, journal, plan, observed, deletions, how)
     if not outcome.is_complete:
         journal.end_operation("interrupted" if outcome.cancelled else "failed")
         return outcome
@@ -277,25 +333,24 @@ def _run(
     if any(instance.owner == state.owner for instance in left.values()):
         journal.end_operation("failed")
         return replace(outcome, skipped=dict.fromkeys(left, "it reappeared while `down` ran"))
-    unmerge(lab, state.owner, listener.note)
+    unmerge(lab, state.owner, how.listener.note)
     state_cleanup.delete_state(lab.store, state.kept, has_kept_data=bool(plan.kept))
     registry.unregister(state.owner.environment_id)
     return outcome
 
 
-def _remove(  # noqa: PLR0913, PLR0917 - the parts of one run
+def _remove(
     lab: Lab,
     journal: Journal,
     plan: Plan,
     observed: dict[Key, Observed],
     deletions: DeletionPolicy,
-    listener: RunListener,
-    cancel: Cancel,
-    parallel: int,
-    factories: RuntimeFactories,
+    how: _Removal,
 ) -> RunOutcome:
-    host = factories.host(plan.runtime)
-    adapters = factories.adapters(plan.runtime)
+    listener = how.listener
+    cancel = how.cancel
+    host = how.factories.host(plan.runtime)
+    adapters = how.factories.adapters(plan.runtime)
     if journal.state.faults:
         with IMPORT_LOCK:
             from forge.app.faults.inject import restore_foreign_workloads
@@ -308,12 +363,13 @@ def _remove(  # noqa: PLR0913, PLR0917 - the parts of one run
         deletions.admit(plan),
         secrets=partial(captured_secrets, journal.state),
         note=listener.note,
+        grace_s=how.grace_s,
     )
     executor = Executor(tools, journal, {}, observed, cancel, timeout_s=120.0)
     executor.begin(plan.actions, service_dependencies(lab, journal.state, observed))
     on_event = journal.activity.recording(listener.event, is_masked=False)
     work = SchedulerCallbacks(executor.act, lambda *_: None, on_event, time.monotonic)
-    outcome = apply(plan.actions, {}, work, parallel=parallel, cancel=cancel)
+    outcome = apply(plan.actions, {}, work, parallel=how.parallel, cancel=cancel)
     journal.activity.end(outcome)
     return outcome
 

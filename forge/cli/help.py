@@ -25,11 +25,11 @@ _FOR_COMPOSE = {
     "events": "Use `praxis-forge status --watch`.",
     "images": "Use `praxis-forge status --wide`.",
     "volumes": "Use `praxis-forge status --wide`.",
-    "kill": "Use `praxis-forge service stop --grace 0 SERVICE`, or `praxis-forge fault kill SERVICE`.",
+    "kill": "Use `praxis-forge service stop --grace 0 SERVICE`, or `praxis-forge down -t 0` to remove all.",
     "pause": "Use `praxis-forge fault pause SERVICE`, or `praxis-forge suspend`.",
     "unpause": "Use `praxis-forge fault restore SERVICE`, or `praxis-forge resume`.",
     "port": "Use `praxis-forge service port SERVICE PORT`.",
-    "rm": "Use `praxis-forge down`, or `praxis-forge up --replace service/NAME` for a new container.",
+    "rm": "Use `praxis-forge down SERVICE`, or `praxis-forge down` for all.",
     "scale": "Write `scale: ${WEB:-1}` in the Compose file, and run `praxis-forge up --set WEB=3`.",
     "version": "Use `praxis-forge --version`.",
     "wait": "Use `praxis-forge test --service SERVICE`, which exits with that service's code.",
@@ -55,7 +55,20 @@ _FOR_COMPOSE_FLAGS = {
     **dict.fromkeys(("--quiet-pull", "--progress"), "Leave it out, or use --quiet."),
     "--force-rm": "Leave it out.",
     "--rmi": "Use `docker image rm` after `down`.",
+    "--project-directory": "Use --config FOLDER.",
+    "--no-log-prefix": "Use --no-prefix.",
+    "--no-color": "Set NO_COLOR=1.",
+    "--wait-timeout": "Use --timeout.",
 }
+_FOR_FLAGS_OF = {
+    "stop": dict.fromkeys(("-t", "--timeout"), "Use `praxis-forge service stop --grace SECONDS SERVICE`."),
+    "run": {
+        **dict.fromkeys(("-p", "--publish"), "Give the service that port, and use --service-ports."),
+        **dict.fromkeys(("-v", "--volume"), "Give the service that mount, in a further --compose-file."),
+    },
+    "ps": dict.fromkeys(("-q", "--quiet", "--format"), "Use --output json."),
+}
+"""By command, the flags whose meaning depends on it."""
 
 
 @contextmanager
@@ -65,12 +78,9 @@ def _with_advice(ctx: Any) -> Iterator[None]:
         yield
     except Exception as error:
         flag = getattr(error, "option_name", "")
-        if flag in _FOR_COMPOSE_FLAGS:
-            ctx.fail(f"No such option: {flag}. {_FOR_COMPOSE_FLAGS[flag]}")
-        if flag in ("-t", "--timeout") and ctx.invoked_subcommand == "down":
-            ctx.fail(
-                f"No such option: {flag}. First run `praxis-forge service stop --grace SECONDS SERVICE`."
-            )
+        advice = _FOR_FLAGS_OF.get(ctx.invoked_subcommand, {}).get(flag) or _FOR_COMPOSE_FLAGS.get(flag)
+        if advice:
+            ctx.fail(f"No such option: {flag}. {advice}")
         raise
 
 

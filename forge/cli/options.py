@@ -27,7 +27,9 @@ def parse_duration(text: str) -> float:
         raise typer.BadParameter(str(error)) from None
 
 
-def seconds_option(text: str, *, least: float, most: float = math.inf, envvar: str | None = None) -> Any:
+def seconds_option(
+    text: str, *flags: str, least: float, most: float = math.inf, envvar: str | None = None
+) -> Any:
     """Declare a flag that takes a duration, or a bare number of seconds."""
 
     def parse(given: str | float) -> float:
@@ -41,7 +43,7 @@ def seconds_option(text: str, *, least: float, most: float = math.inf, envvar: s
             raise typer.BadParameter(f"write at most {most:g}s")
         return value
 
-    return Option(parser=parse, metavar="DURATION", envvar=envvar, help=text)
+    return Option(*flags, parser=parse, metavar="DURATION", envvar=envvar, help=text)
 
 
 def _check_name(name: str | None) -> str | None:

@@ -81,7 +81,9 @@ def _print_plan(plan: Plan, console: Console, detail: Detail) -> None:
         return
     if detail is Detail.VERBOSE:
         lines = plan_lines(plan, console.out, with_kept=False)
-    elif console.is_quiet or (detail is Detail.BRIEF and not plan.is_empty):
+    elif detail is Detail.BRIEF and plan.is_empty:
+        lines = ("Nothing to do.",)
+    elif console.is_quiet or detail is Detail.BRIEF:
         lines = loss_lines(plan, console.out)
     else:
         lines = changed_lines(plan, console.out)

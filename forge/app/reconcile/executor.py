@@ -48,6 +48,7 @@ class ExecutorContext:
         secrets: Returns the values that must stay out of the output and the state.
         is_live_update: Whether a service's image has changed by a live update.
         note: Prints a warning.
+        grace_s: In place of each service's own grace period.
     """
 
     host: Host
@@ -63,6 +64,7 @@ class ExecutorContext:
     secrets: Callable[[], KnownValues] = KnownValues
     is_live_update: Callable[[Desired], bool] = lambda _: False
     note: Callable[[str], None] = lambda _: None
+    grace_s: float | None = None
 
 
 class Executor:
@@ -150,6 +152,8 @@ class Executor:
     def _remove(self, key: Key, progress: Progress, cancel: Cancel) -> None:
         with self._turn(key):
             self._journal.mark_removing(key)
+            if key in self._ending and self._tools.grace_s is not None:
+                self._host.stop_service(self._observed[key], self._tools.grace_s)
             apply_context = self._with_record(key, self._apply_context(progress, cancel))
             catalog.KINDS[key.kind].remove(self._observed[key], apply_context)
             self._journal.remove_record(key)
@@ -171,6 +175,8 @@ class Executor:
         self._journal.mark_stopped(key)
         if desired is not None and self._tools.is_live_update(desired):
             self._host.stop_service(self._observed[key], STOP_GRACE_S)
+        elif self._tools.grace_s is not None:
+            self._host.stop_service(self._observed[key], self._tools.grace_s)
         else:
             report_forced_end(key, self._host.stop_service(self._observed[key]), self._tools.note)
 

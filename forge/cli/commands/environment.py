@@ -25,6 +25,7 @@ from forge.cli.options import (
     Timeout,
     always_so,
     global_flags,
+    seconds_option,
 )
 from forge.cli.session import read_ahead, session
 
@@ -197,7 +198,12 @@ def _up(
 def down(
     flags: GlobalFlags,
     *,
+    names: Services = None,
     parallel: Parallel = PARALLEL,
+    timeout: Annotated[
+        float | None,
+        seconds_option("Time until SIGKILL. Default: each service's own.", "-t", "--timeout", least=0),
+    ] = None,
     _force: Force = False,
     volumes: Annotated[
         bool,
@@ -214,7 +220,10 @@ def down(
     """Remove the lab, with the volumes that it does not keep.
 
     It keeps volumes with `keep: true`, and a Compose file's named ones. Works without a valid forge.yaml.
+    With services, it removes only those, and their anonymous volumes.
     """
+    if names and volumes:
+        raise typer.BadParameter("--volumes is for the whole lab; leave it out, or the services")
     from forge.app import down as use_case
     from forge.app.retention import Retention
     from forge.cli.progress import Detail
@@ -225,12 +234,13 @@ def down(
         nothing = f"The lab is not up: there is no state in {lab.state_dir}. See `praxis-forge ls`."
         if volumes:
             nothing = "The lab is not up, and no `down` has recorded a kept volume here. Nothing was deleted."
+        remove = partial(use_case.down, lab, retention=retention)
+        if names:
+            remove = partial(use_case.remove_services, lab, names)
         run_plan(
             "down",
             console,
-            lambda listener, cancel: use_case.down(
-                lab, listener, cancel, parallel=parallel, dry_run=flags.dry_run, retention=retention
-            ),
+            partial(remove, parallel=parallel, dry_run=flags.dry_run, grace_s=timeout),
             if_nothing=nothing,
             dry_run=flags.dry_run,
             detail=Detail.VERBOSE if verbose or flags.dry_run else Detail.BRIEF,

@@ -38,6 +38,7 @@ READ = "run --rm --no-deps db cat /data/rows"
 WRITE = "run --rm my_web sh -c 'echo $WHO >>/data/rows; cat /data/rows'"
 COMMANDS = [
     *("up -d", "up -d db", "up -d my_web", "up -d --no-deps my_web", "down", "down -v", "ps"),
+    *("down db", "down -t 0 my_web", "down --timeout 0"),
     *("stop db", "stop my_web", "restart db", "build", "build --no-cache my_web"),
     *(READ, WRITE, f"-f compose.yaml -f ci.yaml {WRITE}", f"--env-file ci.env {WRITE}"),
     "run --rm -T tests",
@@ -92,6 +93,13 @@ def play(lab, lines):
 def test_a_sequence_of_commands_ends_as_under_compose(lab, seed):
     lines = random.Random(seed).sample(COMMANDS, len(COMMANDS) if seed else 6)
     play(lab, [WRITE, *lines, "down", READ, "down", "down -v", READ, "run --rm tests"])
+
+
+@pytest.mark.long
+def test_down_of_one_service_ends_as_under_compose(lab):
+    scratch = "exec -T db ls /scratch"
+    lines = ["up -d", WRITE, "exec -T db touch /scratch/mine", "down my_web", scratch, "down db", "down db"]
+    play(lab, [*lines, "up -d", scratch, READ, "down --timeout 0 db", "down -v"])
 
 
 def volumes(lab):

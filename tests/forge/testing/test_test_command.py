@@ -141,3 +141,25 @@ def test_run_is_a_process_on_the_labs_network_that_holds_no_lock(lab):
         lab("down", "--lock-timeout=0")
         assert run.wait() > 0
     assert processes_left(lab.folder) == {}
+
+
+@pytest.mark.long
+def test_down_of_a_service_spares_the_rest_and_its_timeout_replaces_the_grace_period(lab):
+    deaf = (
+        """    - {name: deaf, command: [sh, -c, "trap '' TERM; exec sleep 9999"], stopGracePeriod: 10m}\n"""
+    )
+    (lab.folder / "forge.yaml").write_text((lab.folder / "forge.yaml").read_text() + deaf)
+
+    def services():
+        return [one["name"] for one in lab.data("service", "list")["services"]]
+
+    lab("up")
+    assert "service/deaf" in lab("down", "--dry-run", "deaf").stdout
+    assert "FG0408" in lab("down", "deaf", "wbe", check=2).stderr
+    assert services() == ["deaf", "seed", "web"]
+    lab("fault", "pause", "deaf")
+    lab("down", "-t", "0", "deaf", "client")
+    assert services() == ["seed", "web"]
+    lab("up")
+    lab("status")
+    lab("down", "--timeout=0")
