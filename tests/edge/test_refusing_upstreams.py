@@ -174,6 +174,9 @@ async def test_a_server_that_refuses_what_it_used_to_accept_is_failing(tmp_path,
                 await office.ask(prompt)
                 await asyncio.sleep(0.5)
             server.answer = lambda _, wire: wire.send(response(status))
+        server.answer = answer
+        await asyncio.sleep(5)
+        assert (await office.ask("repaired")).status == 200
     assert prompts(paid) == ["later"] * 3
 
 
