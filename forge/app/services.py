@@ -114,8 +114,8 @@ def _finished_one_offs(lab: Lab, request: RunOptions) -> set[Key]:
     lifetimes = lab.load().environment.spec.lifetimes
     finished = set()
     for name, live in found.live.items():
-        record = found.state.resources[live.key]
-        if name not in lifetimes or record.has_listened or record.resume:
+        record = found.state.resources.get(live.key)
+        if record is None or name not in lifetimes or record.has_listened or record.resume:
             continue
         if with_exit_judged(live, lifetimes[name], record).detail == EXITED:
             finished.add(live.key)

@@ -98,6 +98,7 @@ class GlobalFlags:
         list[Path] | None,
         Option(
             "--compose-file",
+            metavar="FILE",
             exists=True,
             dir_okay=False,
             help="Compose's -f, in place of the included file. Repeatable.",
@@ -110,6 +111,7 @@ class GlobalFlags:
         list[Path] | None,
         Option(
             "--env-file",
+            metavar="FILE",
             exists=True,
             dir_okay=False,
             help="Compose's --env-file, in place of .env. Repeatable.",

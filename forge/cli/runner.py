@@ -118,8 +118,8 @@ def _print_outcome(
         console.failure(data)
     else:
         for error in outcome.failed.values():
-            if error.changed is False and (outcome.done or len(outcome.failed) > 1):
-                error.changed = None  # true of the action, but it would read as true of the run
+            if error.changed or outcome.done or len(outcome.failed) > 1:
+                error.changed = None  # the last line says what the run as a whole has changed
             console.text_error(error)
         console.progress(console.hint(_resume_hint(verb, outcome)))
     raise Exit(_exit_code(outcome, signal_number))

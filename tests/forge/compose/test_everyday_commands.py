@@ -1,15 +1,18 @@
 """Seeded sequences of everyday commands, under Forge and under Compose: the same codes, servers and data."""
 
+import json
 import random
 import shlex
 import shutil
 import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from tests.forge.kit.compose import BOX, HEAD, DockerLab, write_files
+from tests.forge.kit.praxis_forge import read_until
 from tests.forge.kit.small_registry import registry
 from tests.kit.images import library_files, tar
 from tests.kit.repeats import some_of
@@ -264,3 +267,20 @@ services:
     assert restarts_web("run", "--rm", "proxy", "true")
     write_files(lab.folder, {"app/not-mounted": "1"})
     assert restarts_web(*sweep)
+
+
+@pytest.mark.long
+def test_fifty_services_are_followed_within_the_descriptors_of_macos(lab):
+    script = "until [ -e /signal/go ]; do echo waiting; sleep 5; done; echo went; exec serve"
+    service = {"image": BOX, "command": ["sh", "-c", script], "volumes": ["./signal:/signal:ro"], "scale": 50}
+    write_files(lab.folder, {"compose.yaml": json.dumps({"services": {"web": service}}), "signal/stop": ""})
+    lab("up")
+    argv = ["sh", "-c", 'ulimit -Sn 256; exec timeout 300 "$@"', "sh", sys.executable, "-m", "forge"]
+    with subprocess.Popen(
+        [*argv, "logs", "-f", "--tail=0"], cwd=lab.folder, env=lab.environ, stdout=subprocess.PIPE, text=True
+    ) as follower:
+        read_until(follower.stdout, "waiting")
+        (lab.folder / "signal/go").touch()
+        lines = {read_until(follower.stdout, "went").splitlines()[-1] for _ in range(50)}
+        follower.terminate()
+    assert len(lines) == 50

@@ -123,8 +123,9 @@ def test_a_running_and_edited_lab_has_the_same_rows_and_is_mended_as_the_sweep_s
 
 
 @pytest.mark.long
-def test_status_of_the_healthy_and_the_broken_shop(forge):
+def test_status_of_the_healthy_and_the_broken_shop(forge, docker):
     forge("up", "--wait")
     assert_status(forge, "compose-shop-healthy")
     forge("fault", "kill", "db")
+    docker.run("kill", "compose-shop-cache")
     assert_status(forge, "compose-shop-broken")
