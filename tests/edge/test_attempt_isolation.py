@@ -80,9 +80,15 @@ def own_secret(kind, rank):
 
 
 def unreliable(kind, rng, executed):
+    """A 503 shows that no work was done only from a provider gateway, or a server that had just failed."""
+    last = OK
+
     async def answer(request, wire):
+        nonlocal last
         outcome = rng.choice([OK, OK, ERROR, UNSENT, UNSENT, None])
-        if outcome is not UNSENT or kind != "hop":
+        is_refusal = outcome is UNSENT and (kind == "hop" or last is not OK)
+        last = outcome
+        if not is_refusal:
             executed[request.body] += 1
         if outcome is None:
             wire.reset()
