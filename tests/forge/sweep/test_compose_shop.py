@@ -15,6 +15,7 @@ from tests.forge.kit.praxis_forge import Forge
 from tests.forge.kit.server_images import nginx_image, postgres_image, redis_image
 from tests.forge.kit.sweeps import outcome_by_hand
 from tests.kit import praxis_image, wheelhouse
+from tests.kit.eventually import eventually
 from tests.kit.guides import blocks
 from tests.kit.repeats import some_of
 
@@ -119,7 +120,8 @@ def test_a_running_and_edited_lab_has_the_same_rows_and_is_mended_as_the_sweep_s
     assert {name: outcome for name, outcome in outcomes.items() if outcome not in SURVIVED} == OUTAGES
     assert "had changed" not in output
     forge(*re.search("To mend it, run `praxis-forge (.*)`", output)[1].split())
-    assert httpx.get("http://127.0.0.1:8080/", trust_env=False).is_success
+    # The application has no health check, so the restart may return before it listens.
+    eventually(lambda: httpx.get("http://127.0.0.1:8080/", trust_env=False), lambda answer: answer.is_success)
 
 
 @pytest.mark.long
