@@ -101,8 +101,8 @@ class SweepResult:
 
     @property
     def late_failures(self) -> list[Interval]:
-        """The intervals after the baseline with failures that no restart explains."""
-        if self.survey.renewal is not Renewal.NONE:
+        """The intervals after the baseline with failures that no restart and no lasting damage explains."""
+        if self.survey.renewal is not Renewal.NONE or self.final_problem:
             return []
         return [interval for interval in self.intervals[1:] if interval.failed]
 

@@ -263,3 +263,10 @@ def test_a_summary_names_what_did_not_run_again_and_how_to_mend_the_lab():
     summary = "".join(summary_lines(result, 4))
     for said in ("run `mend`", "service start seed", "a, b, c and 2 more had changed since web started"):
         assert said in summary
+
+
+@pytest.mark.parametrize(("final_problem", "is_advised"), [("", True), ("status 500", False)])
+def test_a_longer_rest_is_not_advised_for_a_lab_that_stays_broken(final_problem, is_advised):
+    intervals = [Interval("the baseline", 9, 0), Interval("after the last round", 9, 9)]
+    result = SweepResult([], LabSurvey(Renewal.NONE), intervals, final_problem)
+    assert ("raise --rest" in " ".join(findings(result, 5))) == is_advised
