@@ -63,8 +63,8 @@ def test_released_command_lines_parse_the_same() -> None:
         with pytest.MonkeyPatch.context() as patch:
             for variable, value in variables.items():
                 patch.setenv(variable, value)
-            if released is None and name == "up" and argv[:1] == ["a"]:
-                continue  # it takes services now
+            if released is None and name in ("up", "down") and argv[:1] == ["a"]:
+                continue  # they take services now
             if released is None:
                 with pytest.raises(check=lambda error: getattr(error, "exit_code", None) == 2):
                     command.make_context("", list(argv))
