@@ -16,8 +16,10 @@ from pathlib import Path
 from forge import delete
 from forge.app import state_cleanup
 from forge.app.clusters import unmerge
+from forge.app.compose_project import refuse_project_variable
 from forge.app.journal import Journal
 from forge.app.lab import DIRECTORY, NAMED_LABS, Lab, now
+from forge.app.live_services import services_to_remove
 from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.desired import RuntimeFactories, note_remembered_flags
 from forge.app.reconcile.executor import Executor, ExecutorContext
@@ -33,7 +35,6 @@ from forge.app.retention import (
 )
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.secrets import captured_secrets
-from forge.app.services import existing as existing_services
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError, UsageError
 from forge.host.files import LabFiles
@@ -86,6 +87,8 @@ def down(
     Raises ForgeError before any change if the state is damaged or the engine is unreachable.
     """
     lab = replace(lab, is_going_down=True)
+    if retention.deletes_declared:
+        refuse_project_variable(lab)
     state = _state(lab, retention)
     if state is None:
         return None
@@ -213,11 +216,7 @@ def remove_services(
     state = lab.store.read()
     if state is None:
         return None
-    selected = existing_services(lab, names)
-    for name in selected:
-        if Key("service", name) not in state.resources:
-            hint = "`praxis-forge status` lists the services"
-            raise UsageError("FG0408", f"this lab has no service called {name!r}", hint=hint, changed=False)
+    selected = services_to_remove(lab, names, [key.name for key in state.resources if key.kind == "service"])
 
     def is_part(key: Key) -> bool:
         if key.kind == "volume" and not is_named_volume(key):

@@ -142,11 +142,14 @@ class Lab:
     def _relative(self, paths: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(os.path.relpath(path, self.root) for path in paths)
 
-    def save_overrides(self, *, with_compose: bool = False, on_demand: Iterable[str] = ()) -> None:
+    def save_overrides(
+        self, *, with_compose: bool = False, on_demand: Iterable[str] = (), project: str = ""
+    ) -> None:
         """Remember the overrides, and further services of inactive profiles. The caller holds the lock."""
         saved = read_overrides(self.state_dir)
         overrides = self.overrides()
         overrides.on_demand = tuple(sorted({*saved.on_demand, *on_demand}))
+        overrides.project = "" if overrides.compose == NO_FLAGS else project
         if not with_compose:
             overrides.compose = saved.compose
         if overrides != saved:

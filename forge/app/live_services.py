@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 
 from forge.app import lab as labs
 from forge.app.lab import Lab
-from forge.errors import UsageError
+from forge.errors import ForgeError, UsageError
 from forge.plan.interfaces.host import Host
 from forge.plan.values import Observed
 from forge.spec.compose.project import lab_name
@@ -73,3 +74,42 @@ def with_replicas(names: Sequence[str], services: Collection[str]) -> list[str]:
     for name in names:
         found += replicas_of(name, services) or [name]
     return found
+
+
+def with_created_replicas(lab: Lab, names: Sequence[str], created: Collection[str]) -> list[str]:
+    """As `with_replicas`. Only forge.yaml can tell that `db-2` is no replica of a `db` that is absent."""
+    if all(name in created for name in names):
+        return list(names)
+    known = set(created)
+    with suppress(ForgeError):
+        known.update(one.name for one in replace(lab, named=tuple(names)).load().environment.spec.services)
+    found = []
+    for name in names:
+        meant = replicas_of(name, sorted(known)) or [name.removeprefix("service/")]
+        found += [one for one in meant if one in created] or meant
+    return found
+
+
+def services_to_remove(lab: Lab, names: Sequence[str], created: Collection[str]) -> list[str]:
+    """Return the *created* services that *names* select. Raises UsageError FG0408 for an unknown name.
+
+    A removal deletes data, so a number at the end makes a replica only where a Compose file says so.
+    """
+    wanted = [lab_name(name.removeprefix("service/")) for name in names]
+    if all(name in created for name in wanted):
+        return wanted
+    loaded = replace(lab, named=tuple(names)).load()
+    known = {*created, *(service.name for service in loaded.environment.spec.services)}
+    compose_names: set[str] = set()
+    for project in loaded.compose_projects:
+        compose_names.update(map(lab_name, project.services))
+    selected = []
+    for name in wanted:
+        if name in known:
+            selected.append(name)
+        elif name in compose_names:
+            selected += replicas_of(name, sorted(known - compose_names))
+        else:
+            hint = f"available services: {', '.join(sorted(created)) or 'none'}"
+            raise UsageError("FG0408", f"this lab has no service called {name!r}", hint=hint, changed=False)
+    return [name for name in selected if name in created]

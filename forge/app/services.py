@@ -9,7 +9,13 @@ from dataclasses import dataclass, replace
 from forge.app import lab as labs
 from forge.app.journal import Journal
 from forge.app.lab import Lab, now
-from forge.app.live_services import LiveServices, observe_services, select_services, with_replicas
+from forge.app.live_services import (
+    LiveServices,
+    observe_services,
+    select_services,
+    with_created_replicas,
+    with_replicas,
+)
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.shutdown import Shutdown, service_dependencies
 from forge.app.up import plan, up
@@ -61,7 +67,8 @@ def stop(
         found,
         journal,
     ):
-        selected = {live.key: live for live in select_services(found, with_replicas(names, found.live))}
+        meant = with_created_replicas(lab, names, found.live)
+        selected = {live.key: live for live in select_services(found, meant)}
 
         def stop_one(key: Key) -> None:
             journal.mark_stopped(key)
@@ -133,7 +140,7 @@ def execute(
 ) -> int:
     """Run a command in a service and return its exit code. One without an image need not be running."""
     found = observe_services(lab, open_host)
-    (instance,) = select_services(found, sorted(with_replicas([name], found.live))[:1])
+    (instance,) = select_services(found, sorted(with_created_replicas(lab, [name], found.live))[:1])
     require_users(found.state.runtime, settings)
     if not _is_ended_process(lab, found, instance):
         _require_running(instance)
@@ -166,7 +173,7 @@ def existing(lab: Lab, names: Sequence[str]) -> list[str]:
     """Leave out the services that forge.yaml has but nothing has started, as Compose's `stop` does."""
     state = lab.store.read()
     created = [key.name for key in state.resources if key.kind == "service"] if state else []
-    names = with_replicas(names, created)
+    names = with_created_replicas(lab, names, created)
     if set(names) <= set(created):
         return list(names)
     declared = [one.name for one in replace(lab, named=tuple(names)).load().environment.spec.services]

@@ -63,6 +63,7 @@ _FOR_COMPOSE_FLAGS = {
 _FOR_FLAGS_OF = {
     "stop": dict.fromkeys(("-t", "--timeout"), "Use `praxis-forge service stop --grace SECONDS SERVICE`."),
     "run": {
+        **dict.fromkeys(("-d", "--detach"), "Use `praxis-forge up SERVICE`, or your shell's `&`."),
         **dict.fromkeys(("-p", "--publish"), "Give the service that port, and use --service-ports."),
         **dict.fromkeys(("-v", "--volume"), "Give the service that mount, in a further --compose-file."),
     },

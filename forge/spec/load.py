@@ -65,6 +65,11 @@ class Loaded:
         return [document.project for document in self.source.documents.values() if document.project]
 
     @property
+    def compose_name(self) -> str:
+        """The name of the first Compose project, or "" without one."""
+        return next((project.name for project in self.compose_projects), "")
+
+    @property
     def private_inputs(self) -> dict[str, str]:
         """The inputs in use, except those marked `secret: false`."""
         public = {entry.name for entry in self.environment.spec.inputs if entry.secret is False}

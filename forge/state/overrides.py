@@ -24,12 +24,14 @@ class Overrides(BaseModel, defer_build=True):
     Attributes:
         compose: `--compose-file`, `--profile` and `--env-file`.
         on_demand: The services of inactive profiles that a command has started.
+        project: The name of the Compose project that runs, if flags have chosen it.
     """
 
     name: str | None = None
     inputs: dict[str, str] = Field(default_factory=dict, repr=False)
     compose: ComposeRequest = NO_FLAGS
     on_demand: tuple[str, ...] = ()
+    project: str = ""
 
 
 def read_overrides(state_dir: Path) -> Overrides:

@@ -82,6 +82,7 @@ def compose_document(project: Project, texts: Mapping[str, str], main: str, file
         project.folder,
         external_volumes=tuple(volume_name(name, project) for name in external),
         on_demand=tuple(project.on_demand),
+        services=tuple(project.section("services")),
     )
     return Document("".join(texts.values()), root, tuple(problems), variables, identity)
 

@@ -37,12 +37,14 @@ class ProjectIdentity:
         name, folder: As the labels of its own containers say. The folder is that of its first file.
         external_volumes: The lab's names of the volumes that are `external`.
         on_demand: Compose's names of the services of inactive profiles that a command has asked for.
+        services: Compose's names of all its services.
     """
 
     name: str
     folder: str
     external_volumes: tuple[str, ...] = ()
     on_demand: tuple[str, ...] = ()
+    services: tuple[str, ...] = ()
 
 
 class ComposeFailed(Exception):

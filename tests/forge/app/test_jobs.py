@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from forge.app import services
+from forge.app.live_services import services_to_remove
 from forge.app.status import status
 from forge.errors import ForgeError
 from forge.host.system.cpu_waits import cpu_wait_s
@@ -146,6 +147,17 @@ def test_a_replicated_service_restarts_by_its_name(lab):
     lab.up()
     plan, _ = services.restart(lab.lab, ["app"], lab.listener, lab.cancel, lab.request)
     assert {action.change.key.name for action in plan.actions} == {"app-1", "app-2"}
+
+
+def test_a_numbered_service_is_no_replica_of_one_that_is_absent(lab):
+    lab.write(file("name: db, autoStart: false", "name: db-2", "name: postgres-16"))
+    lab.up()
+    assert services.existing(lab.lab, ["db"]) == []
+    with pytest.raises(ForgeError, match="no service called 'db'"):
+        services.stop(lab.lab, ["db"], lab.listener, open_host=lab.open_host)
+    assert services_to_remove(lab.lab, ["db", "service/db-2"], ["db-2", "postgres-16"]) == ["db-2"]
+    with pytest.raises(ForgeError, match="no service called 'postgres'"):
+        services_to_remove(lab.lab, ["postgres"], ["db-2", "postgres-16"])
 
 
 def test_a_set_up_container_may_end_after_its_check(lab):

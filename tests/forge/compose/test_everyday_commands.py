@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -105,6 +106,17 @@ def test_down_of_one_service_ends_as_under_compose(lab):
     play(lab, [*lines, "up -d", scratch, READ, "down --timeout 0 db", "down -v"])
 
 
+@pytest.mark.long
+def test_down_tells_replicas_from_numbered_services(lab):
+    box = {"image": BOX, "command": "serve"}
+    declared = {"web": box | {"scale": 2}, "web-9": box, "db": box, "db-2": box, "etcd-1": box}
+    write_files(lab.folder, {"compose.yaml": json.dumps({"services": declared})})
+    lab("up")
+    lab("down", "etcd", check=2)
+    lab("down", "web", "db")
+    assert under_forge(lab, "down db")[1] == ["db_2", "etcd_1", "web_9"]
+
+
 def volumes(lab):
     return sorted(
         name.partition("_")[2]
@@ -153,9 +165,17 @@ def test_only_up_records_the_files_and_another_project_has_its_own_volumes(lab):
     lab(*shlex.split(WRITE))
     lab("up", "--env-file=ci.env")
     assert "--env-file=ci.env" in lab("status").stderr
-    assert lab("run", "--rm", "--compose-file=other.yaml", "--no-deps", "db", "ls", "/data").stdout == ""
+    read_other = ("--compose-file=other.yaml", "run", "--rm", "--no-deps", "db", "ls", "/data")
+    for refused in (("up",), ("down", "-v"), ("exec", "db", "true"), read_other[1:]):
+        assert "add `--name other`" in lab("--compose-file=other.yaml", *refused, check=2).stderr
     assert lab.is_settled()
+    lab("down")
+    assert lab(*read_other).stdout == ""
+    assert lab(*read_other).stdout == ""
     lab("--compose-file=other.yaml", "down", "-v")
+    in_ci = replace(lab, env={**lab.env, "COMPOSE_PROJECT_NAME": "ci"})
+    assert "FORGE_NAME" in in_ci("down", "-v", check=2).stderr
+    in_ci("down", "-v", "--name=ci")
     assert lab(*shlex.split(WRITE)).stdout == "me\nme\n"
     assert not any("other" in name for name in volumes(lab))
 
