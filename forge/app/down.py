@@ -16,7 +16,7 @@ from pathlib import Path
 from forge import delete
 from forge.app import state_cleanup
 from forge.app.clusters import unmerge
-from forge.app.compose_project import refuse_project_variable
+from forge.app.compose_project import refuse_file_variable, require_same_project, require_services_in_files
 from forge.app.journal import Journal
 from forge.app.lab import DIRECTORY, NAMED_LABS, Lab, now
 from forge.app.live_services import services_to_remove
@@ -31,6 +31,7 @@ from forge.app.retention import (
     remember_kept,
     spared_volumes,
     state_of_kept,
+    volume_projects,
     with_earlier_data,
 )
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
@@ -88,13 +89,15 @@ def down(
     """
     lab = replace(lab, is_going_down=True)
     if retention.deletes_declared:
-        refuse_project_variable(lab)
+        refuse_file_variable(lab)
+        require_same_project(lab)
     state = _state(lab, retention)
     if state is None:
         return None
     factories = request.factories(lab, state.owner)
     if dry_run:
         plan, _ = _plan(lab, _with_all_volumes(lab, state), factories, retention=retention)
+        require_services_in_files(lab, plan)
         for one_off in _one_offs(state, factories):
             listener.note(f"{one_off.key}, which `run` has left, is removed too")
         _announce(lab, state, plan, listener, retention)
@@ -118,14 +121,17 @@ def down(
         thaw(journal, factories)  # undo commands need the lab, and a frozen process cannot shut down
         state = _with_all_volumes(lab, journal.state)
         plan, observed = _plan(lab, state, factories, retention=retention)
+        if retention.older is None:  # `test` removes only what it has created
+            require_services_in_files(lab, plan)
         _announce(lab, state, plan, listener, retention)
         present = {key: record for key, record in state.resources.items() if key in observed}
         past_runs.remember(lab.root, completed_services(observed, present))
         for one_off in _one_offs(state, factories):  # first, because they hold the network and the volumes
             delete.one_off(one_off, state.owner, factories.host(state.runtime), DeletionPolicy(DOWN))
+        projects = volume_projects(lab, observed)  # before the state goes
         outcome = _run(lab, state, plan, observed, _Removal(listener, cancel, parallel, factories, grace_s))
         if outcome.is_complete and state.runtime:
-            remember_kept(lab, state, plan, observed, retention)
+            remember_kept(lab, state, plan, observed, retention, projects)
         return plan, outcome
 
 
@@ -216,6 +222,7 @@ def remove_services(
     state = lab.store.read()
     if state is None:
         return None
+    require_same_project(lab)
     selected = services_to_remove(lab, names, [key.name for key in state.resources if key.kind == "service"])
 
     def is_part(key: Key) -> bool:

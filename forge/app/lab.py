@@ -149,7 +149,13 @@ class Lab:
         saved = read_overrides(self.state_dir)
         overrides = self.overrides()
         overrides.on_demand = tuple(sorted({*saved.on_demand, *on_demand}))
-        overrides.project = "" if overrides.compose == NO_FLAGS else project
+        is_chosen = overrides.compose != NO_FLAGS
+        if not saved.project or (saved.is_project_chosen and not is_chosen):
+            overrides.project = project
+            overrides.is_project_chosen = is_chosen
+        else:
+            overrides.project = saved.project
+            overrides.is_project_chosen = saved.is_project_chosen
         if not with_compose:
             overrides.compose = saved.compose
         if overrides != saved:

@@ -6,6 +6,7 @@ import os
 from dataclasses import replace
 
 from forge.app import services
+from forge.app.compose_project import require_same_project
 from forge.app.lab import Lab
 from forge.app.reconcile.desired import plan_context
 from forge.app.run_options import RunListener, RunOptions
@@ -35,6 +36,7 @@ def start_needs(
     Without *rebuilds_running*, a running dependency keeps its image, as under Compose: a new container would
     run its entrypoint again, which may reset a database.
     """
+    require_same_project(lab)
     lab = replace(lab, named=(name,))
     request = replace(request, reach=replace(request.reach, with_named=False))
     request = services.only(lab, request, [name])

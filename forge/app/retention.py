@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from forge.plan.data import KEEP, VolumeClaims, is_named_volume
 from forge.plan.values import Key, Observed, Plan, Recorded, RecordPhase
 from forge.state import kept_data
 from forge.state.model import State
+from forge.state.overrides import read_overrides
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,8 +73,26 @@ def _claims(lab: Lab, state: State, observed: Mapping[Key, Observed]) -> VolumeC
     for live in observed.values():
         if live.owner != state.owner:
             other_users |= dict.fromkeys(live.volumes.values(), f"{live.key} of another lab")
+    for volume_id, name in volume_projects(lab, observed).items():
+        if loaded.compose_name and name != loaded.compose_name:
+            other_users[volume_id] = f"the Compose project {name!r}"
     names = {volume.name for volume in declared}
     return VolumeClaims(names, kept_by_file, external, _own_ids(lab, state), other_users)
+
+
+def volume_projects(lab: Lab, observed: Mapping[Key, Observed]) -> dict[str, str]:
+    """Return, by a volume's name, the Compose project as which a lab of this folder first used it."""
+    earlier = kept_data.read(lab.state_dir)
+    running = ""
+    with suppress(ForgeError):  # `down` must work with a damaged file
+        running = read_overrides(lab.state_dir).project
+    projects = {}
+    for key, live in observed.items():
+        is_same_volume = earlier is not None and earlier.made_by.get(live.id) == live.made_by
+        first = earlier.projects.get(live.id) if earlier and is_same_volume else None
+        if is_named_volume(key) and (first or running):
+            projects[live.id] = first or running
+    return projects
 
 
 def _own_ids(lab: Lab, state: State) -> set[str]:
@@ -102,7 +122,12 @@ def with_earlier_data(lab: Lab, state: State) -> State:
 
 
 def remember_kept(
-    lab: Lab, state: State, plan: Plan, observed: Mapping[Key, Observed], retention: Retention
+    lab: Lab,
+    state: State,
+    plan: Plan,
+    observed: Mapping[Key, Observed],
+    retention: Retention,
+    projects: dict[str, str],
 ) -> None:
     own_ids = _own_ids(lab, state)
     names = {}
@@ -123,6 +148,7 @@ def remember_kept(
         names=names,
         made_by=made_by,
         own_ids=own_ids.intersection(made_by.values()),
+        projects={name: project for name, project in projects.items() if name in made_by},
     )
     kept_data.write(lab.state_dir, record)
 

@@ -44,7 +44,7 @@ def session(flags: GlobalFlags, *, search: Collection[str] | None = None) -> Ite
 
     A read-only command passes *search* to fall back on the running lab with resources of those names.
     """
-    from forge.app.compose_project import require_same_project
+    from forge.app.compose_project import has_other_flags, require_same_project
     from forge.app.discovery import discover
     from forge.cli.console import Console
 
@@ -54,7 +54,8 @@ def session(flags: GlobalFlags, *, search: Collection[str] | None = None) -> Ite
         console.lab = selected if search is None else discover(selected, search)
         if console.lab is not selected:
             console.note(f"using the running lab {console.lab.config}")
-        require_same_project(console.lab)
+        if has_other_flags(console.lab):
+            require_same_project(console.lab)
         yield console.lab, console
     except ForgeError as error:
         console.error(error)

@@ -24,7 +24,8 @@ class Overrides(BaseModel, defer_build=True):
     Attributes:
         compose: `--compose-file`, `--profile` and `--env-file`.
         on_demand: The services of inactive profiles that a command has started.
-        project: The name of the Compose project that runs, if flags have chosen it.
+        project: The name of the Compose project as which the lab came up.
+        is_project_chosen: Flags chose that project, so a command without them switches to the usual one.
     """
 
     name: str | None = None
@@ -32,6 +33,7 @@ class Overrides(BaseModel, defer_build=True):
     compose: ComposeRequest = NO_FLAGS
     on_demand: tuple[str, ...] = ()
     project: str = ""
+    is_project_chosen: bool = False
 
 
 def read_overrides(state_dir: Path) -> Overrides:

@@ -117,6 +117,28 @@ def test_down_tells_replicas_from_numbered_services(lab):
     assert under_forge(lab, "down db")[1] == ["db_2", "etcd_1", "web_9"]
 
 
+@pytest.mark.long
+def test_a_command_for_another_project_or_other_files_deletes_nothing(lab):
+    write_files(lab.folder, FILES | {"test.yaml": f"services: {{testdb: {{image: '{BOX}'}}}}"})
+    in_ci = replace(lab, env={**lab.env, "COMPOSE_PROJECT_NAME": "ci"})
+    lab(*shlex.split(WRITE))
+    in_ci("up", "db")
+    for line in ("down -v", "down db", READ):
+        assert "add `--name ci`" in in_ci(*shlex.split(line), check=2).stderr
+    assert "volume/db/scratch" in lab("down", "--compose-file=test.yaml", check=2).stderr
+    with_file = replace(lab, env={**lab.env, "COMPOSE_FILE": "test.yaml"})
+    assert "COMPOSE_FILE" in with_file("down", "-v", check=2).stderr
+    lab("down", "--compose-file=compose.yaml")
+    for _ in range(2):
+        in_ci("up", "db")
+        assert f"the Compose project '{lab.folder.name}' uses it" in in_ci("down", "-v").stderr
+    assert lab(*shlex.split(READ)).stdout == "me\n"
+    lab("down", "-v")
+    in_ci("up", "db")
+    in_ci("down", "-v")
+    assert volumes(lab) == []
+
+
 def volumes(lab):
     return sorted(
         name.partition("_")[2]
@@ -173,9 +195,6 @@ def test_only_up_records_the_files_and_another_project_has_its_own_volumes(lab):
     assert lab(*read_other).stdout == ""
     assert lab(*read_other).stdout == ""
     lab("--compose-file=other.yaml", "down", "-v")
-    in_ci = replace(lab, env={**lab.env, "COMPOSE_PROJECT_NAME": "ci"})
-    assert "FORGE_NAME" in in_ci("down", "-v", check=2).stderr
-    in_ci("down", "-v", "--name=ci")
     assert lab(*shlex.split(WRITE)).stdout == "me\nme\n"
     assert not any("other" in name for name in volumes(lab))
 
