@@ -1,7 +1,6 @@
-"""Keep a command that is meant for another Compose project away from this lab's containers and data.
+"""Find out which Compose project a lab is up as, and which one a command means.
 
-Under Compose, another project name means other containers and volumes. Here that takes `--name`. So a lab
-records the name under which it came up, and commands compare it with the one that Compose reports now.
+`forge.plan.compose_project` refuses the command if they differ.
 """
 
 from __future__ import annotations
@@ -11,10 +10,9 @@ from dataclasses import replace
 
 from forge.app.lab import Lab
 from forge.errors import UsageError
-from forge.plan.data import is_named_volume
+from forge.plan.compose_project import require_declared_owners, require_project
 from forge.plan.values import Plan
 from forge.spec.compose.choice import NO_FLAGS
-from forge.spec.compose.project import lab_name
 from forge.state.overrides import read_overrides
 
 
@@ -27,40 +25,38 @@ def has_other_flags(lab: Lab) -> bool:
 
 def require_same_project(lab: Lab) -> None:
     """Raise UsageError FG0405 if the lab is up as another Compose project than the command means."""
-    state = replace(lab, is_going_down=True).store.read()  # a moved folder is for the command to judge
-    if state is None or not state.resources:
+    refuse_project_variable(lab)
+    if not _is_up(lab):
         return
     running = read_overrides(lab.state_dir).project
     if not running and has_other_flags(lab):  # an earlier release brought it up
         running = replace(lab, options=replace(lab.options, compose=NO_FLAGS)).load().compose_name
-    wanted = lab.load().compose_name if running else ""
-    if wanted and wanted != running:
-        raise UsageError(
-            "FG0405",
-            f"this lab is up as the Compose project {running!r}, and this command means {wanted!r}",
-            why="the two would share containers and anonymous volumes",
-            hint=f"add `--name {lab_name(wanted)}` for a second lab, or run a plain `down` first",
-            changed=False,
-        )
+    if running:
+        require_project(running, lab.load().compose_name, "run a plain `down` first")
+
+
+def refuse_project_variable(lab: Lab) -> None:
+    """Raise UsageError FG0405 if the shell's COMPOSE_PROJECT_NAME names another project than the lab's.
+
+    It reads no Compose file, so `up` and `down` still work after an edit of the project's name.
+    `--name` wins over the variable, as Compose's `-p` does.
+    """
+    wanted = os.environ.get("COMPOSE_PROJECT_NAME")
+    if wanted and not lab.options.name and _is_up(lab):
+        require_project(read_overrides(lab.state_dir).project, wanted, "unset COMPOSE_PROJECT_NAME")
+
+
+def _is_up(lab: Lab) -> bool:
+    state = replace(lab, is_going_down=True).store.read()  # a moved folder is for the command to judge
+    return state is not None and bool(state.resources)
 
 
 def require_services_in_files(lab: Lab, plan: Plan) -> None:
     """Raise UsageError FG0405 if `down` would delete the data of a service that the chosen files lack."""
-    if not has_other_flags(lab):
-        return
-    with_on_demand = replace(lab, is_going_down=False)
-    declared = {service.name for service in with_on_demand.load().environment.spec.services}
-    for action in plan.actions:
-        key = action.change.key
-        service = key.name.partition("/")[0]
-        if key.kind == "volume" and not is_named_volume(key) and service not in declared:
-            raise UsageError(
-                "FG0405",
-                f"the chosen files and profiles lack the service {service!r}",
-                why=f"`down` removes the whole lab, and would delete {key}",
-                hint="use `down SERVICE`, or leave out the files and profiles to remove everything",
-                changed=False,
-            )
+    if has_other_flags(lab):
+        with_on_demand = replace(lab, is_going_down=False)
+        declared = {service.name for service in with_on_demand.load().environment.spec.services}
+        require_declared_owners((action.change.key for action in plan.actions), declared)
 
 
 def refuse_file_variable(lab: Lab) -> None:

@@ -16,7 +16,12 @@ from pathlib import Path
 from forge import delete
 from forge.app import state_cleanup
 from forge.app.clusters import unmerge
-from forge.app.compose_project import refuse_file_variable, require_same_project, require_services_in_files
+from forge.app.compose_project import (
+    refuse_file_variable,
+    refuse_project_variable,
+    require_same_project,
+    require_services_in_files,
+)
 from forge.app.journal import Journal
 from forge.app.lab import DIRECTORY, NAMED_LABS, Lab, now
 from forge.app.live_services import services_to_remove
@@ -88,6 +93,7 @@ def down(
     Raises ForgeError before any change if the state is damaged or the engine is unreachable.
     """
     lab = replace(lab, is_going_down=True)
+    refuse_project_variable(lab)
     if retention.deletes_declared:
         refuse_file_variable(lab)
         require_same_project(lab)

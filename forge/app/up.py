@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from forge.app import lab as labs
+from forge.app.compose_project import refuse_project_variable
 from forge.app.faults.ending import restore_fault
 from forge.app.journal import Journal
 from forge.app.lab import Lab
@@ -20,7 +21,7 @@ from forge.app.reconcile.subnet import with_reserved_subnet
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.user_folders import folder_in_use
 from forge.errors import ForgeError, Unhealthy
-from forge.plan.deletion_policy import UP, DeletionPolicy
+from forge.plan.deletion_policy import TEST, UP, UP_SERVICES, DeletionPolicy
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import RunOutcome
 from forge.plan.runtimes import traits_of
@@ -105,6 +106,8 @@ def up(
     Raises ForgeError only before the first change, such as FG0874 if that command may not delete the data
     that the plan names. Failed actions are in the outcome. A cancelled run saves its state.
     """
+    if command in (UP, UP_SERVICES, TEST):
+        refuse_project_variable(lab)
     if request.only and command == UP:
         command = "a partial up"
     name = _lock_name(lab)

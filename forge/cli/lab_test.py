@@ -26,7 +26,7 @@ from forge.cli.session import exit_code
 from forge.cli.signals import SignalCancel, cancel_on_signal
 from forge.errors import ForgeError
 from forge.host import foreground
-from forge.plan.deletion_policy import UP
+from forge.plan.deletion_policy import TEST, UP
 from forge.plan.one_offs import OneOff
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Plan
@@ -90,7 +90,7 @@ class LabTest:
         def bring_up(listener: RunListener, stop: SignalCancel) -> tuple[Plan, RunOutcome]:
             if isinstance(self.command, OneOff):
                 return one_offs.start_needs(self.lab, self.command.service, listener, stop, options, "test")
-            return up(self.lab, listener, stop, options, "test" if keep_data else UP)
+            return up(self.lab, listener, stop, options, TEST if keep_data else UP)
 
         run_plan("up", self.console, bring_up, cancel=cancel, detail=Detail.BEFORE_COMMAND)
 

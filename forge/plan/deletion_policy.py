@@ -16,6 +16,7 @@ from forge.plan.values import Change, Key, Plan
 UP: Final = "up"
 UP_SERVICES: Final = "up SERVICE"
 SAVE: Final = "up --watch"
+TEST: Final = "test"
 DOWN: Final = "down"
 CLUSTER_DELETE: Final = "cluster delete"
 POWER_LOSS: Final = "fault power-loss"

@@ -122,8 +122,7 @@ def test_a_command_for_another_project_or_other_files_deletes_nothing(lab):
     write_files(lab.folder, FILES | {"test.yaml": f"services: {{testdb: {{image: '{BOX}'}}}}"})
     in_ci = replace(lab, env={**lab.env, "COMPOSE_PROJECT_NAME": "ci"})
     lab(*shlex.split(WRITE))
-    in_ci("up", "db")
-    for line in ("down -v", "down db", READ):
+    for line in ("up db", "test -- true", "down", "down -v", "down db", READ):
         assert "add `--name ci`" in in_ci(*shlex.split(line), check=2).stderr
     assert "volume/db/scratch" in lab("down", "--compose-file=test.yaml", check=2).stderr
     with_file = replace(lab, env={**lab.env, "COMPOSE_FILE": "test.yaml"})

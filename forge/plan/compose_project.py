@@ -1,0 +1,40 @@
+"""Refuse a command that is meant for another Compose project than the lab's.
+
+Under Compose, another project name means other containers and volumes. Here that takes `--name`. So a lab
+records the name under which it came up, and commands compare it with the one that they mean.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+
+from forge.errors import UsageError
+from forge.plan.data import is_named_volume
+from forge.plan.values import Key
+from forge.spec.compose.project import lab_name
+
+
+def require_project(running: str, wanted: str, other_way: str) -> None:
+    """Raise UsageError FG0405 if both names are known and differ. *other_way* ends the hint."""
+    if running and wanted and wanted != running:
+        raise UsageError(
+            "FG0405",
+            f"this lab is up as the Compose project {running!r}, and this command means {wanted!r}",
+            why="the two would share containers and anonymous volumes",
+            hint=f"add `--name {lab_name(wanted)}` for a second lab, or {other_way}",
+            changed=False,
+        )
+
+
+def require_declared_owners(removed: Iterable[Key], declared: Collection[str]) -> None:
+    """Raise UsageError FG0405 if an anonymous volume in *removed* belongs to no *declared* service."""
+    for key in removed:
+        service = key.name.partition("/")[0]
+        if key.kind == "volume" and not is_named_volume(key) and service not in declared:
+            raise UsageError(
+                "FG0405",
+                f"the chosen files and profiles lack the service {service!r}",
+                why=f"`down` removes the whole lab, and would delete {key}",
+                hint="use `down SERVICE`, or leave out the files and profiles to remove everything",
+                changed=False,
+            )
