@@ -13,6 +13,7 @@ from forge.app.lab import Lab
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
 from forge.app.reconcile.held_ports import held_ports
 from forge.app.run_options import RunOptions
+from forge.app.runtime_choice import choose_runtime
 from forge.errors import ForgeError, ToolMissing
 from forge.host.clusters.kind.preflight import missing_node_images
 from forge.host.embedded.link_tables import why_services_cannot_link
@@ -64,7 +65,7 @@ def doctor(
             desired_state, _ = load_desired_state(lab, state, factories, note)
         except ForgeError as raised:
             error = raised
-    runtime = desired_state.runtime if desired_state else labs.choose_runtime(lab, None, state, note)
+    runtime = desired_state.runtime if desired_state else choose_runtime(lab, None, state, note)
     host = factories.host(runtime)
     facts = _facts(lab, host, desired_state)
     if facts.engine and desired_state:

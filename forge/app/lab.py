@@ -1,4 +1,4 @@
-"""Locate a lab's file and state, and choose its runtime.
+"""Locate a lab's file and state, and open its runtime.
 
 A valid forge.yaml is not required: `down`, `logs` and `stop` work from the state alone.
 """
@@ -15,10 +15,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from forge.app.own_file import require_own_file
-from forge.errors import OperationFailed, ToolMissing, UsageError
+from forge.errors import ToolMissing, UsageError
 from forge.host.files import LabFiles
 from forge.plan.interfaces.host import Host
-from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Key
 from forge.spec.compose.choice import NO_FLAGS, ComposeChoice, as_arguments
 from forge.spec.compose.project import ComposeRequest, Project
@@ -34,7 +33,6 @@ from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
     from forge.spec.load import Loaded
-    from forge.spec.model import EnvironmentSpec
 
 FILE = "forge.yaml"
 DIRECTORY = ".forge"
@@ -299,87 +297,6 @@ def _nearest_config(cwd: Path) -> Path:
         if _holds_a_lab(folder):
             return folder / FILE
     return cwd / FILE
-
-
-def choose_runtime(
-    lab: Lab,
-    spec: EnvironmentSpec | None,
-    state: State | None,
-    note: Callable[[str], None],
-    pull: Cancel | None = None,
-) -> str:
-    """Choose the runtime from the flag, the file, the state or auto-detection, in that order.
-
-    *spec* is None if the file is unreadable. *pull* lets `auto` pull node images, and cancels the pull.
-    Raises UsageError FG0403 if the lab is up on another runtime, and FG0128 if an engine cannot run it.
-    """
-    asked = lab.options.runtime or (spec.runtime.provider if spec is not None else "auto")
-    current = state.runtime if state is not None and state.resources else ""
-    runtime = current if asked == "auto" else asked
-    if spec is not None and spec.imageless and runtime not in ("", "embedded"):
-        other_way = "use --runtime embedded" if current != runtime else "run `praxis-forge down` first"
-        raise UsageError(
-            "FG0128",
-            f"the {runtime} runtime cannot run {', '.join(spec.imageless)}",
-            why="a service without an image is a process on this machine, which needs the embedded runtime",
-            hint=f"give each service an image, or {other_way}",
-            changed=False,
-        )
-    if asked == "auto":
-        return current or _detect_runtime(spec, note, pull)
-    if current and asked != current:
-        raise UsageError(
-            "FG0403",
-            f"this lab is up on the {current} runtime, but {asked} was requested",
-            hint=f"run `praxis-forge down` first, or keep {current}",
-            changed=False,
-        )
-    return asked
-
-
-def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], pull: Cancel | None) -> str:
-    """Choose docker unless the engine, kind or a node image is unavailable, and report the reason."""
-    if spec is not None and spec.imageless:
-        note(f"runtime: embedded (service {spec.imageless[0]} has no image)")
-        return "embedded"
-    with IMPORT_LOCK:
-        from forge.host.engine import Engine
-
-    engine = Engine()
-    if not engine.is_reachable():
-        note("runtime: embedded (no container engine is reachable)")
-        return "embedded"
-    if engine.remote_host and engine.own_container:
-        if spec is None or _has_processes(spec):
-            note(
-                "runtime: embedded (Forge is in a container, apart from the engine; --runtime docker uses it)"
-            )
-            return "embedded"
-        note(f"Forge runs in a container, so published ports are at {engine.remote_host}, not 127.0.0.1")
-    elif engine.remote_host:
-        note(f"runtime: embedded (the engine at {engine.endpoint} is remote; --runtime docker uses it)")
-        return "embedded"
-    made = [c for c in spec.clusters if c.driver != "existing"] if spec is not None else []
-    if made:
-        with IMPORT_LOCK:
-            from forge.host.clusters.kind.preflight import missing_node_images, pull_node_image
-
-        try:
-            for image in missing_node_images((c.node_image, c.kind_config) for c in made):
-                if pull is None:
-                    note(f"`up` will pull node image {image}, and use the embedded runtime if that fails")
-                else:
-                    pull_node_image(image, note, pull)
-        except (ToolMissing, OperationFailed) as error:
-            note(f"runtime: embedded (a container engine is reachable, but {error.what}: {error.why})")
-            return "embedded"
-    note("runtime: docker (a container engine is reachable)")
-    return "docker"
-
-
-def _has_processes(spec: EnvironmentSpec) -> bool:
-    """Whether every service has a command for the embedded runtime."""
-    return all(spec.process_of(service) is not None for service in spec.services)
 
 
 def open_host(runtime: str, state_dir: Path) -> Host:

@@ -9,7 +9,8 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 
 from forge import catalog
-from forge.app.lab import Lab, choose_runtime
+from forge.app.lab import Lab
+from forge.app.runtime_choice import choose_runtime
 from forge.errors import UsageError
 from forge.host.system.host_network import udp_port_in_use
 from forge.kinds.service import services_with_address
