@@ -6,6 +6,7 @@ import inspect
 import math
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, get_type_hints
@@ -44,6 +45,20 @@ def seconds_option(
         return value
 
     return Option(*flags, parser=parse, metavar="DURATION", envvar=envvar, help=text)
+
+
+def tail_option(text: str) -> Any:
+    """Declare `--tail`, which takes a number or `all`, as in Compose."""
+
+    def parse(given: str) -> int | None:
+        if given == "all":
+            return None
+        with suppress(ValueError):
+            if int(given) >= 0:
+                return int(given)
+        raise typer.BadParameter("write a number of lines, or all")
+
+    return Option("-n", "--tail", parser=parse, metavar="N", help=text)
 
 
 def _check_name(name: str | None) -> str | None:

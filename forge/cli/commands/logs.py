@@ -12,7 +12,7 @@ import typer
 from typer import Argument, Option
 
 from forge.cli.completion import names_of
-from forge.cli.options import LAB, GlobalFlags, global_flags
+from forge.cli.options import LAB, GlobalFlags, global_flags, tail_option
 from forge.cli.session import session
 
 app = typer.Typer()
@@ -35,10 +35,7 @@ def logs(
     follow: Annotated[
         bool, Option("-f", "--follow", help="Stream new lines, across restarts and new pods.")
     ] = False,
-    tail: Annotated[
-        int | None,
-        Option("-n", "--tail", min=0, metavar="N", help="Show the last N lines of each container."),
-    ] = None,
+    tail: Annotated[int | None, tail_option("Show the last N lines of each container, or `all`.")] = None,
     since: Annotated[
         str | None, Option(metavar="WHEN", help="Show lines newer than 10s, 5m, 2h or 2026-01-31T12:00:00Z.")
     ] = None,

@@ -23,6 +23,7 @@ from forge.cli.options import (
     Timeout,
     global_flags,
     seconds_option,
+    tail_option,
 )
 from forge.cli.session import session
 
@@ -122,9 +123,7 @@ def logs(
         Argument(metavar="NAME", help="Services. Default: all.", autocompletion=names_of("service")),
     ] = None,
     follow: Annotated[bool, Option("-f", "--follow", help="Stream new lines, across restarts.")] = False,
-    tail: Annotated[
-        int | None, Option("-n", "--tail", min=0, metavar="N", help="Show the last N lines of each service.")
-    ] = None,
+    tail: Annotated[int | None, tail_option("Show the last N lines of each service, or `all`.")] = None,
     since: Annotated[
         str | None, Option(metavar="WHEN", help="Show lines newer than 10s, 5m, 2h or 2026-01-31T12:00:00Z.")
     ] = None,

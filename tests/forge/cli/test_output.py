@@ -191,6 +191,7 @@ def _read(descriptor: int) -> bytes:
     ("words", "expected"),
     [
         pytest.param(["--tail", "1"], "one | err\n", id="the last line of each"),
+        pytest.param(["--tail=all", "one"], "one | out\none | err\n", id="all lines"),
         pytest.param(["one", "--no-prefix"], "out\nerr\n", id="without the service"),
         pytest.param(["--since", "1h", "one"], "one | out\none | err\n", id="of the last hour"),
         pytest.param(["--since", "2100-01-01T00:00:00Z"], "", id="of the future"),
