@@ -2,7 +2,8 @@
 
 Each signal must arrive once, because test runners take a second one as "skip the cleanup". A terminal sends
 Ctrl-C to its whole foreground group, so there the command shares Forge's group. Elsewhere it gets a group of
-its own, to which Forge passes every signal on.
+its own, to which Forge passes every signal on. SIGKILL cannot be passed on, so a watchdog shell in that group
+kills it if Forge dies.
 """
 
 from __future__ import annotations
@@ -11,14 +12,15 @@ import os
 import signal
 import subprocess
 import threading
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 
 import psutil
 
 _FROM_KEYS = (signal.SIGINT, signal.SIGQUIT)
 _PASSED = (*_FROM_KEYS, signal.SIGTERM, signal.SIGHUP)
+_WATCHDOG = ("/bin/sh", "-c", "trap '' INT QUIT TERM HUP TTIN TTOU; read _; kill -s KILL 0")
 
 
 def run(
@@ -29,16 +31,16 @@ def run(
     pass_fds: Sequence[int] = (),
 ) -> int:
     """Return the command's exit code, or 128 + N if signal N ended it. Raises OSError."""
-    has_terminal = _is_in_foreground()
     child: subprocess.Popen[bytes] | None = None
+    group: int | None = None
     early: list[int] = []
 
     def pass_on(number: int, _frame: object = None) -> None:
         if child is None:
             early.append(number)
-        elif not has_terminal:
+        elif group is not None:
             with suppress(ProcessLookupError, PermissionError):
-                os.killpg(child.pid, number)
+                os.killpg(group, number)
         elif number not in _FROM_KEYS:
             _signal_in_own_group(child.pid, number)
 
@@ -48,15 +50,26 @@ def run(
             if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
                 before[number] = signal.signal(number, pass_on)
     try:
-        group = None if has_terminal else 0
-        child = subprocess.Popen(argv, env=env, cwd=cwd, pass_fds=pass_fds, process_group=group)
-        for missed in early:
-            child.send_signal(missed)
-        code = child.wait()
+        with nullcontext() if _is_in_foreground() else _watched_group() as group:
+            child = subprocess.Popen(argv, env=env, cwd=cwd, pass_fds=pass_fds, process_group=group)
+            for missed in early:
+                child.send_signal(missed)
+            code = child.wait()
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
     return code if code >= 0 else 128 - code
+
+
+@contextmanager
+def _watched_group() -> Iterator[int]:
+    """Yield a new process group, which is killed only if Forge dies within the block."""
+    pipe, null = subprocess.PIPE, subprocess.DEVNULL
+    with subprocess.Popen(_WATCHDOG, stdin=pipe, stdout=null, stderr=null, process_group=0) as watchdog:
+        try:
+            yield watchdog.pid
+        finally:
+            watchdog.kill()
 
 
 def _is_in_foreground() -> bool:
