@@ -61,6 +61,7 @@ VARIABLES = {
         "FORGE_TESTED_LAB": "Set by `praxis-forge test`, to hand its Compose flags to the command.",
         "FORGE_MIN_UPTIME": "The seconds that a program without a probe must stay up to be ready. Default: 4, plus a service's wait for a CPU.",
         "COMPOSE_FILE": "It selects no file; use `--compose-file`. While it is set, `down -v` refuses to run without that flag.",
+        "COMPOSE_PROJECT_NAME": "It selects no lab; use `--name`. If it names another project than the lab's, `up`, `test`, `run` and `down` refuse to run.",
         "DOCKER_HOST": "The address of the Docker engine.",
         "DOCKER_CONFIG": "The Docker client's configuration, with its plugins and proxies, instead of `~/.docker`.",
         "PWD": "Forge sets it to a Compose file's folder when Compose reads that file.",
