@@ -100,9 +100,7 @@ class LabFiles:
         return data
 
     def digest(self, path: str) -> str:
-        return self._digest(path, self.path(path))
-
-    def _digest(self, path: str, full_path: Path) -> str:
+        full_path = self.path(path)
         try:
             return self._digests.digest(full_path)
         except OSError as error:
@@ -115,26 +113,36 @@ class LabFiles:
         """Only directories are checked against the root: a file that is no link lies where they do.
 
         Sockets, pipes and what this user may not read are left out. A build that needs one says so.
+        Only an attempt shows what may be read: `os.access` ignores capabilities, and errs on network shares.
         """
 
         def walk(inner: str) -> Iterator[tuple[str, str]]:
-            folder = posixpath.join(path, inner)
-            for entry in self._entries(folder):
+            for entry in self._entries(posixpath.join(path, inner)):
                 name = posixpath.join(inner, entry.name)
-                if entry.is_dir(follow_symlinks=False):
-                    if not ignored.excludes_tree(name) and os.access(entry, os.R_OK | os.X_OK):
-                        yield from walk(name)
-                elif is_editor_file(entry.name) or ignored.excludes(name):
+                try:
+                    yield from visit(name, entry)
+                except PermissionError:
                     continue
-                elif entry.is_symlink():
-                    yield name, f"link {Path(entry).readlink()}"
-                elif entry.is_file() and os.access(entry, os.R_OK):
-                    file = Path(entry)
-                    self._on_read(file)
-                    digest = self._digest(posixpath.join(path, name), file)
-                    yield name, digest + EXECUTABLE if _is_executable(entry) else digest
+                except OSError as error:
+                    raise self._unreadable(posixpath.join(path, name), error.strerror or str(error)) from None
 
-        return walk("")
+        def visit(name: str, entry: os.DirEntry[str]) -> Iterator[tuple[str, str]]:
+            if entry.is_dir(follow_symlinks=False):
+                yield from () if ignored.excludes_tree(name) else walk(name)
+            elif is_editor_file(entry.name) or ignored.excludes(name):
+                return
+            elif entry.is_symlink():
+                yield name, f"link {Path(entry).readlink()}"
+            elif entry.is_file():
+                file = Path(entry)
+                self._on_read(file)
+                digest = self._digests.digest(file)
+                yield name, digest + EXECUTABLE if _is_executable(entry) else digest
+
+        try:
+            yield from walk("")
+        except OSError as error:
+            raise self._unreadable(path, error.strerror or str(error)) from None
 
     def _entries(self, path: str) -> list[os.DirEntry[str]]:
         try:
@@ -142,8 +150,6 @@ class LabFiles:
                 return sorted(entries, key=lambda entry: entry.name)
         except (FileNotFoundError, NotADirectoryError):
             return []
-        except OSError as error:
-            raise self._unreadable(path, error.strerror or str(error)) from None
 
     def _unreadable(self, path: str, why: str) -> OperationFailed:
         return OperationFailed(

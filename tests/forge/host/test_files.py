@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import os
 import stat
+import subprocess
+import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -117,3 +120,29 @@ def test_removing_leaves_no_empty_folders_of_the_state(files: LabFiles, folder: 
     files.remove(".forge/runtime/east/deep/config")
     files.remove("own.yaml")
     assert list(folder.iterdir()) == []
+
+
+_LIST_AS_A_USER = """
+import os, pathlib, sys
+from forge.host.files import LabFiles
+from forge.plan.ignore import DockerIgnore
+if os.getuid() == 0:
+    os.setresuid(1, 1, 1)
+folder = pathlib.Path(sys.argv[1])
+print(*[name for name, _ in LabFiles(folder, folder / ".forge").tree(".", DockerIgnore())])
+"""
+
+
+def test_a_tree_has_exactly_the_files_that_can_be_read() -> None:
+    with tempfile.TemporaryDirectory() as name:  # another user cannot reach tmp_path
+        folder = Path(name)
+        for path in ("closed/a", "open/b", "open/secret", "unsearchable/c", "z"):
+            (folder / path).parent.mkdir(exist_ok=True)
+            (folder / path).touch()
+            (folder / path).chmod(0o644)
+        modes = {".": 0o755, "open": 0o755, "closed": 0, "open/secret": 0, "unsearchable": 0o444}
+        for path, mode in modes.items():
+            (folder / path).chmod(mode)
+        os.mkfifo(folder / "pipe")
+        listed = subprocess.check_output([sys.executable, "-c", _LIST_AS_A_USER, name], text=True)
+    assert listed.split() == ["open/b", "z"]
