@@ -27,6 +27,9 @@ _OVERLAP_NS = SECOND
 _SHORTEST_FILE_NS = SECOND // 50
 """No program fills one of the engine's log files sooner."""
 _POLL_S = 0.3
+_FEW_LINES = 100
+_GATHER_S = 0.002
+"""The client writes line by line. Waking for each line would cost more CPU than parsing it."""
 
 
 class LogCursor:
@@ -63,18 +66,14 @@ def read(
     follow: bool = False,
     cancel: Cancel | None = None,
 ) -> Iterator[LogLine]:
-    """Yield existing lines in time order; with *follow*, continue until removal or cancellation."""
+    """Return existing lines in time order; with *follow*, continue until removal or cancellation."""
     log = _ContainerLog(engine, observed, cancel or threading.Event())
     cursor = LogCursor(time.time_ns() if tail == 0 else int((since or 0) * 1e9))
     flags = () if tail is None else (f"--tail={tail}",)
-    backlog = chain.from_iterable(in_time_order(log.fetch(cursor.floor_ns, *flags)))
-    if first := next(backlog, None):
-        if tail:
-            cursor.floor_ns = max(cursor.floor_ns, time_of(first))
-        entries = chain([first], backlog)
-        yield from log.with_runs(cursor.advance(entries) if follow else entries)
+    backlog = in_time_order(log.fetch(cursor.floor_ns, *flags))
     if follow:
-        yield from log.follow(cursor)
+        return log.follow_after(chain.from_iterable(backlog), cursor, is_tail=bool(tail))
+    return chain.from_iterable(log.stored(backlog))
 
 
 class _ContainerLog:
@@ -85,7 +84,22 @@ class _ContainerLog:
         self._started_at = (observed.started_at or 0.0) + observed.clock_lead_s
         self._is_behind = False
 
-    def follow(self, cursor: LogCursor) -> Iterator[LogLine]:
+    def stored(self, backlog: Iterable[list[LogEntry]]) -> Iterator[list[LogLine]]:
+        """Yield whole batches, because each generator that a single line passes adds to its cost."""
+        batches = filter(None, backlog)
+        if first := next(batches, None):
+            yield from self._batches_with_runs(chain([first], batches))
+
+    def follow_after(
+        self, backlog: Iterator[LogEntry], cursor: LogCursor, *, is_tail: bool
+    ) -> Iterator[LogLine]:
+        if first := next(backlog, None):
+            if is_tail:
+                cursor.floor_ns = max(cursor.floor_ns, time_of(first))
+            yield from self._with_runs(cursor.advance(chain([first], backlog)))
+        yield from self._follow(cursor)
+
+    def _follow(self, cursor: LogCursor) -> Iterator[LogLine]:
         previous = None
         while not self._cancel.is_set():
             try:
@@ -95,7 +109,7 @@ class _ContainerLog:
                 self._started_at = container.started_at or 0.0
                 current = (container.started_at, container.status)
                 if current != previous or container.status == "running" or self._is_behind:
-                    yield from self.with_runs(self._new_entries(cursor))
+                    yield from self._with_runs(self._new_entries(cursor))
                 previous = current
             except OperationFailed as error:
                 if not error.may_pass:
@@ -146,6 +160,8 @@ class _ContainerLog:
                 for stream, lines in batch:
                     entries += parser.parse(stream, lines)
                 yield entries
+                if len(entries) < _FEW_LINES and "--follow" not in flags:
+                    time.sleep(_GATHER_S)
         error = EngineError(b"".join(parser.client_errors).decode("utf-8", "replace"))
         if not running.code or error.not_found or "marked for removal" in error.message:
             return
@@ -154,11 +170,18 @@ class _ContainerLog:
         if engine.container(self._observed.id) is not None:
             raise errors.operation_failed(f"cannot read the log of {self._observed.key}", error)
 
-    def with_runs(self, entries: Iterable[LogEntry]) -> Iterator[LogLine]:
+    def _with_runs(self, entries: Iterable[LogEntry]) -> Iterator[LogLine]:
+        """As `_batches_with_runs`, but hold no line back."""
+        return chain.from_iterable(self._batches_with_runs([entry] for entry in entries))
+
+    def _batches_with_runs(self, batches: Iterable[list[LogEntry]]) -> Iterator[list[LogLine]]:
         """Tag each line with its run, identified by the container and its last exit before the line."""
         name = self._observed.key.name
         container = self._observed.id[:12]
         exits = [one.at_ns for one in self._engine.exits(self._observed.id)]
         runs = [container, *(f"{container}+{at_ns}" for at_ns in exits)]
-        for time_ns, stream, text in entries:
-            yield LogLine(name, time_ns / 1e9, stream, text, runs[bisect_right(exits, time_ns)])
+        for entries in batches:
+            yield [
+                LogLine(name, time_ns / 1e9, stream, text, runs[bisect_right(exits, time_ns)])
+                for time_ns, stream, text in entries
+            ]
