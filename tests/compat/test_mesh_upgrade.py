@@ -10,11 +10,11 @@ from tests.kit.eventually import becomes
 
 pytestmark = pytest.mark.slow
 
-OLDEST, *BETWEEN, NEWEST = release.COMMITS
+*EARLIER, NEWEST = release.COMMITS
 
 
 @pytest.mark.parametrize(
-    "version", [OLDEST, NEWEST, *(pytest.param(version, marks=pytest.mark.long) for version in BETWEEN)]
+    "version", [NEWEST, *(pytest.param(version, marks=pytest.mark.long) for version in EARLIER)]
 )
 async def test_a_rolling_upgrade(tmp_path, version):
     old = {"PYTHONPATH": str(release.source(version)), "PYTHONSAFEPATH": "1"}

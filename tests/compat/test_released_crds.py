@@ -153,6 +153,7 @@ async def test_a_site_is_maintained_while_no_status_can_be_written(tmp_path):
         await leave(operator)
 
 
+@pytest.mark.long
 @pytest.mark.apiserver
 async def test_the_oldest_and_then_the_newest_crds_on_a_real_api_server(tmp_path_factory):
     if reason := fetch.unsupported():

@@ -30,7 +30,7 @@ from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
 
-IN_CI = ("failover", "boundary", "last_good", "location", "drain", "workload_ingress")
+IN_CI = ("failover", "last_good", "location", "drain", "workload_ingress")
 
 
 @pytest.fixture(scope="module")

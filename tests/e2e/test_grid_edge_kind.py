@@ -68,6 +68,7 @@ def test_forge_probes_load_balancers_that_the_host_cannot_reach(user, docker, ki
     assert probe.is_pending(ingress["ip"], GATEWAY_PORT + 1)
 
 
+@pytest.mark.long
 def test_the_first_lab_guide(user):
     assert user(TOUR).count('"chat.completion"') == 2
     assert skipped_steps(user, "failover") == []

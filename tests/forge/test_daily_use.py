@@ -48,7 +48,7 @@ while True:
 """
 
 
-@pytest.fixture(params=["embedded", pytest.param("docker", marks=pytest.mark.docker)])
+@pytest.fixture(params=["embedded", pytest.param("docker", marks=[pytest.mark.docker, pytest.mark.long])])
 def forge(request, tmp_path):
     env = {"FORGE_RUNTIME": request.param, "XDG_STATE_HOME": str(tmp_path / "xdg")}
     if request.param == "docker":

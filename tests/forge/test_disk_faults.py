@@ -49,7 +49,6 @@ WRITE_SYNCED = "f = os.open('synced', os.O_CREAT | os.O_WRONLY); os.write(f, b'o
 GROW = "open('more', 'ab', 0).write(bytes(4096))"
 
 ON_EMBEDDED = pytest.param("embedded", marks=[pytest.mark.slow, needs_loop_devices])
-ON_DOCKER = pytest.param("docker", marks=[pytest.mark.docker, needs_loop_devices])
 ON_ENGINES_LONG = [
     pytest.param(name, marks=[pytest.mark.docker, pytest.mark.long, needs_loop_devices])
     for name in ("docker", "podman")
@@ -103,7 +102,7 @@ def attached_images():
     return {Path(name).stat().st_rdev: inode for name, inode in map(str.split, listed.splitlines())}
 
 
-@pytest.mark.parametrize("forge", [ON_EMBEDDED, ON_DOCKER, ON_ENGINES_LONG[1]], indirect=True)
+@pytest.mark.parametrize("forge", [ON_EMBEDDED, *ON_ENGINES_LONG], indirect=True)
 def test_a_power_loss_keeps_exactly_what_was_synced(forge, tmp_path):
     forge("up")
     unsynced = "os.pwrite(f, b'new', 0); os.rename('synced', 'renamed'); open('other', 'wb', 0).write(b'x')"
@@ -273,6 +272,7 @@ def test_it(lab, kind):
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("forge", [ON_EMBEDDED], indirect=True)
 def test_a_fault_on_a_disk_is_evidence_only_if_the_service_wrote_to_it(forge):
     (forge.folder / "test_it.py").write_text(EVIDENCE_TEST)

@@ -76,6 +76,7 @@ def test_up_follows_the_clients_login_and_default_platform(lab, nginx, cache):
     assert lab.shell("cache", "cat /container") == "same"
 
 
+@pytest.mark.long
 def test_a_save_discards_what_an_entrypoint_wrote_and_keeps_the_images_volume(lab, nginx, cache):
     log_in(lab, cache["image"])
     recipe = f"FROM {nginx}\nCOPY --chmod=755 index.html /usr/share/nginx/html/\n"

@@ -152,6 +152,7 @@ def test_a_signal_reloads_a_service_and_its_later_crash_is_reported(lab):
         lab.sees("restarted service/web", "serving mended")
 
 
+@pytest.mark.long
 @pytest.mark.docker
 def test_a_first_start_must_stay_up(lab):
     lab.put("app/src/main.py", "import time; time.sleep(1); import no_such_module")

@@ -122,6 +122,7 @@ class Site:
         return next((each["spendUsd"] for each in status.get("budgetStatus", ())), None)
 
 
+@pytest.mark.long
 async def test_a_budget_holds_through_restarts_and_a_partition(tmp_path: Path) -> None:
     async with (
         backend(USES_100) as models,

@@ -105,6 +105,7 @@ def grid(tmp_path):
         yield grid
 
 
+@pytest.mark.long
 def test_two_sites_answer_through_a_renewal(grid):
     grid.await_answers("east", "west")
     with no_failed_request(*grid.requests("east", "west")):

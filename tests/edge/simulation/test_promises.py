@@ -25,6 +25,7 @@ def test_the_promises_hold_in_every_situation(tmp_path_factory):
     assert set(seen) >= SITUATIONS
 
 
+@pytest.mark.long
 def test_the_promises_hold_in_the_full_form(tmp_path_factory):
     seen = Counter()
     for seed in range(12):

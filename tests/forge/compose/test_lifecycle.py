@@ -78,10 +78,8 @@ class Day:
         return sorted(list(dict.fromkeys(row)) if self.members[row[0]].kind == "job" else row for row in rows)
 
 
-@pytest.mark.parametrize(
-    ("seed", "length"),
-    [(0, 3), *(pytest.param(seed, 6, marks=pytest.mark.long) for seed in some_of(range(1, 31)))],
-)
+@pytest.mark.long
+@pytest.mark.parametrize(("seed", "length"), [(0, 3), *((seed, 6) for seed in some_of(range(1, 31)))])
 def test_a_project_lives_as_it_does_under_compose(lab, seed, length):
     rng = random.Random(seed)
     members = generate(rng)

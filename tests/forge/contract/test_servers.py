@@ -40,6 +40,7 @@ def session(lab):
     return closing(lab.wait_until(lambda: psycopg.connect(host=host, port=port, **settings), within="1m"))
 
 
+@pytest.mark.long
 def test_postgres_sees_the_address_of_its_standby(postgres):
     with session(postgres) as db:
         query = "SELECT host(client_addr) FROM pg_stat_replication"

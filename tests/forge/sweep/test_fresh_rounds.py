@@ -80,6 +80,7 @@ def test_a_sweep_reads_the_files_on_disk_and_names_the_users_folders(tmp_path):
         assert (tmp_path / "mine/rows").read_text() == "200"
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_partition_that_only_spares_the_requests_is_no_evidence(tmp_path):
     def assert_survives(entrance, target):

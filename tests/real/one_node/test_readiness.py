@@ -81,6 +81,7 @@ def test_a_bare_pod_on_an_earlier_build_is_not_called_healthy(kind_workload):
     assert "not judged: it runs an earlier build" in lab.forge("status").stdout
 
 
+@pytest.mark.long
 def test_a_ttl_changes_nothing_about_a_job(kind_workload):
     lab = kind_workload
     write_objects(lab, operands.job("brief", "exit 1", backoffLimit=0, ttlSecondsAfterFinished=0))
