@@ -39,7 +39,7 @@ def kubectl(
     "steps",
     [
         pytest.param(session.ABOUT, id="what the cluster says of itself"),
-        pytest.param(session.OBJECTS, id="objects", marks=pytest.mark.long),
+        pytest.param(session.OBJECTS, id="objects"),
         pytest.param(session.WORKLOADS, id="workloads"),
         pytest.param(session.REFUSED, id="what is refused, and clearly"),
     ],
