@@ -33,10 +33,10 @@ from forge.app.reconcile.suspension import thaw
 from forge.app.retention import (
     AS_DECLARED,
     Retention,
+    remaining_compose_names,
     remember_kept,
     spared_volumes,
     state_of_kept,
-    volume_projects,
     with_earlier_data,
 )
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
@@ -134,10 +134,10 @@ def down(
         past_runs.remember(lab.root, completed_services(observed, present))
         for one_off in _one_offs(state, factories):  # first, because they hold the network and the volumes
             delete.one_off(one_off, state.owner, factories.host(state.runtime), DeletionPolicy(DOWN))
-        projects = volume_projects(lab, observed)  # before the state goes
+        compose_names = remaining_compose_names(lab, observed, retention)  # before the state goes
         outcome = _run(lab, state, plan, observed, _Removal(listener, cancel, parallel, factories, grace_s))
         if outcome.is_complete and state.runtime:
-            remember_kept(lab, state, plan, observed, retention, projects)
+            remember_kept(lab, state, plan, observed, retention, compose_names)
         return plan, outcome
 
 

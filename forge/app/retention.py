@@ -73,26 +73,38 @@ def _claims(lab: Lab, state: State, observed: Mapping[Key, Observed]) -> VolumeC
     for live in observed.values():
         if live.owner != state.owner:
             other_users |= dict.fromkeys(live.volumes.values(), f"{live.key} of another lab")
-    for volume_id, name in volume_projects(lab, observed).items():
-        if loaded.compose_name and name != loaded.compose_name:
-            other_users[volume_id] = f"the Compose project {name!r}"
-    names = {volume.name for volume in declared}
-    return VolumeClaims(names, kept_by_file, external, _own_ids(lab, state), other_users)
+    return VolumeClaims(
+        declared={volume.name for volume in declared},
+        kept_by_file=kept_by_file,
+        external=external,
+        own_ids=_own_ids(lab, state),
+        other_users=other_users,
+        other_names=remaining_compose_names(lab, observed, Retention(deletes_declared=True)),
+    )
 
 
-def volume_projects(lab: Lab, observed: Mapping[Key, Observed]) -> dict[str, str]:
-    """Return, by a volume's name, the Compose project as which a lab of this folder first used it."""
+def remaining_compose_names(
+    lab: Lab, observed: Mapping[Key, Observed], retention: Retention
+) -> dict[str, set[str]]:
+    """Return, by a volume's name, the volumes of Compose whose data it must still hold after this `down`.
+
+    A variable can give a volume another name under Compose, which then has two volumes where the lab has one.
+    `down -v` gives up only the one that its own files and variables name.
+    """
     earlier = kept_data.read(lab.state_dir)
-    running = ""
+    in_this_lab = {}
     with suppress(ForgeError):  # `down` must work with a damaged file
-        running = read_overrides(lab.state_dir).project
-    projects = {}
-    for key, live in observed.items():
-        is_same_volume = earlier is not None and earlier.made_by.get(live.id) == live.made_by
-        first = earlier.projects.get(live.id) if earlier and is_same_volume else None
-        if is_named_volume(key) and (first or running):
-            projects[live.id] = first or running
-    return projects
+        in_this_lab = read_overrides(lab.state_dir).volume_names
+    remaining = {}
+    for key in filter(is_named_volume, observed):
+        live = observed[key]
+        names = set(in_this_lab.get(key.name, ()))
+        if earlier and earlier.made_by.get(live.id) == live.made_by:
+            names.update(earlier.compose_names.get(live.id, ()))
+        if names:
+            remaining[key] = names
+    given_up = lab.load().compose_volume_names if remaining and retention.deletes_declared else {}
+    return {observed[key].id: names - {given_up.get(key.name, "")} for key, names in remaining.items()}
 
 
 def _own_ids(lab: Lab, state: State) -> set[str]:
@@ -127,7 +139,7 @@ def remember_kept(
     plan: Plan,
     observed: Mapping[Key, Observed],
     retention: Retention,
-    projects: dict[str, str],
+    compose_names: dict[str, set[str]],
 ) -> None:
     own_ids = _own_ids(lab, state)
     names = {}
@@ -148,7 +160,7 @@ def remember_kept(
         names=names,
         made_by=made_by,
         own_ids=own_ids.intersection(made_by.values()),
-        projects={name: project for name, project in projects.items() if name in made_by},
+        compose_names={name: held for name, held in compose_names.items() if name in made_by},
     )
     kept_data.write(lab.state_dir, record)
 

@@ -80,6 +80,7 @@ class VolumeClaims:
         external: Those that a Compose file calls `external`.
         own_ids: The ids of this folder's present and earlier labs.
         other_users: Who else uses a volume, by its name on the engine.
+        other_names: The further volumes of Compose whose data a volume holds, by its name on the engine.
     """
 
     declared: Collection[str]
@@ -87,6 +88,7 @@ class VolumeClaims:
     external: Collection[str]
     own_ids: Collection[str]
     other_users: Mapping[str, str]
+    other_names: Mapping[str, Collection[str]]
 
     def why_spared(self, volume: Observed) -> str:
         """Return why a volume stays, or "" if it may go."""
@@ -101,4 +103,6 @@ class VolumeClaims:
             return "nothing shows that a lab of this folder created it"
         if volume.id in self.other_users:
             return f"{self.other_users[volume.id]} uses it too"
+        if others := self.other_names.get(volume.id):
+            return f"it also holds the data of Compose's volume {min(others)!r}"
         return ""

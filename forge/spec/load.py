@@ -70,6 +70,14 @@ class Loaded:
         return next((project.name for project in self.compose_projects), "")
 
     @property
+    def compose_volume_names(self) -> dict[str, str]:
+        """By the lab's name of a volume, the name that Compose would give it on the engine."""
+        names: dict[str, str] = {}
+        for project in self.compose_projects:
+            names.update(project.volume_names)
+        return names
+
+    @property
     def private_inputs(self) -> dict[str, str]:
         """The inputs in use, except those marked `secret: false`."""
         public = {entry.name for entry in self.environment.spec.inputs if entry.secret is False}

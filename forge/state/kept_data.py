@@ -26,7 +26,7 @@ class KeptData(BaseModel, defer_build=True):
         names: By key, the name of each kept volume, secret and authority.
         made_by: By a volume's name, the id of the lab that created it.
         own_ids: Those ids that were labs of this state directory.
-        projects: By a volume's name, the Compose project as which a lab first used it.
+        compose_names: By a volume's name, the volumes of Compose whose data it holds.
     """
 
     root: str
@@ -35,7 +35,7 @@ class KeptData(BaseModel, defer_build=True):
     names: dict[str, str]
     made_by: dict[str, str]
     own_ids: set[str]
-    projects: dict[str, str] = {}
+    compose_names: dict[str, set[str]] = {}
 
 
 def read(state_dir: Path) -> KeptData | None:

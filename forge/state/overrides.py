@@ -26,6 +26,7 @@ class Overrides(BaseModel, defer_build=True):
         on_demand: The services of inactive profiles that a command has started.
         project: The name of the Compose project as which the lab came up.
         is_project_chosen: Flags chose that project, so a command without them switches to the usual one.
+        volume_names: By the lab's name of a volume, each of Compose's names under which the lab has used it.
     """
 
     name: str | None = None
@@ -34,6 +35,7 @@ class Overrides(BaseModel, defer_build=True):
     on_demand: tuple[str, ...] = ()
     project: str = ""
     is_project_chosen: bool = False
+    volume_names: dict[str, set[str]] = Field(default_factory=dict)
 
 
 def read_overrides(state_dir: Path) -> Overrides:

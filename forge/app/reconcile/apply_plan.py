@@ -73,9 +73,9 @@ def apply_plan(  # noqa: PLR0913 - independent options
         on_event = journal.activity.recording(on_event, is_masked=True)
     _register(lab, journal.state.owner, desired_state.runtime)
     lab.save_overrides(
+        desired_state.loaded,
         with_compose=deletions.is_up or deletions.command == SAVE,
         on_demand=_started_on_demand(prepared),
-        project=desired_state.loaded.compose_name,
     )
     adapters = prepared.factories.adapters(desired_state.runtime)
     adapters.files.save_digests()

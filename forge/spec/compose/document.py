@@ -76,15 +76,19 @@ def compose_document(project: Project, texts: Mapping[str, str], main: str, file
     if any(problem.is_error for problem in problems):
         raise ConfigErrors(main, problems)
     root = MapNode(top, {"spec": spec}, {"spec": top})
-    external = [name for name, volume in project.section("volumes").items() if volume.get("external")]
-    identity = ProjectIdentity(
+    return Document("".join(texts.values()), root, tuple(problems), variables, _identity(project))
+
+
+def _identity(project: Project) -> ProjectIdentity:
+    volumes = {volume_name(name, project): volume for name, volume in project.section("volumes").items()}
+    return ProjectIdentity(
         project.model.get("name", ""),
         project.folder,
-        external_volumes=tuple(volume_name(name, project) for name in external),
+        external_volumes=tuple(name for name, volume in volumes.items() if volume.get("external")),
         on_demand=tuple(project.on_demand),
         services=tuple(project.section("services")),
+        volume_names={name: volume.get("name", "") for name, volume in volumes.items()},
     )
-    return Document("".join(texts.values()), root, tuple(problems), variables, identity)
 
 
 def _is_hidden(name: str, value: str) -> bool:

@@ -38,6 +38,7 @@ class ProjectIdentity:
         external_volumes: The lab's names of the volumes that are `external`.
         on_demand: Compose's names of the services of inactive profiles that a command has asked for.
         services: Compose's names of all its services.
+        volume_names: By the lab's name of a volume, the name that Compose would give it on the engine.
     """
 
     name: str
@@ -45,6 +46,7 @@ class ProjectIdentity:
     external_volumes: tuple[str, ...] = ()
     on_demand: tuple[str, ...] = ()
     services: tuple[str, ...] = ()
+    volume_names: Mapping[str, str] = field(default_factory=dict)
 
 
 class ComposeFailed(Exception):

@@ -103,3 +103,40 @@ def test_only_an_anonymous_volume_needs_its_service_in_the_chosen_files():
     )
     with pytest.raises(UsageError, match="lack the service 'web'"):
         require_declared_owners([Key("volume", "web/scratch")], {"db"})
+
+
+_WITH_VOLUME = """#!/bin/sh
+cat <<END
+{"name": "shop", "volumes": {"data": {"name": "${STAGE}_data"}},
+ "services": {"db": {"image": "app:1", "volumes": [{"type": "volume", "source": "data", "target": "/data"}]}}}
+END
+"""
+
+
+@pytest.mark.parametrize(
+    ("history", "spared_for"),
+    [
+        ("dev up, dev down -v", None),
+        ("dev up, dev down, dev down -v", None),
+        ("dev up, ci down -v", "dev_data"),
+        ("dev up, dev down, ci down -v", "dev_data"),
+        ("dev up, ci up, ci down -v", "dev_data"),
+        ("ci up, ci down, dev up, dev down, ci up, ci down -v", "dev_data"),
+        ("dev up, ci up, ci down -v, dev down -v", None),
+        ("dev up, ci up, dev down -v, ci down -v", None),
+        ("dev up, dev down -v, ci up, ci down -v", None),
+    ],
+)
+def test_a_volume_goes_once_down_v_has_meant_each_of_its_names(
+    fake, tmp_path, monkeypatch, history, spared_for
+):
+    fake.down()
+    (tmp_path / "docker").write_text(_WITH_VOLUME)
+    for line in history.split(", "):
+        stage, _, command = line.partition(" ")
+        monkeypatch.setenv("STAGE", stage)
+        fake.notes.clear()
+        COMMANDS[command](fake)
+    assert bool(fake.machine.volumes) == bool(spared_for)
+    if spared_for:
+        assert f"holds the data of Compose's volume '{spared_for}'" in "".join(fake.notes)

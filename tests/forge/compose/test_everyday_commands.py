@@ -130,7 +130,7 @@ def test_a_command_for_another_project_or_other_files_deletes_nothing(lab):
     lab("down", "--compose-file=compose.yaml")
     for _ in range(2):
         in_ci("up", "db")
-        assert f"the Compose project '{lab.folder.name}' uses it" in in_ci("down", "-v").stderr
+        assert f"data of Compose's volume '{lab.folder.name}_data'" in in_ci("down", "-v").stderr
     assert lab(*shlex.split(READ)).stdout == "me\n"
     lab("down", "-v")
     in_ci("up", "db")
