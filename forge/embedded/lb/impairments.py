@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from forge.embedded.lb import encounters
+from forge.embedded.lb.partition import confirm
 from forge.embedded.process import record
 from forge.embedded.process.sessions import OwnedSockets
 from forge.embedded.process.shapers import DIRECT, Route, Shaper
@@ -70,7 +71,7 @@ class Links:
                 recheck()
             finally:
                 self._snapshot = None
-        (self.folder / APPLIED).write_text(text, encoding="utf-8")
+        confirm(self.folder / APPLIED, text)
 
     def route(self, protocol: str, client: tuple[str, int], service: tuple[str, int]) -> Route:
         tables: dict[str, list[str]] = {}

@@ -29,6 +29,16 @@ def pod_processes(folder: Path) -> list[ProcessStatus]:
     return [found.status for found in record.load(folder / PROCESSES) if found.status.pid]
 
 
+def confirm(receipt: Path, text: str) -> None:
+    """Write the receipt, unless it is current.
+
+    Its reader repeats the signal until it sees the text. On a slow disk, a daemon that rewrote the file for
+    each signal would fall behind, and the reader would only ever find it truncated.
+    """
+    if not receipt.exists() or receipt.read_text(encoding="utf-8") != text:
+        receipt.write_text(text, encoding="utf-8")
+
+
 @dataclass(slots=True)
 class Partition:
     """Decide which clients may use the Services of the cluster in *folder*."""
@@ -51,7 +61,7 @@ class Partition:
                 recheck()
             finally:
                 self._snapshot = None
-        (self.folder / APPLIED).write_text(text, encoding="utf-8")
+        confirm(self.folder / APPLIED, text)
 
     def blocks(self, protocol: str, client: tuple[str, int], service: tuple[str, int]) -> bool:
         """Whether the partition lies between a client and this cluster's Service address."""

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import socket
 import sys
 
 import pytest
 
+from forge.embedded.lb import impairments
 from forge.embedded.lb.partition import APPLIED, WANTED, Partition
 from forge.embedded.process.relay import TcpRelay
 from forge.embedded.process.shapers import BLOCKED, DIRECT
@@ -61,6 +63,22 @@ async def test_traffic_is_blocked_only_across_the_partition(tmp_path):
     finally:
         listener.close()
         await supervisor.close()
+
+
+@pytest.mark.parametrize(
+    ("rules", "wanted", "applied", "text"),
+    [(Partition, WANTED, APPLIED, "[]"), (impairments.Links, impairments.WANTED, impairments.APPLIED, "{}")],
+)
+def test_a_repeated_signal_leaves_a_current_receipt_alone(tmp_path, rules, wanted, applied, text):
+    (tmp_path / wanted).write_text(text)
+    receipt = tmp_path / applied
+    receipt.write_text("outdated")
+    daemon = rules(tmp_path)
+    daemon.reload(lambda: None)
+    assert receipt.read_text() == text
+    os.utime(receipt, (0, 0))
+    daemon.reload(lambda: None)
+    assert receipt.stat().st_mtime == 0
 
 
 @pytest.mark.parametrize("protocol", [socket.SOCK_STREAM, socket.SOCK_DGRAM], ids=["tcp", "udp"])
