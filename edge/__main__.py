@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import signal
 import sys
 
@@ -9,8 +10,10 @@ import sys
 def main() -> int:
     """Run the gateway. Ctrl-C kills the process until the gateway installs its signal handlers."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
+    gc.set_threshold(250_000)  # at the default, collections during imports are a sixth of the start-up
     from edge.main import main as run
 
+    gc.freeze()  # no later collection scans the modules, not even the one at exit
     return run()
 
 
