@@ -74,7 +74,13 @@ class Checkout:
         pytest.param("docker", marks=[pytest.mark.kind, pytest.mark.long]),
     ],
 )
-@pytest.mark.parametrize("version", release.VERSIONS)
+@pytest.mark.parametrize(
+    "version",  # CI takes a Procfile and a Compose project over from the newest release
+    [
+        release.OLDEST,
+        *(pytest.param(one, marks=pytest.mark.long) for one in (*release.BETWEEN, release.NEWEST)),
+    ],
+)
 def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, request, tmp_path) -> None:
     checkout = Checkout(tmp_path, version, {"FORGE_RUNTIME": runtime, "ECHO_BASE": BASE})
     file, port = checkout.lab / "forge.yaml", free_port()

@@ -30,7 +30,7 @@ from tests.kit.repeats import some_of
 
 pytestmark = pytest.mark.slow
 
-IN_CI = ("failover", "last_good", "location", "drain", "workload_ingress")
+IN_CI = ("failover", "location", "drain", "workload_ingress")
 
 
 @pytest.fixture(scope="module")
@@ -117,6 +117,7 @@ def test_repaired_drift_is_named(lab):
     assert lab.kube(EAST).get(f"{POLICIES}/default-deny")
 
 
+@pytest.mark.long
 def test_exported_logs_cover_the_lab_and_hold_no_secret(lab, tmp_path):
     files = json.loads(lab.forge("export", "logs", str(tmp_path), "--output=json"))["data"]["files"]
     assert {"services/grid-edge-us-east.log", f"clusters/{EAST}/grid-system/events.txt"} <= set(files)

@@ -76,7 +76,7 @@ def ignore_overlay_age(run):
 
 ROLLOUT = {"spec": {"template": {"metadata": {"annotations": {"kubectl.kubernetes.io/restartedAt": "now"}}}}}
 SAMPLE = {
-    "no-retries": Sabotage("loss", TRAFFIC, r"requests failed: \d+ x 503", (EDGE_CONFIG, r"max_attempts: \d+", "max_attempts: 1")),
+    "drain-drops-sessions": Sabotage("drain", "Drain with existingOnly", "sent it to gateway-provider-west", NO_AFFINITY),
 }  # fmt: skip
 OTHERS = {
     "slow-reload": Sabotage("drain", TIMES, "propagation took", (EDGE_CONFIG, r"debounce_ms: \d+", "debounce_ms: 3200")),
@@ -91,7 +91,7 @@ OTHERS = {
     "no-affinity": Sabotage("affinity", "Each session", "wrong provider", NO_AFFINITY),
     "one-provider-unused": Sabotage("affinity", "Sessions spread", "went to gateway-provider-east-a,", before=("Sessions spread", drop_sim_b)),
     "bindings-expire": Sabotage("affinity", "Restore the provider", "east-a -> gateway-provider-east-b", (EDGE_CONFIG, "algorithm: rendezvous", "ttl_secs: 1")),
-    "drain-drops-sessions": Sabotage("drain", "Drain with existingOnly", "sent it to gateway-provider-west", NO_AFFINITY),
+    "no-retries": Sabotage("loss", TRAFFIC, r"requests failed: \d+ x 503", (EDGE_CONFIG, r"max_attempts: \d+", "max_attempts: 1")),
     "drain-ignored": Sabotage("drain", "Drain with all", "is existing_only", before=("Drain with all", stop_operator(CONTROL))),
     "foreign-overlay": Sabotage("last_good", "The edge rejects another network", "expected scope_mismatch", (EDGE_CONFIG, r" +network: production\n", "")),
     "file-not-repaired": Sabotage("last_good", "The edge rejects an empty", "differs from the ConfigMap", before=("The edge rejects an empty", forge("fault", "stop", SYNC))),

@@ -231,7 +231,7 @@ def test_the_graph_covers_the_whole_config(lab: Forge) -> None:
     assert {n["key"] for n in lab.data("graph")["nodes"]} >= {"cluster/east", "service/idle"}
 
 
-@pytest.mark.parametrize("how", ["stop", "kill"])
+@pytest.mark.parametrize("how", ["stop", pytest.param("kill", marks=pytest.mark.long)])
 def test_a_workload_is_stopped_and_restored_unchanged(settled: Forge, how: str) -> None:
     termed = settled.folder / "termed"
     termed.unlink(missing_ok=True)

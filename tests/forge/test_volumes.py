@@ -139,7 +139,7 @@ def test_a_named_volume_survives_a_kill_at_any_point(lab):
     assert (rows[0], rows[-1]) == ("first", str(point))
 
 
-@on_both
+@pytest.mark.parametrize("lab", [pytest.param("embedded", marks=pytest.mark.long), DOCKER], indirect=True)
 def test_a_named_volume_outlives_down_only_if_kept(lab):
     lab.write("a", keep=False)
     assert lab.rows() == ["a"]

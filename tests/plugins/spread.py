@@ -69,11 +69,7 @@ ON_ONE_WORKER: Final = (
     ("tests/e2e/test_grid_edge.py", "tests/e2e/test_sabotage.py"),
     ("tests/e2e/test_grid_fleet.py", "tests/e2e/bench/test_command.py", "tests/test_install.py"),
     # Each worker would import the KIND node's image into its own engine.
-    (
-        "tests/real/one_node/",
-        "tests/forge/host/clusters/kind/test_driver.py",
-        "tests/forge/testing/test_test_command_kind.py",
-    ),
+    ("tests/real/one_node/", "tests/forge/host/clusters/kind/test_driver.py"),
     # Each worker would start its own API server.
     (
         "tests/real/test_forge_",

@@ -7,7 +7,7 @@ from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.praxis_forge import read_until
 from tests.kit.docker_engine import new_name
 
-pytestmark = pytest.mark.kind
+pytestmark = [pytest.mark.kind, pytest.mark.long]
 
 SPEC = """
 spec:

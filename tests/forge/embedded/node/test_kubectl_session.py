@@ -39,8 +39,8 @@ def kubectl(
     "steps",
     [
         pytest.param(session.ABOUT, id="what the cluster says of itself"),
-        pytest.param(session.OBJECTS, id="objects"),
-        pytest.param(session.WORKLOADS, id="workloads"),
+        pytest.param(session.OBJECTS, id="objects", marks=pytest.mark.long),
+        pytest.param(session.WORKLOADS, id="workloads", marks=pytest.mark.long),  # it needs the objects
         pytest.param(session.REFUSED, id="what is refused, and clearly"),
     ],
 )
