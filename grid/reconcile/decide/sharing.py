@@ -44,16 +44,20 @@ def sharing_warnings(shared: SharedCandidates) -> dict[str, str]:
             )
             if other is None:
                 continue
-            effect = (
-                "so gateways must pass the constraints of both"
-                if other.network == each.network
-                else f"in network {other.network}, which older gateways and manual routes cannot tell apart"
-            )
+            effect = _effect_of_sharing(each, other)
             why = (
                 f"shares a candidate for {name} with {other.provider}, {effect}: give one a routingClusterRef"
             )
             warnings.setdefault(each.provider, why)
     return warnings
+
+
+def _effect_of_sharing(one: ProviderCapacity, other: ProviderCapacity) -> str:
+    if other.network != one.network:
+        return f"in network {other.network}, which older gateways and manual routes cannot tell apart"
+    if one.external or other.external:
+        return "so gateways must pass the constraints of both, and book both at one price"
+    return "so gateways must pass the constraints of both"
 
 
 def _constraints(capacity: ProviderCapacity) -> tuple[object, ...]:

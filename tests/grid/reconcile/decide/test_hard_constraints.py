@@ -90,7 +90,9 @@ def test_a_gateway_without_external_egress_does_not_learn_of_an_api(egress, mode
 def test_a_shared_candidate_has_the_constraints_of_all_its_providers(spec):
     providers = provider("own", "shared", "alone"), provider("other", "shared", **spec)
     assert [each.name for each in candidates(control(*providers))] == ["alone"]
-    assert "for shared with other" in complaint(east(*providers)[0].providers[0], "SpecHonoured")
+    warning = complaint(east(*providers)[0].providers[0], "SpecHonoured")
+    assert "for shared with other" in warning
+    assert ("at one price" in warning) == (spec is API)
 
 
 @pytest.mark.parametrize(
