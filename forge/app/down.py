@@ -22,6 +22,7 @@ from forge.app.compose_project import (
     require_same_project,
     require_services_in_files,
 )
+from forge.app.compose_volumes import held_names, names_after_down_v
 from forge.app.journal import Journal
 from forge.app.lab import DIRECTORY, NAMED_LABS, Lab, now
 from forge.app.live_services import services_to_remove
@@ -33,7 +34,6 @@ from forge.app.reconcile.suspension import thaw
 from forge.app.retention import (
     AS_DECLARED,
     Retention,
-    remaining_compose_names,
     remember_kept,
     spared_volumes,
     state_of_kept,
@@ -134,7 +134,9 @@ def down(
         past_runs.remember(lab.root, completed_services(observed, present))
         for one_off in _one_offs(state, factories):  # first, because they hold the network and the volumes
             delete.one_off(one_off, state.owner, factories.host(state.runtime), DeletionPolicy(DOWN))
-        compose_names = remaining_compose_names(lab, observed, retention)  # before the state goes
+        find_names = names_after_down_v if retention.deletes_declared else held_names
+        kept = {change.key: observed[change.key] for change in plan.kept}
+        compose_names = find_names(lab, kept)  # before the state goes
         outcome = _run(lab, state, plan, observed, _Removal(listener, cancel, parallel, factories, grace_s))
         if outcome.is_complete and state.runtime:
             remember_kept(lab, state, plan, observed, retention, compose_names)

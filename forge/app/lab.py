@@ -140,17 +140,17 @@ class Lab:
     def _relative(self, paths: tuple[str, ...]) -> tuple[str, ...]:
         return tuple(os.path.relpath(path, self.root) for path in paths)
 
-    def save_overrides(self, loaded: Loaded, *, with_compose: bool, on_demand: Iterable[str]) -> None:
+    def save_overrides(
+        self, *, with_compose: bool, on_demand: Iterable[str], project: str, volume_names: dict[str, set[str]]
+    ) -> None:
         """Remember the overrides, and further services of inactive profiles. The caller holds the lock."""
         saved = read_overrides(self.state_dir)
         overrides = self.overrides()
         overrides.on_demand = tuple(sorted({*saved.on_demand, *on_demand}))
-        overrides.volume_names = dict(saved.volume_names)
-        for volume, compose_name in loaded.compose_volume_names.items():
-            overrides.volume_names[volume] = {compose_name, *saved.volume_names.get(volume, ())}
+        overrides.volume_names = saved.volume_names | volume_names
         is_chosen = overrides.compose != NO_FLAGS
         if not saved.project or (saved.is_project_chosen and not is_chosen):
-            overrides.project = loaded.compose_name
+            overrides.project = project
             overrides.is_project_chosen = is_chosen
         else:
             overrides.project = saved.project

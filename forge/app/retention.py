@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from forge.app.compose_volumes import names_after_down_v
 from forge.app.lab import Lab
 from forge.errors import ForgeError
 from forge.plan.data import KEEP, VolumeClaims, is_named_volume
 from forge.plan.values import Key, Observed, Plan, Recorded, RecordPhase
 from forge.state import kept_data
 from forge.state.model import State
-from forge.state.overrides import read_overrides
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,32 +78,8 @@ def _claims(lab: Lab, state: State, observed: Mapping[Key, Observed]) -> VolumeC
         external=external,
         own_ids=_own_ids(lab, state),
         other_users=other_users,
-        other_names=remaining_compose_names(lab, observed, Retention(deletes_declared=True)),
+        other_names=names_after_down_v(lab, observed),
     )
-
-
-def remaining_compose_names(
-    lab: Lab, observed: Mapping[Key, Observed], retention: Retention
-) -> dict[str, set[str]]:
-    """Return, by a volume's name, the volumes of Compose whose data it must still hold after this `down`.
-
-    A variable can give a volume another name under Compose, which then has two volumes where the lab has one.
-    `down -v` gives up only the one that its own files and variables name.
-    """
-    earlier = kept_data.read(lab.state_dir)
-    in_this_lab = {}
-    with suppress(ForgeError):  # `down` must work with a damaged file
-        in_this_lab = read_overrides(lab.state_dir).volume_names
-    remaining = {}
-    for key in filter(is_named_volume, observed):
-        live = observed[key]
-        names = set(in_this_lab.get(key.name, ()))
-        if earlier and earlier.made_by.get(live.id) == live.made_by:
-            names.update(earlier.compose_names.get(live.id, ()))
-        if names:
-            remaining[key] = names
-    given_up = lab.load().compose_volume_names if remaining and retention.deletes_declared else {}
-    return {observed[key].id: names - {given_up.get(key.name, "")} for key, names in remaining.items()}
 
 
 def _own_ids(lab: Lab, state: State) -> set[str]:
@@ -160,7 +135,7 @@ def remember_kept(
         names=names,
         made_by=made_by,
         own_ids=own_ids.intersection(made_by.values()),
-        compose_names={name: held for name, held in compose_names.items() if name in made_by},
+        compose_names=compose_names,
     )
     kept_data.write(lab.state_dir, record)
 

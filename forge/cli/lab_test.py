@@ -14,6 +14,7 @@ from typer import Exit
 
 from forge import api
 from forge.app import one_offs
+from forge.app.compose_project import refuse_project_variable
 from forge.app.lab import Lab
 from forge.app.logs.bundle import export_logs
 from forge.app.outsiders import refuse_held_ports
@@ -56,6 +57,7 @@ class LabTest:
 
     def run(self) -> int:
         """Return the command's exit code, or Forge's own if the lab did not come up or cannot be removed."""
+        refuse_project_variable(self.lab)  # before joining a lab whose logs a failure would save
         with api.Lab(self.lab, self.options) as opened:
             shared = SharedLab.join(opened, self.console.note)
             # `timeout`, `make` and CI runners send a second signal unasked. The watchdog then cleans up.

@@ -70,6 +70,10 @@ def with_retention(
     return replace(live, fingerprint=recorded_setting, kept=recorded_setting != DISPOSABLE)
 
 
+UNKNOWN_NAME = ""
+"""Stands for the names that a volume had under Compose before its record began."""
+
+
 @dataclass(frozen=True, slots=True)
 class VolumeClaims:
     """What speaks against deleting a kept volume with `down -v`.
@@ -80,7 +84,7 @@ class VolumeClaims:
         external: Those that a Compose file calls `external`.
         own_ids: The ids of this folder's present and earlier labs.
         other_users: Who else uses a volume, by its name on the engine.
-        other_names: The further volumes of Compose whose data a volume holds, by its name on the engine.
+        other_names: The further volumes of Compose whose data a volume holds, by the lab's name for it.
     """
 
     declared: Collection[str]
@@ -103,6 +107,9 @@ class VolumeClaims:
             return "nothing shows that a lab of this folder created it"
         if volume.id in self.other_users:
             return f"{self.other_users[volume.id]} uses it too"
-        if others := self.other_names.get(volume.id):
-            return f"it also holds the data of Compose's volume {min(others)!r}"
+        others = self.other_names.get(name, ())
+        if UNKNOWN_NAME in others:
+            return "it has a `name`, and nothing shows which of Compose's volumes it holds"
+        if others:
+            return f"it holds the data of Compose's volume {min(others)!r}, which needs its own `down -v`"
         return ""

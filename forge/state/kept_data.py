@@ -26,7 +26,7 @@ class KeptData(BaseModel, defer_build=True):
         names: By key, the name of each kept volume, secret and authority.
         made_by: By a volume's name, the id of the lab that created it.
         own_ids: Those ids that were labs of this state directory.
-        compose_names: By a volume's name, the volumes of Compose whose data it holds.
+        compose_names: By the lab's name of a volume, the volumes of Compose whose data it holds.
     """
 
     root: str

@@ -26,7 +26,7 @@ class Overrides(BaseModel, defer_build=True):
         on_demand: The services of inactive profiles that a command has started.
         project: The name of the Compose project as which the lab came up.
         is_project_chosen: Flags chose that project, so a command without them switches to the usual one.
-        volume_names: By the lab's name of a volume, each of Compose's names under which the lab has used it.
+        volume_names: By the lab's name of a volume, the volumes of Compose whose data it holds.
     """
 
     name: str | None = None

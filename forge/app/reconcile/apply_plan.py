@@ -10,6 +10,7 @@ from functools import partial
 from typing import Protocol
 
 from forge import catalog
+from forge.app.compose_volumes import names_after_run
 from forge.app.journal import Journal
 from forge.app.lab import Lab, now
 from forge.app.live_services import with_replicas
@@ -73,9 +74,12 @@ def apply_plan(  # noqa: PLR0913 - independent options
         on_event = journal.activity.recording(on_event, is_masked=True)
     _register(lab, journal.state.owner, desired_state.runtime)
     lab.save_overrides(
-        desired_state.loaded,
         with_compose=deletions.is_up or deletions.command == SAVE,
         on_demand=_started_on_demand(prepared),
+        project=desired_state.loaded.compose_name,
+        volume_names=names_after_run(
+            lab, desired_state.loaded.compose_volume_names, plan.desired, prepared.observed
+        ),
     )
     adapters = prepared.factories.adapters(desired_state.runtime)
     adapters.files.save_digests()

@@ -81,13 +81,19 @@ def compose_document(project: Project, texts: Mapping[str, str], main: str, file
 
 def _identity(project: Project) -> ProjectIdentity:
     volumes = {volume_name(name, project): volume for name, volume in project.section("volumes").items()}
+    project_name = project.model.get("name", "")
+    with_name = []
+    for key, volume in project.section("volumes").items():
+        if volume.get("name") != f"{project_name}_{key}":
+            with_name.append(volume_name(key, project))
     return ProjectIdentity(
-        project.model.get("name", ""),
+        project_name,
         project.folder,
         external_volumes=tuple(name for name, volume in volumes.items() if volume.get("external")),
         on_demand=tuple(project.on_demand),
         services=tuple(project.section("services")),
         volume_names={name: volume.get("name", "") for name, volume in volumes.items()},
+        volumes_with_name=tuple(with_name),
     )
 
 

@@ -39,6 +39,7 @@ class ProjectIdentity:
         on_demand: Compose's names of the services of inactive profiles that a command has asked for.
         services: Compose's names of all its services.
         volume_names: By the lab's name of a volume, the name that Compose would give it on the engine.
+        volumes_with_name: The lab's names of the volumes that have a `name` of their own.
     """
 
     name: str
@@ -47,6 +48,7 @@ class ProjectIdentity:
     on_demand: tuple[str, ...] = ()
     services: tuple[str, ...] = ()
     volume_names: Mapping[str, str] = field(default_factory=dict)
+    volumes_with_name: tuple[str, ...] = ()
 
 
 class ComposeFailed(Exception):

@@ -124,6 +124,7 @@ def test_a_command_for_another_project_or_other_files_deletes_nothing(lab):
     lab(*shlex.split(WRITE))
     for line in ("up db", "test -- true", "down", "down -v", "down db", READ):
         assert "add `--name ci`" in in_ci(*shlex.split(line), check=2).stderr
+    assert not (lab.folder / "lab-logs").exists()
     assert "volume/db/scratch" in lab("down", "--compose-file=test.yaml", check=2).stderr
     with_file = replace(lab, env={**lab.env, "COMPOSE_FILE": "test.yaml"})
     assert "COMPOSE_FILE" in with_file("down", "-v", check=2).stderr
