@@ -15,6 +15,7 @@ from forge.app.lab import Lab
 from forge.errors import ForgeError
 from forge.plan.data import UNKNOWN_NAME, is_named_volume
 from forge.plan.values import Key, Observed
+from forge.spec.problems import ConfigErrors
 from forge.state import kept_data
 from forge.state.overrides import read_overrides
 
@@ -37,13 +38,23 @@ def held_names(lab: Lab, observed: Mapping[Key, Observed]) -> dict[str, set[str]
     return held
 
 
-def names_after_run(
+def note_use(
     lab: Lab, meant: Mapping[str, str], planned: Collection[Key], observed: Mapping[Key, Observed]
 ) -> dict[str, set[str]]:
-    """Return what the *planned* volumes hold once a run has used them under the *meant* names."""
+    """Return what the *planned* volumes hold once a run has used them under the *meant* names.
+
+    It also updates the record of an earlier `down`, which would otherwise mislead if the state is lost.
+    """
     used = [volume for volume in meant if Key("volume", volume) in planned]
-    held = held_names(lab, observed) if used else {}
-    return {volume: {meant[volume], *held.get(volume, ())} for volume in used}
+    if not used:
+        return {}
+    held = held_names(lab, observed)
+    names = {volume: {meant[volume], *held.get(volume, ())} for volume in used}
+    earlier = kept_data.read(lab.state_dir)
+    if earlier and not names.items() <= earlier.compose_names.items():
+        earlier.compose_names.update(names)
+        kept_data.write(lab.state_dir, earlier)
+    return names
 
 
 def names_after_down_v(lab: Lab, observed: Mapping[Key, Observed]) -> dict[str, set[str]]:
@@ -53,7 +64,10 @@ def names_after_down_v(lab: Lab, observed: Mapping[Key, Observed]) -> dict[str, 
         return {}
     loaded = lab.load()
     meant = loaded.compose_volume_names
-    meant_by_shell = _without_overruled_variables(lab).load().compose_volume_names
+    try:
+        meant_by_shell = _without_overruled_variables(lab).load().compose_volume_names
+    except ConfigErrors:  # Compose would refuse the shell's values, so they name no other volume
+        meant_by_shell = meant
     with_own_name: set[str] = set()
     for project in loaded.compose_projects:
         with_own_name.update(project.volumes_with_name)

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Protocol
 
 from forge import catalog
-from forge.app.compose_volumes import names_after_run
+from forge.app.compose_volumes import note_use
 from forge.app.journal import Journal
 from forge.app.lab import Lab, now
 from forge.app.live_services import with_replicas
@@ -77,7 +77,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
         with_compose=deletions.is_up or deletions.command == SAVE,
         on_demand=_started_on_demand(prepared),
         project=desired_state.loaded.compose_name,
-        volume_names=names_after_run(
+        volume_names=note_use(
             lab, desired_state.loaded.compose_volume_names, plan.desired, prepared.observed
         ),
     )

@@ -14,6 +14,7 @@ pytestmark = pytest.mark.usefixtures("brief_uptime")
 
 # The project is `shop`, so that stage has the name that Compose gives a volume without a `name`.
 _COMPOSE = """#!/bin/sh
+[ "$STAGE" != invalid ] || exit 1
 cat <<END
 {"name": "shop", "x-forge-variables": {"STAGE": "$STAGE"},
  "volumes": {"data": {"name": "${STAGE:-dev}_data"}}, "services": {
@@ -62,6 +63,9 @@ def play(fake, monkeypatch, line):
         ("- up =prod, ci down -v", "'prod_data'"),
         ("- up =prod, - down, ci down -v", "'prod_data'"),
         ("- up =prod, ci down -v, ci down -v =prod", None),
+        ("- up =prod, invalid down -v", None),
+        ("dev up, dev down, prod up, - forget, dev down -v", "'prod_data'"),
+        ("dev up, dev down, dev up, - forget, dev down -v", None),
         ("dev up, - forget, ci down -v", UNKNOWN),
         ("dev up, - forget, ci up, ci down, ci up, ci down -v", UNKNOWN),
         ("shop up, - forget, shop down -v", None),
