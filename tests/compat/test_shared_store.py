@@ -47,7 +47,10 @@ class Gateway(ExitStack):
         return httpx.post(url, headers=headers, json=chat(), timeout=60, verify=False).status_code
 
 
-@pytest.mark.parametrize("version", [pytest.param("0.7.0", marks=pytest.mark.long), "0.8.0"])
+@pytest.mark.parametrize(
+    "version",
+    [pytest.param("0.7.0", marks=pytest.mark.long), pytest.param("0.8.0", marks=pytest.mark.long), "0.9.0"],
+)
 async def test_a_rolling_upgrade_keeps_keys_revocations_and_budgets(version, tmp_path):
     async with backend(lambda _, wire: wire.send(USES_100)) as api:
         dollar_an_answer = {"input_price": 10_000, "output_price": 10_000}

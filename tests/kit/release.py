@@ -19,6 +19,7 @@ COMMITS = {
     "0.6.0": "42abb900",
     "0.7.0": "ac96ed28",
     "0.8.0": "9e4175f3",
+    "0.9.0": "46abba73",
 }
 OLDEST, *BETWEEN, NEWEST = COMMITS
 VERSIONS = [OLDEST, *(pytest.param(version, marks=pytest.mark.long) for version in BETWEEN), NEWEST]

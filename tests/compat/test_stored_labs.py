@@ -1,0 +1,82 @@
+"""What a release has recorded about a lab is read whole: its state, its flags and its kept data."""
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from forge.plan.values import Key
+from forge.state import kept_data
+from forge.state.model import to_json
+from forge.state.overrides import read_overrides
+from forge.state.store import StateStore
+from tests.kit import release
+
+pytestmark = pytest.mark.slow
+
+WRITE = """
+import sys
+from pathlib import Path
+from forge.plan.objects import CommandEdit, ObjectRef
+from forge.plan.values import Key, Owner, Recorded, RecordPhase
+from forge.spec.compose.project import ComposeRequest
+from forge.state import kept_data
+from forge.state.model import State
+from forge.state.overrides import OVERRIDES_FILE, Overrides
+from forge.state.store import StateStore
+
+folder = Path(sys.argv[1])
+web = ObjectRef("apps/v1", "Deployment", "shop", "web", "uid-of-web")
+edit = CommandEdit("step/dev/app/01-manifest", web, (("spec", "replicas"),), "digest")
+records = [
+    Recorded(Key("step", "dev/app/02-exec"), RecordPhase.CREATED, edits=(edit,)),
+    Recorded(Key("step", "dev/app/03-wait"), RecordPhase.CREATED, lasting=("uid-of-db",)),
+]
+StateStore(folder).write(State(Owner("shop", "id-1"), resources={one.key: one for one in records}))
+overrides = Overrides(
+    compose=ComposeRequest(("compose.ci.yaml",), ("tools",), ("ci.env",)),
+    on_demand=("seed",),
+    project="shop",
+    is_project_chosen=True,
+    volume_names={"data": {"ci_data", "dev_data"}},
+)
+(folder / OVERRIDES_FILE).parent.mkdir()
+(folder / OVERRIDES_FILE).write_text(overrides.model_dump_json(exclude_defaults=True))
+kept = kept_data.KeptData(
+    root=str(folder.parent),
+    environment="shop",
+    runtime="docker",
+    names={"volume/data": "shop_data"},
+    made_by={"shop_data": "id-1"},
+    own_ids={"id-1"},
+    compose_names={"data": {"dev_data"}},
+)
+kept_data.write(folder, kept)
+"""
+
+
+@pytest.fixture(params=["0.9.0"])
+def state_dir(request, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
+    folder = tmp_path / ".forge"
+    subprocess.run([sys.executable, "-c", WRITE, folder], cwd=release.source(request.param), check=True)
+    return folder
+
+
+def test_the_records_of_a_lab_keep_every_field(state_dir):
+    state = StateStore(state_dir).read()
+    (edit,) = state.resources[Key("step", "dev/app/02-exec")].edits
+    assert (edit.ref.uid, edit.paths, edit.digest) == ("uid-of-web", (("spec", "replicas"),), "digest")
+    assert state.resources[Key("step", "dev/app/03-wait")].lasting == ("uid-of-db",)
+    assert to_json(state) == json.loads((state_dir / "state.json").read_text())
+
+    overrides = read_overrides(state_dir)
+    flags = overrides.compose
+    assert (flags.files, flags.profiles, flags.env_files) == (("compose.ci.yaml",), ("tools",), ("ci.env",))
+    assert (overrides.on_demand, overrides.project, overrides.is_project_chosen) == (("seed",), "shop", True)
+    assert overrides.volume_names == {"data": {"ci_data", "dev_data"}}
+
+    kept = kept_data.read(state_dir)
+    assert (kept.names, kept.made_by) == ({"volume/data": "shop_data"}, {"shop_data": "id-1"})
+    assert (kept.own_ids, kept.compose_names) == ({"id-1"}, {"data": {"dev_data"}})
