@@ -1,7 +1,6 @@
 """Run cancellable subprocesses that never outlive Forge, on any POSIX system.
 
-Each command joins the process group of a watchdog shell, which kills the group when its stdin closes.
-That works after a SIGKILL of Forge too, and needs neither prctl nor pidfd.
+Each command runs in a process group of its own, which a watchdog kills if Forge dies (see watchdog.py).
 """
 
 from __future__ import annotations
@@ -25,6 +24,7 @@ from pathlib import Path
 from typing import IO
 
 from forge.errors import OperationFailed
+from forge.host.watchdog import watched_group
 from forge.plan.interfaces.progress import Cancel
 
 _POLL_S = 0.1
@@ -32,8 +32,6 @@ _KEPT_LINES = 200
 _MAX_LINE = 1024 * 1024
 _DRAIN_S = 1.0
 """Limit for reading after the exit, since a grandchild may keep writing to the pipes."""
-
-_WATCHDOG = ("/bin/sh", "-c", "trap '' HUP TERM TTIN TTOU; read _; kill -s KILL 0")
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,18 +152,16 @@ def start(
     stdout: IO[bytes] | int = subprocess.PIPE,
 ) -> Iterator[RunningCommand]:
     """Start a command, and kill its process group on leaving the block. Raises OperationFailed FG0503."""
-    pipe, null = subprocess.PIPE, subprocess.DEVNULL
     with ExitStack() as stack:
         try:
-            watchdog = subprocess.Popen(_WATCHDOG, stdin=pipe, stdout=null, stderr=null, process_group=0)
-            group = stack.enter_context(watchdog).pid
+            group = stack.enter_context(watched_group())
             popen = subprocess.Popen(
                 argv,
                 env=env,
                 cwd=cwd,
                 stdin=stdin,
                 stdout=stdout,
-                stderr=pipe,
+                stderr=subprocess.PIPE,
                 process_group=group,
                 preexec_fn=_leave_terminal(stack),  # noqa: PLW1509 - one system call, which takes no lock
             )

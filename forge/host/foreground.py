@@ -12,36 +12,83 @@ import os
 import signal
 import subprocess
 import threading
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext, suppress
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 import psutil
 
+from forge.host.watchdog import watched_group
+
 _FROM_KEYS = (signal.SIGINT, signal.SIGQUIT)
 _PASSED = (*_FROM_KEYS, signal.SIGTERM, signal.SIGHUP)
-_WATCHDOG = ("/bin/sh", "-c", "trap '' INT QUIT TERM HUP TTIN TTOU; read _; kill -s KILL 0")
 
 
-def run(
+@dataclass(frozen=True, slots=True)
+class Ending:
+    """How a command ended.
+
+    Attributes:
+        code: Its exit code, or 128 + N if signal N killed it.
+        interrupted_by: The first signal that Forge received while the command ran, or 0.
+    """
+
+    code: int
+    interrupted_by: int = 0
+
+    @property
+    def strict_code(self) -> int:
+        """The exit code, or 128 + N if signal N interrupted the command and it still exited with 0.
+
+        Docker's client exits with 0 when a signal cancels `docker exec`, and so does a program that shuts
+        down cleanly. `exec db pg_dump >dump.sql && down -v` must not go on after half a dump.
+        """
+        if self.code == 0 and self.interrupted_by:
+            return 128 + self.interrupted_by
+        return self.code
+
+
+def run(argv: Sequence[str], env: Mapping[str, str] | None = None, cwd: str | None = None) -> int:
+    """Run a command, and return its exit code, or 128 + N if signal N killed it. Raises OSError."""
+    return run_to_end(argv, env, cwd).code
+
+
+def run_to_end(
     argv: Sequence[str],
     env: Mapping[str, str] | None = None,
     cwd: str | None = None,
     *,
     pass_fds: Sequence[int] = (),
-) -> int:
-    """Return the command's exit code, or 128 + N if signal N ended it. Raises OSError."""
+    is_interactive: bool = False,
+    deliver: Callable[[int], None] | None = None,
+) -> Ending:
+    """Run a command, and return its exit code with the signal that interrupted it. Raises OSError.
+
+    Args:
+        is_interactive: The command may be a shell or a REPL, in which Ctrl-C only cancels the current line.
+            Signals from the keyboard then do not count as an interruption.
+        deliver: Called with each signal in place of passing it on to the command. A signal handler calls it.
+    """
     child: subprocess.Popen[bytes] | None = None
     group: int | None = None
     early: list[int] = []
+    interruptions: list[int] = []
 
     def pass_on(number: int, _frame: object = None) -> None:
+        is_from_keyboard = child is not None and group is None and number in _FROM_KEYS
+        if not (is_from_keyboard and is_interactive):
+            interruptions.append(number)
         if child is None:
             early.append(number)
+        elif is_from_keyboard:
+            pass  # the terminal has sent it to the command too
+        elif deliver is not None:
+            deliver(number)
         elif group is not None:
             with suppress(ProcessLookupError, PermissionError):
                 os.killpg(group, number)
-        elif number not in _FROM_KEYS:
+        else:
             _signal_in_own_group(child.pid, number)
 
     before = {}
@@ -50,7 +97,7 @@ def run(
             if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
                 before[number] = signal.signal(number, pass_on)
     try:
-        with nullcontext() if _is_in_foreground() else _watched_group() as group:
+        with nullcontext() if _is_in_foreground() else watched_group() as group:
             child = subprocess.Popen(argv, env=env, cwd=cwd, pass_fds=pass_fds, process_group=group)
             for missed in early:
                 child.send_signal(missed)
@@ -58,18 +105,7 @@ def run(
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
-    return code if code >= 0 else 128 - code
-
-
-@contextmanager
-def _watched_group() -> Iterator[int]:
-    """Yield a new process group, which is killed only if Forge dies within the block."""
-    pipe, null = subprocess.PIPE, subprocess.DEVNULL
-    with subprocess.Popen(_WATCHDOG, stdin=pipe, stdout=null, stderr=null, process_group=0) as watchdog:
-        try:
-            yield watchdog.pid
-        finally:
-            watchdog.kill()
+    return Ending(code if code >= 0 else 128 - code, interruptions[0] if interruptions else 0)
 
 
 def _is_in_foreground() -> bool:

@@ -43,10 +43,13 @@ def placeholder(one_off: ServiceResource, subnet: str, taken: Collection[str | N
     return replace(one_off, entrypoint=idle, args=(), address=secrets.choice(free))
 
 
-def run_interactive(command: ServiceCommand) -> int:
-    """Run on this terminal; return the exit code (128 + N for signal N). Raises OperationFailed FG0503."""
+def run_interactive(command: ServiceCommand, *, tty: bool) -> int:
+    """Run a command on this terminal and return its exit code, which is not 0 after an interruption.
+
+    Raises OperationFailed FG0503 if the command cannot start.
+    """
     try:
-        return foreground.run(command.argv, command.env, command.cwd)
+        return foreground.run_to_end(command.argv, command.env, command.cwd, is_interactive=tty).strict_code
     except OSError as error:
         what = f"cannot run {command.argv[0]!r}"
         raise OperationFailed(

@@ -367,11 +367,11 @@ class EmbeddedHost:
         observed: Observed,
         command: Collection[str],
         *,
-        tty: bool,  # noqa: ARG002 - the terminal is inherited
+        tty: bool,
         settings: CommandSettings = AS_SERVICE,
     ) -> int:
         """Run a command on this terminal with the service's environment and mounts."""
-        return commands.run_interactive(self.service_command(observed, command, settings))
+        return commands.run_interactive(self.service_command(observed, command, settings), tty=tty)
 
     def run_once(self, wanted: ServiceResource, owner: Owner, *, tty: bool, keep: bool) -> int:  # noqa: ARG002 - a process leaves no container
         key = Key(ONE_OFF, wanted.name)

@@ -6,10 +6,15 @@ python-on-whales passes output through only together with a terminal, so the eng
 from __future__ import annotations
 
 import os
+import signal
 import tempfile
+import threading
+import time
 from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import replace
 
+from forge.errors import ForgeError
 from forge.host import foreground
 from forge.host.engine import containers, errors, labels
 from forge.host.engine.client import Engine
@@ -39,12 +44,45 @@ def execute(
             env_file.seek(0)
             flags.append(f"--env-file=/dev/fd/{env_file.fileno()}")
         argv = engine.argv("exec", *flags, service.id, *command)
-        return foreground.run(argv, {**os.environ, **inherited}, pass_fds=[env_file.fileno()])
+        # With a terminal, the client sends Ctrl-C to the container as a character, and Forge gets no signal.
+        ending = foreground.run_to_end(argv, {**os.environ, **inherited}, pass_fds=[env_file.fileno()])
+        return ending.strict_code
+
+
+class _SignalSender:
+    """Sends the first signal that Forge receives to a one-off, and kills the one-off after its grace period.
+
+    The signal bypasses the engine's client. The client would pass it on but exit at once, which hides what
+    the program prints while it shuts down.
+    """
+
+    def __init__(self, engine: Engine, container_id: str) -> None:
+        self._engine = engine
+        self._container_id = container_id
+        self._has_sent = False
+
+    def send(self, number: int) -> None:
+        if not self._has_sent:  # `timeout`, `make` and CI runners repeat a signal unasked
+            self._has_sent = True
+            threading.Thread(target=self._end_container, args=(number,), daemon=True).start()
+
+    def _end_container(self, number: int) -> None:
+        grace_s = 0.0
+        with suppress(EngineError, ForgeError):  # the container has ended, or has not started yet
+            container = self._engine.container(self._container_id)
+            if container is None:
+                return
+            grace_s = container.stop_timeout_s
+            self._engine.run("container", "kill", f"--signal={signal.Signals(number).name}", container.id)
+        time.sleep(grace_s)  # as process 1, a program without a handler ignores the signal
+        with suppress(EngineError, ForgeError):
+            self._engine.run("container", "kill", self._container_id)
 
 
 def run_once(
     engine: Engine, service: ServiceResource, owner: Owner, host_user: HostUser, *, tty: bool, keep: bool
 ) -> int:
+    """Run a one-off container and return its exit code, which is not 0 if the run was cut short."""
     flags = (*service.flags, "--interactive=true", f"--tty={str(tty).lower()}")
     own_labels = {
         labels.MANAGED: "true",
@@ -55,14 +93,16 @@ def run_once(
     container_id = containers.create_one_off(engine, replace(service, flags=flags), own_labels, host_user)
     try:
         copy_files(engine, container_id, service)
-        code = foreground.run(engine.argv("container", "start", "--attach", "--interactive", container_id))
+        argv = engine.argv("container", "start", "--attach", "--interactive", container_id)
+        ending = foreground.run_to_end(argv, deliver=_SignalSender(engine, container_id).send)
         container = engine.container(container_id)
-        if container is not None and container.is_up:  # a signal or a closed pipe has ended only the client
+        if container is not None and container.is_up:  # Ctrl-C or a closed pipe has ended only the client
+            ending = replace(ending, interrupted_by=ending.interrupted_by or signal.SIGTERM.value)
             containers.graceful_stop(engine, container_id, container.stop_timeout_s)
             container = engine.container(container_id)
         if container is None or container.started_at is None:
-            return code or 1
-        return container.state.exit_code or 0
+            return ending.code or 1
+        return replace(ending, code=container.state.exit_code or 0).strict_code
     except EngineError as error:
         raise errors.operation_failed(f"cannot run {service.name}", error) from None
     finally:

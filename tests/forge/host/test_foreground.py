@@ -37,3 +37,21 @@ def test_a_command_that_ends_by_itself_may_leave_a_program_running(tmp_path):
         answer = forge.stdout.readline()
         os.close(writer)
     assert answer == b"still here\n"
+
+
+@pytest.mark.parametrize(("is_interactive", "code"), [(True, 0), (False, 130)])
+def test_ctrl_c_cuts_a_command_short_unless_it_is_interactive(is_interactive, code):
+    program = (
+        "import fcntl, sys, termios; from forge.host.foreground import run_to_end; "
+        "fcntl.ioctl(0, termios.TIOCSCTTY, 0); "
+        f"sys.exit(run_to_end(sys.argv[1:], is_interactive={is_interactive}).strict_code)"
+    )
+    script = "trap 'exit 0' INT; echo ready; while :; do sleep 0.1; done"
+    keyboard, terminal = os.openpty()
+    argv = [sys.executable, "-c", program, "sh", "-c", script]
+    with subprocess.Popen(argv, stdin=terminal, stdout=subprocess.PIPE, start_new_session=True) as forge:
+        forge.stdout.readline()
+        os.write(keyboard, b"\x03")
+    os.close(keyboard)
+    os.close(terminal)
+    assert forge.returncode == code
