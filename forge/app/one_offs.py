@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 
 from forge.app import services
@@ -11,14 +13,15 @@ from forge.app.lab import Lab
 from forge.app.reconcile.desired import plan_context
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.up import plan, up
-from forge.errors import UsageError
+from forge.errors import ForgeError, UsageError
 from forge.kinds import service as service_kind
 from forge.plan.build_inputs import changed_inputs_text, edited_images_in_use
+from forge.plan.faults import Fault
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.one_offs import OneOff, one_off_of
+from forge.plan.one_offs import OneOff, escape_refusal, escaped_faults, one_off_of
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import ServiceResource
-from forge.plan.values import Desired, Plan
+from forge.plan.values import Desired, Key, Plan
 
 
 def start_needs(
@@ -40,6 +43,7 @@ def start_needs(
     lab = replace(lab, named=(name,))
     request = replace(request, reach=replace(request.reach, with_named=False))
     request = services.only(lab, request, [name])
+    _refuse_to_escape_faults(lab, request.only[0])
     state = lab.store.read()
     if not rebuilds_running and state is not None and state.suspension is None:
         prepared = plan(lab, lambda _: None, request)
@@ -53,14 +57,31 @@ def start_needs(
     return up(lab, listener, cancel, request, command)
 
 
-def run(lab: Lab, one_off: OneOff, request: RunOptions) -> int:
-    """Run it after `start_needs`, and return its exit code."""
+def _escaped_faults(lab: Lab, service: Key) -> list[Fault]:
+    state = lab.store.read()
+    if state is None:
+        return []
+    escaped = escaped_faults(state.faults, service)
+    if escaped and service.name in service_kind.services_with_address(lab.load().environment, state.runtime):
+        return escaped
+    return []  # no network fault affects a service outside the lab network, or its one-off
+
+
+def _refuse_to_escape_faults(lab: Lab, service: Key) -> None:
+    """Raise UsageError FG0960 if a one-off of this service would escape an active network fault."""
+    if escaped := _escaped_faults(lab, service):
+        raise escape_refusal(service, escaped)
+
+
+def run(lab: Lab, one_off: OneOff, request: RunOptions, note: Callable[[str], None] = lambda _: None) -> int:
+    """Run the one-off and return its exit code. Call `start_needs` first."""
     lab = replace(lab, named=(one_off.service,))
     state = lab.state()
     services.require_users(state.runtime, one_off.settings)
     factories = request.factories(lab, state.owner)
     spec = lab.load().environment
     key = services.only(lab, request, [one_off.service]).only[0]
+    _refuse_to_escape_faults(lab, key)  # one may have begun while the dependencies started
     context = plan_context(
         lab, spec, state.runtime, state.allocation, state, factories.adapters(state.runtime)
     )
@@ -70,4 +91,8 @@ def run(lab: Lab, one_off: OneOff, request: RunOptions) -> int:
     wanted = one_off_of(service, one_off, os.urandom(4).hex())
     if wanted.entrypoint == () and not wanted.args and one_off.entrypoint is not None:
         raise UsageError("FG0313", "an empty --entrypoint needs a command", hint="add one after the service")
-    return factories.host(state.runtime).run_once(wanted, state.owner, tty=one_off.tty, keep=one_off.keep)
+    code = factories.host(state.runtime).run_once(wanted, state.owner, tty=one_off.tty, keep=one_off.keep)
+    with suppress(ForgeError):  # the command may have edited the lab's files
+        for fault in _escaped_faults(lab, key):
+            note(f"warning: {fault} began while {key.name} ran, and did not affect it")
+    return code

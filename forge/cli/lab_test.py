@@ -102,7 +102,7 @@ class LabTest:
             if cancel.signal_number:
                 return 128 + cancel.signal_number
             if isinstance(self.command, OneOff):
-                return one_offs.run(self.lab, self.command, self.options)
+                return one_offs.run(self.lab, self.command, self.options, self.console.note)
             refuse_held_ports(self.lab)
             try:
                 code = foreground.run(self.command, environ)

@@ -180,6 +180,11 @@ class Fault:
         return ":" in self.name
 
     @property
+    def has_named_peers(self) -> bool:
+        """Whether this network fault was aimed at certain peers. Its name is then MODE:TARGET:PEERS."""
+        return self.name.count(":") == 2
+
+    @property
     def target(self) -> FaultTarget:
         if self.traffic:
             return parse(str(self.traffic.target))

@@ -10,9 +10,10 @@ fails. `status` and `up --wait` report the failure, unless `job: true` says that
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
+from forge.plan.losses import list_files
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Desired, Key, Observed, Phase, Recorded, RecordPhase, Verb
 from forge.spec.lifetime import Lifetime
@@ -116,15 +117,23 @@ def command_to_run(jobs: Collection[str]) -> str:
     return f"`praxis-forge service start {' '.join(sorted(jobs))}`"
 
 
-def left_out(desired: Desired, started: Collection[Key], *, is_whole_up: bool) -> str:
-    """Return what a run says of a completed job that it has not repeated, or "" if nobody would expect that.
+def left_out(
+    desired: Desired, started: Collection[Key], *, is_whole_up: bool, changed_files: Sequence[str] = ()
+) -> str:
+    """Return the notice about a completed job that a run has not repeated, or "" if none is needed.
 
     Args:
         started: The services that the run has started.
+        changed_files: The job's mounted files that have changed since it ran.
     """
     if not desired.start:
         return ""
     how = f"to run it, use {command_to_run([desired.key.name])}"
+    if changed_files:
+        return (
+            f"warning: the job {desired.key.name} has completed before, and is not repeated, although its "
+            f"mounted files have changed: {list_files(changed_files)}; {how}"
+        )
     for dependency in desired.depends_on or ():
         if dependency in started:
             return f"warning: {dependency} has started anew, but the job {desired.key.name} has not; {how}"

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Final
 
+from forge.errors import UsageError
+from forge.plan.faults import Fault
 from forge.plan.interfaces.host import AS_SERVICE, CommandSettings
 from forge.plan.resources import RestartPolicy, ServiceResource
+from forge.plan.values import Key
 
 KIND: Final = "run"
 _LONGEST_STEM = 48
@@ -34,7 +38,10 @@ class OneOff:
 
 
 def one_off_of(service: ServiceResource, request: OneOff, unique: str) -> ServiceResource:
-    """It has neither the service's names nor its address, so it gets none of the service's traffic."""
+    """Return the container or process that runs a service once.
+
+    It has neither the service's aliases nor its address, so it gets none of the service's traffic.
+    """
     args = request.command
     entrypoint = request.entrypoint
     if entrypoint is None:
@@ -51,9 +58,34 @@ def one_off_of(service: ServiceResource, request: OneOff, unique: str) -> Servic
         working_dir=request.settings.working_dir or service.working_dir,
         ports=service.ports if request.with_ports else (),
         address=None,
-        hostname=None,
+        hostname=service.hostname if service.compose_defaults else None,
         aliases=(),
         restart=RestartPolicy.NO,
         max_restarts=None,
         health=None,
+    )
+
+
+def escaped_faults(faults: Iterable[Fault], service: Key) -> list[Fault]:
+    """Return the network faults that should affect a one-off of a service on the lab network, but would not.
+
+    A network fault is a set of rules for the addresses that the lab had when the fault began, and a one-off
+    gets a new address. A fault between two other services leaves this service's traffic alone anyway.
+    """
+    escaped = []
+    for fault in faults:
+        if fault.traffic is not None and (service in fault.traffic.ends or not fault.has_named_peers):
+            escaped.append(fault)
+    return escaped
+
+
+def escape_refusal(service: Key, faults: Iterable[Fault]) -> UsageError:
+    """Return the error for a one-off that would escape these network faults."""
+    return UsageError(
+        "FG0960",
+        f"cannot run {service.name} once during {', '.join(map(str, faults))}",
+        why="it would get a new address, which the fault does not affect, so a test could pass wrongly",
+        hint="run the command in a running service with `praxis-forge exec SERVICE COMMAND`, "
+        "or end the fault with `praxis-forge fault restore --all`",
+        changed=False,
     )

@@ -191,6 +191,7 @@ class Observed:
         tmpfs: The paths at which a container has one.
         clock_lead_s: What was subtracted from the engine's times, to put them on this machine's clock.
         changed_inputs: The files of an image's build that differ from those of its last one.
+        ended_at: When the last run of a service ended, in Unix seconds.
         made_by: The id of the lab that created a named volume, which a later lab may have adopted.
     """
 
@@ -215,6 +216,7 @@ class Observed:
     tmpfs: tuple[str, ...] = ()
     clock_lead_s: float = 0.0
     changed_inputs: tuple[str, ...] = ()
+    ended_at: float | None = field(default=None, compare=False)
     made_by: str = field(default="", compare=False)
 
     @property

@@ -20,6 +20,7 @@ from forge.app.live_services import observe_services
 from forge.app.logs.bundle import workload_logs
 from forge.app.run_options import RunListener, RunOptions
 from forge.errors import ForgeError
+from forge.host.mount_writes import MountWatch
 from forge.plan.faults import FaultTarget
 from forge.plan.folders import writable_sources
 from forge.plan.interfaces.progress import Cancel
@@ -28,7 +29,6 @@ from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Phase, Plan
 from forge.spec.lifetime import Lifetime
 from forge.sweep import discard
-from forge.sweep.mount_writes import MountWatch
 from forge.sweep.renewal import LabFacts, LabSurvey, Renewal, survey_of
 from forge.sweep.survey import NewerFiles, admit, find_facts, images_with_mounted_edits, newer_files
 from forge.sweep.workloads import lasting_volumes, list_items, running_workloads, setup_obstacles

@@ -11,6 +11,7 @@ from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.user_folders import folder_in_use, user_folders
 from forge.errors import UsageError
 from forge.host.data_folders import holds_data
+from forge.host.mount_writes import changed_files
 from forge.host.written_files import is_scratch
 from forge.plan.build_inputs import edited_images_in_use
 from forge.plan.deletion_policy import DeletionPolicy
@@ -22,7 +23,6 @@ from forge.plan.values import Key, Phase, RecordPhase
 from forge.spec.lifetime import Lifetime
 from forge.spec.services import NamedVolume, Service
 from forge.state import past_runs
-from forge.sweep.mount_writes import changed_files
 from forge.sweep.renewal import LabFacts, edited_programs, repeated_jobs, written_volumes
 from forge.sweep.workloads import losses_by_step
 

@@ -32,11 +32,6 @@ class TrafficOptions:
 ALL_TRAFFIC = TrafficOptions()
 
 
-def has_named_peers(fault: Fault) -> bool:
-    """Whether the fault was aimed at certain peers. Its name is then MODE:TARGET:PEERS."""
-    return fault.name.count(":") == 2
-
-
 def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], at: float) -> Fault:
     """Name a fault, and fill in its peers if it has none. *ends* are on the lab network.
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
+from forge.app.job_inputs import changed_job_files
 from forge.app.journal import Journal
 from forge.app.readiness.builds import build_ids
 from forge.app.readiness.ports import PortsTarget
@@ -135,14 +136,24 @@ class ServiceWaits:
         return replace(outcome, not_ready=not_ready, ports=ports)
 
     def _name_jobs_left_out(self, note: Callable[[str], None]) -> None:
+        """Tell the user about the completed jobs that a fresh lab would have run again."""
+        prepared = self._prepared
+        if prepared.partial and not prepared.named:  # the run only ends a fault
+            return
         started = {
             key for key, verb in self._planned.items() if verb is not Verb.WAIT and self._has_started(key)
         }
-        for key, live in self._prepared.observed.items():
-            if live.phase is Phase.COMPLETED and key in self._desired and key not in started:
-                text = left_out(self._desired[key], started, is_whole_up=self._prepared.is_whole_up)
-                if text and not self._prepared.partial:
-                    note(text)
+        for key, live in prepared.observed.items():
+            if live.phase is not Phase.COMPLETED or key not in self._desired or key in started:
+                continue
+            text = left_out(
+                self._desired[key],
+                () if prepared.partial else started,
+                is_whole_up=prepared.is_whole_up,
+                changed_files=changed_job_files(prepared.lab.root, prepared.desired_state.spec, live),
+            )
+            if text:
+                note(text)
 
     def _name_unfinished_jobs(self, note: Callable[[str], None]) -> None:
         """`service start` does not wait for a job, which may be a load test that runs beside a fault."""

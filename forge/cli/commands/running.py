@@ -154,7 +154,7 @@ def run(
             ),
             detail=Detail.BEFORE_COMMAND,
         )
-        code = one_offs.run(lab, one_off, request)
+        code = one_offs.run(lab, one_off, request, console.note)
     raise typer.Exit(code)
 
 

@@ -127,6 +127,7 @@ def observe_service(status: ProcessStatus) -> Observed:
         id=status.id,
         pid=status.pid,
         started_at=status.started_at,
+        ended_at=status.ended_at,
         restarts=status.restarts,
         exit_code=status.exit_code,
         address=status.address,

@@ -44,4 +44,6 @@ def on_our_clock(observed: Observed, lead: float) -> Observed:
     if not lead or observed.started_at is None:
         return observed
     runs = tuple(replace(run, started_at=run.started_at - lead) for run in observed.ended_runs)
-    return replace(observed, started_at=observed.started_at - lead, ended_runs=runs, clock_lead_s=lead)
+    ended_at = None if observed.ended_at is None else observed.ended_at - lead
+    started_at = observed.started_at - lead
+    return replace(observed, started_at=started_at, ended_at=ended_at, ended_runs=runs, clock_lead_s=lead)

@@ -38,6 +38,7 @@ def observe_service(
         id=container.id,
         pid=container.state.pid or None,
         started_at=container.started_at,
+        ended_at=container.finished_at if has_exited else None,
         restarts=container.restarts,
         exit_code=container.state.exit_code if has_exited and last_exit is None else last_exit,
         address=container.address,

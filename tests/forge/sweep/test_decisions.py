@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from forge.app.faults.kinds import KINDS
+from forge.host.mount_writes import MountWatch, changed_files
 from forge.plan.faults import Fault, FaultMode, FaultTarget, TargetType
 from forge.plan.values import (
     Action,
@@ -19,7 +20,6 @@ from forge.plan.values import (
 )
 from forge.spec.services import Service
 from forge.sweep.carryover import Layout, remembered_round, with_carryover_judged
-from forge.sweep.mount_writes import MountWatch, changed_files
 from forge.sweep.outcomes import Outcome, Row
 from forge.sweep.renewal import (
     LabFacts,
@@ -166,7 +166,7 @@ def test_an_edit_is_found_beside_a_folder_that_cannot_be_listed(tmp_path, monkey
     if obstacle == "closed":
         monkeypatch.setattr("os.scandir", refuse_data)
     else:
-        monkeypatch.setattr("forge.sweep.mount_writes._MAX_ENTRIES", 3)
+        monkeypatch.setattr("forge.host.mount_writes._MAX_ENTRIES", 3)
     assert changed_files(tmp_path, 0.0) == [tmp_path / "app.py"]
     assert MountWatch(tmp_path).is_written()
 

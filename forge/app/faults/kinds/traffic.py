@@ -8,7 +8,7 @@ from functools import partial
 from typing import ClassVar, final
 
 from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
-from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, has_named_peers, network_fault, refused
+from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, network_fault, refused
 from forge.app.faults.targets import FaultContext, recorded_key, refuse_other_fault, require_own_cluster
 from forge.app.faults.view import LabView
 from forge.app.lab import now
@@ -72,7 +72,7 @@ class TrafficFault(FaultKind):
         Any other target, and the way to a named peer, may simply be something that they do not need.
         """
         target = Key(fault.target.type.value, fault.target.name)
-        if has_named_peers(fault) or not lab.gets_requests(target) or self.has_met_traffic(fault, lab):
+        if fault.has_named_peers or not lab.gets_requests(target) or self.has_met_traffic(fault, lab):
             return ""
         return (
             f"requests from this machine reach {target} directly, which no network fault affects, "

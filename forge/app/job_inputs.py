@@ -1,0 +1,46 @@
+"""Find the mounted files that have changed since a job ran, such as a new migration."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from forge.host.data_folders import holds_data
+from forge.host.mount_writes import changed_files
+from forge.plan.editor_files import is_editor_file
+from forge.plan.folders import is_in_state, writable_sources
+from forge.plan.values import Observed
+from forge.spec.model import Environment
+
+_SAVED_LOGS = "lab-logs"
+
+
+def changed_job_files(root: Path, spec: Environment, job: Observed) -> list[str]:
+    """Return the names of the job's mounted files that changed after it ended, apart from a database's files.
+
+    Args:
+        root: The folder of forge.yaml.
+    """
+    services = spec.spec.services
+    mounts = next((one.volumes for one in services if one.name == job.key.name), ())
+    ended_at = job.ended_at or job.started_at  # until it ended, the job may have written files itself
+    if not mounts or ended_at is None:
+        return []
+    written: dict[Path, str] = {}
+    for service in services:
+        targets = {mount.source: mount.target for mount in service.volumes}
+        for source in writable_sources(service):
+            written[(root / source).resolve()] = targets.get(source, "")
+    names = []
+    for mount in mounts:
+        if not mount.source or is_in_state(mount.source):
+            continue
+        for file in changed_files((root / mount.source).resolve(), ended_at):
+            is_saved_log = file.is_relative_to(root / _SAVED_LOGS)
+            if not is_editor_file(file.name) and not is_saved_log and not _is_data(file, written):
+                names.append(file.name)
+    return names
+
+
+def _is_data(file: Path, written: dict[Path, str]) -> bool:
+    """Whether a file looks like a service's data. *written* maps writable folders to their mount paths."""
+    return any(file.is_relative_to(path) and holds_data(file, target) for path, target in written.items())
