@@ -63,6 +63,7 @@ nav:
           - reference/templates.md
           - reference/runtimes.md
           - reference/faults.md
+          - reference/sweep.md
   - Gateway:
       - Guides:
           - guides/gateway/standalone-gateway.md

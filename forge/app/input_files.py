@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import stat
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from forge.plan.editor_files import is_editor_file
 from forge.plan.interfaces.progress import Cancel
+from forge.plan.source_files import is_written_by_programs
 
 _POLL_S = 0.05
 _PAUSE_PER_SECOND_SCANNED = 10
@@ -24,11 +26,21 @@ class InputFiles:
     def __init__(self, config: Path, state_dir: Path) -> None:
         self._state_dir = state_dir
         self._stamps: dict[Path, object] = {config: None}
+        self._sources: set[Path] = set()
 
     def track(self, path: Path) -> None:
         if path in self._stamps or is_editor_file(path.name) or path.is_relative_to(self._state_dir):
             return
-        self._stamps[path] = _stamp(path)
+        self._stamps[path] = self._stamp(path)
+
+    def track_source(self, path: Path) -> None:
+        """Track a service's source file or folder. A cache or log that appears in the folder is no change."""
+        if path not in self._stamps:
+            self._sources.add(path)
+            self.track(path)
+
+    def _stamp(self, path: Path) -> object:
+        return _stamp(path, is_written_by_programs if path in self._sources else is_editor_file)
 
     def take_changes(self) -> list[Path]:
         """Return the changed files, and count them as read. They stay tracked: a failed run reads fewer."""
@@ -53,7 +65,7 @@ class InputFiles:
     def _changes(self) -> dict[Path, object]:
         changes = {}
         for path, before in self._stamps.copy().items():
-            stamp = _stamp(path)
+            stamp = self._stamp(path)
             if stamp != before:
                 changes[path] = stamp
         return changes
@@ -70,11 +82,11 @@ class InputFiles:
         return sorted(paths)
 
 
-def _stamp(path: Path) -> object:
+def _stamp(path: Path, is_left_out: Callable[[str], bool]) -> object:
     try:
         status = path.stat()
         if stat.S_ISDIR(status.st_mode):
-            return frozenset(entry.name for entry in path.iterdir() if not is_editor_file(entry.name))
+            return frozenset(entry.name for entry in path.iterdir() if not is_left_out(entry.name))
     except OSError:
         return None
     return status.st_ino, status.st_size, status.st_ctime_ns

@@ -16,6 +16,7 @@ from forge.app.lab import Lab
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.up import up
 from forge.errors import OperationFailed, Unhealthy
+from forge.host.source_folders import source_paths
 from forge.plan.deletion_policy import SAVE, UP
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.losses import list_files
@@ -143,6 +144,9 @@ class LabWatcher:
             for mount in map(Path, desired.watched):
                 for path in (mount, *mount.rglob("*")):
                     self._files.track(path)
+            for source in map(Path, desired.sources):
+                for path in (source, *source_paths(source, self._lab.state_dir)):
+                    self._files.track_source(path)
             if isinstance(desired.resource, ServiceResource) and not desired.resource.image:
                 self._procfiles = {self._lab.root / name for name in PROCFILES}
         for path in self._procfiles:

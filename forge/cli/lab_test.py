@@ -31,6 +31,7 @@ from forge.plan.deletion_policy import TEST, UP
 from forge.plan.one_offs import OneOff
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Plan
+from forge.testing.old_code import old_code_warning
 from forge.testing.sharing import SharedLab
 from forge.testing.variables import command_environ
 
@@ -73,13 +74,18 @@ class LabTest:
         return code
 
     def _attempt(self, shared: SharedLab, cancel: SignalCancel) -> int:
+        began = time.time()
         try:
             with shared.turn():
                 shared.start(keep=self.keep, up=partial(self._up, cancel), with_volumes=True)
             if isinstance(self.command, OneOff) and self.lab.state().faults:
                 self._up(cancel, keep_data=True)  # unlike a whole `up`, this ends no fault
+            warning = old_code_warning(self.lab, began, self.console.note)
             shared.begin_command()
-            return self._run_command(cancel)
+            code = self._run_command(cancel)
+            if warning:  # after the command, whose output would push it off the screen
+                self.console.note(warning)
+            return code
         except Exit as failed:
             return failed.exit_code
         except ForgeError as error:

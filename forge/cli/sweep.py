@@ -6,6 +6,7 @@ import json
 import logging
 import shutil
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
@@ -23,6 +24,7 @@ from forge.cli.progress import ProgressDisplay
 from forge.cli.signals import SignalInterrupt, raise_on_signal
 from forge.errors import Interrupted, OperationFailed, Unhealthy, UsageError
 from forge.plan.values import Plan
+from forge.render.edited_code import uptime_note
 from forge.render.plan import plan_lines
 from forge.spec.lifetime import Lifetime
 from forge.sweep import probes, report
@@ -33,6 +35,7 @@ from forge.sweep.renewal import Renewal
 from forge.sweep.rounds import Rounds
 from forge.sweep.run import Sweep, Timing, require_an_answer
 from forge.sweep.selection import Experiment, select
+from forge.sweep.stale_lab import edited_code_error
 from forge.sweep.targets import entrance_of, foresee_experiments, list_experiments, writable_folders
 
 _JSON = "sweep.json"
@@ -51,6 +54,7 @@ class SweepOptions:
     timing: Timing
     request_timeout_s: float
     report: Path | None
+    ignores_edits: bool = False
 
 
 def sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
@@ -109,23 +113,32 @@ def _bring_up(rounds: Rounds, console: Console, options: SweepOptions) -> None:
 def _read_edits(
     rounds: Rounds, console: Console, options: SweepOptions, probe: probes.Probe, result: SweepResult
 ) -> None:
-    """Restart each service with an edited file if the sweep will end it anyway. Note the other files."""
+    """Restart each service with an edited mounted file if the sweep will end it anyway, and list the others.
+
+    Raises Unhealthy FG0945 if a process runs edited code, unless `--restart` or `--ignore-edits` was given.
+    """
+    code = rounds.edited_code()
     newer = rounds.newer_files()
     edited = {one.service for one in newer if one.are_edits}
     if rounds.survey.renewal is Renewal.RESTART:
-        restarted = {one.service for one in newer} - rounds.facts.tmpfs.keys() - rounds.facts.jobs
+        outdated = {one.service for one in newer} | code.files.keys()
+        restarted = outdated - rounds.facts.tmpfs.keys() - rounds.facts.jobs
     elif edited:
         chosen = select(list_experiments(rounds.lab), options.only, options.skipped, options.expected)
         killed = {one.target for one in chosen if one.fault == "kill" and not one.skip_reason}
         restarted = {name for name in edited if f"service/{name}" in killed}
     else:
         restarted = set()
+    result.edited_code = {name: files for name, files in code.files.items() if name not in restarted}
+    if result.edited_code and not options.ignores_edits:
+        raise edited_code_error(result.edited_code)
+    if code.unchecked:
+        console.note(uptime_note(code.unchecked, time.time()))
     result.unread_edits = [(one.service, one.names) for one in newer if one.service not in restarted]
     if restarted:
         require_an_answer(rounds, probe, options.timing.recovery_s)
-        console.note(
-            f"restarting {', '.join(sorted(restarted))} for newer mounted files. {report.ENTRYPOINTS}"
-        )
+        reason = "edited code" if restarted & code.files.keys() else "newer mounted files"
+        console.note(f"restarting {', '.join(sorted(restarted))} for {reason}. {report.ENTRYPOINTS}")
         rounds.restart(sorted(restarted))
 
 

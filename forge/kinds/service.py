@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from dataclasses import replace
 from pathlib import PurePosixPath
 from typing import Final
@@ -111,6 +112,9 @@ def _desired(service: Service, spec: Environment, context: PlanContext) -> Desir
         depends_on=tuple(Key(KIND, dependency.name) for dependency in service.depends_on),
         replaces_with=bases,
         watched=tuple(_mount(v, spec, context).source for v in service.volumes if v.restart_on_change),
+        sources=tuple(
+            posixpath.normpath(posixpath.join(context.root, path)) for path in service.restart_on_change or ()
+        ),
     )
 
 

@@ -117,6 +117,7 @@ class Desired:
         depends_on: The services in a service's `dependsOn`. It ends before them.
         lifetime: Whether a service is meant to end. It says more than `is_server`, which is a released name.
         summary: What a step applies, for a plan's reader. It has no secret.
+        sources: Like `watched`, for a service's source code. Caches, logs and databases there do not count.
     """
 
     key: Key
@@ -139,6 +140,7 @@ class Desired:
     lifetime: Lifetime = Lifetime.UNKNOWN
     depends_on: tuple[Key, ...] | None = None
     summary: str = field(default="", compare=False)
+    sources: tuple[str, ...] = ()
 
 
 PENDING = "an earlier run left it unfinished"

@@ -54,8 +54,8 @@ def procfile_services(
     commands: dict[str, str], first_port: int, env_file: str | None
 ) -> list[dict[str, Any]]:
     """Return the entries for spec.services, given the shell line of each service."""
-    others = [name for name in commands if name != _RELEASE and not _is_application(name)]
-    servers = [name for name in others if _is_server(name, commands[name])]
+    others = [name for name in commands if name != _RELEASE and not is_application(name)]
+    servers = [name for name in others if is_named_like_a_server(name) or runs_a_server(commands[name])]
     retried = set()
     if others and _RELEASE in commands:
         retried = {_RELEASE, *others}.difference(servers)
@@ -69,7 +69,7 @@ def procfile_services(
         service["env"] = {"PORT": port}
         if name != _RELEASE and _READS_PORT.search(line):
             service["ports"] = [f"127.0.0.1:{port}:{port}"]
-        if _is_application(name) and _RELEASE in commands:
+        if is_application(name) and _RELEASE in commands:
             service["dependsOn"] = [{"name": _RELEASE, "condition": "completed"}]
         elif servers and name not in servers:
             service["dependsOn"] = list(servers)
@@ -94,17 +94,23 @@ def order_note(services: list[dict[str, Any]]) -> str:
     return ". ".join(sentences)
 
 
-def _is_application(name: str) -> bool:
+def is_application(name: str) -> bool:
+    """Return True for a name such as `web` or `mail-worker`, which stands for the user's own code."""
     return _last_word(name) in _APPLICATION
 
 
-def _is_server(name: str, line: str) -> bool:
-    """Whether a line is called like a known server, or one of its commands runs one."""
+def is_named_like_a_server(name: str) -> bool:
+    """Return True for a name such as `db` or `redis`."""
+    return _last_word(name) in _SERVER_NAMES
+
+
+def runs_a_server(line: str) -> bool:
+    """Return True if one of the commands of a shell line runs a known server, such as `redis-server`."""
     for command in _COMMAND_SEPARATOR.split(line):
         words = [word for word in command.split() if word not in ("exec", "env") and "=" not in word]
         if words and words[0].rpartition("/")[2] in _SERVER_PROGRAMS:
             return True
-    return _last_word(name) in _SERVER_NAMES
+    return False
 
 
 def _last_word(name: str) -> str:

@@ -288,6 +288,12 @@ class _CommonSettings(SpecModel):
     restart: Literal["no", "on-failure", "always", "unless-stopped"] = Field(
         default="no", description="Restart policy."
     )
+    restart_on_change: Annotated[tuple[MountSource, ...], _SINGLE_PATH] | None = Field(
+        default=None,
+        exclude_if=lambda sources: sources is None,
+        description="The service's source files and folders, relative to this file. `up` replaces the "
+        "service after an edit there. An empty list says that the service reloads itself.",
+    )
     inherit_host_group: Flag = Field(
         default=False, description="Whether to add the state directory's group to the process."
     )

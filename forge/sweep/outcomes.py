@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import statistics
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
@@ -87,6 +87,7 @@ class SweepResult:
         mending_command: What the user can run then.
         possible_jobs: The services without `job` that neither listened nor had ended when the rounds began.
         unread_edits: The services that were not restarted, each with the mounted files that are newer.
+        edited_code: The files that the user chose to ignore with `--ignore-edits`, by service.
         not_started: The jobs and other exited services that the sweep did not start again.
     """
 
@@ -97,6 +98,7 @@ class SweepResult:
     mending_command: str = ""
     possible_jobs: Sequence[str] = ()
     unread_edits: Sequence[tuple[str, Sequence[str]]] = ()
+    edited_code: Mapping[str, Sequence[str]] = field(default_factory=dict)
     not_started: Sequence[str] = ()
 
     @property

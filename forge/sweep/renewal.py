@@ -33,6 +33,7 @@ class LabFacts:
         older: The services, volumes and clusters that existed before the sweep.
         running: What ran before the sweep.
         exited: What had exited, if the lab was running. The sweep does not start it.
+        failed: How each of the exited services ended that a fresh lab would need. They stop the sweep.
         jobs: What is declared to be a job, or was seen to complete.
         data: Names some older data that Forge recognises, if the lab has jobs.
         written: The mounted paths that have changed during the sweep.
@@ -44,6 +45,7 @@ class LabFacts:
     older: Sequence[Key] = ()
     running: set[str] = field(default_factory=set)
     exited: set[str] = field(default_factory=set)
+    failed: dict[str, str] = field(default_factory=dict)
     jobs: set[str] = field(default_factory=set)
     data: str = ""
     written: Sequence[str] = ()

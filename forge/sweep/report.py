@@ -8,6 +8,7 @@ from typing import Any
 
 from forge import api
 from forge.plan.lifetimes import command_to_run
+from forge.render.edited_code import edit_warning
 from forge.render.style import Style
 from forge.sweep.outcomes import Outcome, Row, SweepResult
 from forge.sweep.renewal import LabSurvey, Renewal
@@ -106,16 +107,7 @@ def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
         yield f"The lab worked before the sweep, and does not work now: {_printable(result.final_problem)}"
     if result.mending_command:
         yield f"To mend it, run {result.mending_command}."
-    if result.not_started:
-        yield (
-            f"These had exited, and did not run again: {', '.join(result.not_started)}. "
-            f"If the lab lacks their work, run {command_to_run(result.not_started)}."
-        )
-    for service, files in result.unread_edits:
-        yield (
-            f"{first_few(files)} had changed since {service} started. "
-            f"If that is an edit that it must read, run `praxis-forge service restart {service}`."
-        )
+    yield from _differences_from_a_fresh_lab(result)
     if result.possible_jobs:
         yield (
             f"These were still running, with no port seen: {', '.join(result.possible_jobs)}. "
@@ -129,6 +121,21 @@ def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
         yield "No fault failed a request. Check that the request depends on these targets."
     elif judged and all(row.has_survived for row in judged):
         yield "No fault caused an outage."
+
+
+def _differences_from_a_fresh_lab(result: SweepResult) -> Iterator[str]:
+    if result.not_started:
+        yield (
+            f"These had exited, and did not run again: {', '.join(result.not_started)}. "
+            f"If the lab lacks their work, run {command_to_run(result.not_started)}."
+        )
+    for service, files in result.unread_edits:
+        yield (
+            f"{first_few(files)} had changed since {service} started. "
+            f"If that is an edit that it must read, run `praxis-forge service restart {service}`."
+        )
+    if result.edited_code:
+        yield f"Warning: {edit_warning(result.edited_code)}."
 
 
 def summary_lines(result: SweepResult, hold_s: float) -> Iterator[str]:

@@ -18,7 +18,11 @@ from forge.app import lab as labs
 from forge.app import services, stop, up
 from forge.app.live_services import observe_services
 from forge.app.logs.bundle import workload_logs
+from forge.app.logs.follow import LabLogs, LogRequest
+from forge.app.masker import Masker
+from forge.app.restarts.edited_code import EditedCode, find_edited_code
 from forge.app.run_options import RunListener, RunOptions
+from forge.app.secrets import all_secrets
 from forge.errors import ForgeError
 from forge.host.mount_writes import MountWatch
 from forge.plan.faults import FaultTarget
@@ -26,10 +30,13 @@ from forge.plan.folders import writable_sources
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.lifetimes import completed_services
 from forge.plan.reports.run import RunOutcome
+from forge.plan.reports.status import Health
 from forge.plan.values import Key, Phase, Plan
 from forge.spec.lifetime import Lifetime
 from forge.sweep import discard
+from forge.sweep.error_lines import last_errors
 from forge.sweep.renewal import LabFacts, LabSurvey, Renewal, survey_of
+from forge.sweep.stale_lab import failed_services_error
 from forge.sweep.survey import NewerFiles, admit, find_facts, images_with_mounted_edits, newer_files
 from forge.sweep.workloads import lasting_volumes, list_items, running_workloads, setup_obstacles
 
@@ -40,17 +47,18 @@ _STAY_UP_S = 0.5
 
 
 class Rounds:
-    """Does to a lab what renewal.py allows.
+    """Starts the lab of a sweep, and resets it between faults.
 
     Attributes:
-        facts: What decides that.
-        kept_images: What it does not build again, because only mounted files have changed.
+        facts: What the sweep has seen of the lab. They decide whether the lab may be reset.
+        kept_images: The images that are not built again, because only mounted files have changed.
         is_halted: The sweep has ended services, and has not started them again yet.
     """
 
     def __init__(self, located: labs.Lab, options: RunOptions, *, may_restart: bool = False) -> None:
         self.located = located
         self._may_restart = may_restart
+        self._began = time.time()
         self._runner = Runner(located, replace(options, repeats_one_offs=False))
         self._timeline = Timeline(self._runner)
         self._mounts: dict[str, MountWatch] = {}
@@ -66,7 +74,7 @@ class Rounds:
         return survey_of(self.facts, may_restart=self._may_restart)
 
     def begin(self, on_plan: Callable[[Plan], None], on_event: OnEvent) -> None:
-        """Find what the lab holds, and bring it up."""
+        """Find what the lab holds, and bring it up. Raises Unhealthy FG0940 if a service has failed."""
         self._runner.apply(partial(self._bring_up, on_plan), on_event)
         self._timeline.find_crashes(report=False)
         if self.lab.spec().clusters and not self.facts.older:
@@ -89,6 +97,8 @@ class Rounds:
                 up.resume_if_suspended(lab, listener.note, cancel, options)
         prepared = up.plan(lab, lambda _: None, options)
         self.facts = find_facts(prepared)
+        if self.facts.failed:
+            raise failed_services_error(self.facts.failed, self.edited_code().files)
         self.kept_images = images_with_mounted_edits(prepared)
         if self.facts.exited or self.kept_images:
             self._leave_alone(self.facts.exited)
@@ -107,8 +117,12 @@ class Rounds:
         keys = frozenset(Key("service", name) for name in names)
         self._runner.options = replace(self._runner.options, left_alone=keys | self.kept_images)
 
+    def edited_code(self) -> EditedCode:
+        """Return the edits that the processes which ran before the sweep have not loaded."""
+        return find_edited_code(self.located, observe_services(self.located, is_quick=True).live, self._began)
+
     def newer_files(self) -> list[NewerFiles]:
-        """Return the files that the services which ran before the sweep may not have read."""
+        """Return the mounted files that the services which ran before the sweep may not have read."""
         live = observe_services(self.located, is_quick=True).live
         found: list[NewerFiles] = []
         for service in self.facts.services:
@@ -197,13 +211,33 @@ class Rounds:
         self.is_halted = False
 
     def mending_command(self) -> str:
-        """Return what starts the programs of a lab that has not recovered again."""
+        """Return the command that restarts a broken lab."""
         if self.is_halted:
             return "`praxis-forge up`"
         ended = sorted(self._running - self.facts.jobs - self.services_in(Phase.RUNNING))
         if not ended and (self.lab.spec().clusters or not self.servers):
             return "`praxis-forge stop`, and then `praxis-forge start`"
         return f"`praxis-forge service restart {' '.join(ended or self.servers)}`"
+
+    def last_errors(self, since: float) -> list[str]:
+        """Return the last error lines that the services logged after a Unix time, masked."""
+        try:
+            down = {name for name, run in services.service_runs(self.located).items() if run.is_dead}
+            down.update(
+                row.key.name
+                for row in self.lab.status().rows
+                if row.key.kind == "service" and row.health is Health.UNHEALTHY
+            )
+            request = LogRequest(tail=_LOG_TAIL, since=since, only_services=True)
+            lines = LabLogs(self.located, request).stored()
+            masker = Masker()
+            masker.learn(all_secrets(self.located, skip_unreachable=True))
+        except ForgeError:  # the row is still right without them
+            return []
+        logs: dict[str, list[str]] = {name: [] for name in down}
+        for line in lines:
+            logs.setdefault(line.service, []).append(line.text)
+        return last_errors({name: masker.log(texts).split("\n") for name, texts in logs.items()}, down)
 
     def name_next_fault(self, name: str) -> None:
         """Let the report call the faults from now on as the sweep's table does."""

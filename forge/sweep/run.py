@@ -265,6 +265,8 @@ class Sweep:
         recording = recording_since(self._traffic, period.began)
         self._tries.append(period)
         row = judge(experiment, recording, self._timing.hold_s, damage, self._mask)
+        if row.outcome is Outcome.BROKEN:
+            row = row.with_notes(*self._rounds.last_errors(period.began))
         if lapse and not damage:
             return replace(row, outcome=Outcome.NOT_JUDGED, notes=(lapse,), recovered_after_s=None)
         remarks = [one.text for one in recording.events if one.lane == NOTE and one.at >= period.began]

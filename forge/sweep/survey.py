@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -12,18 +12,21 @@ from forge.app.user_folders import folder_in_use, user_folders
 from forge.errors import UsageError
 from forge.host.data_folders import holds_data
 from forge.host.mount_writes import changed_files
+from forge.host.source_folders import is_in_a_database
 from forge.host.written_files import is_scratch
 from forge.plan.build_inputs import edited_images_in_use
 from forge.plan.deletion_policy import DeletionPolicy
 from forge.plan.editor_files import is_editor_file
 from forge.plan.lifetimes import completed_services
 from forge.plan.resources import ImageResource
+from forge.plan.source_files import is_database_file
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Key, Phase, RecordPhase
 from forge.spec.lifetime import Lifetime
 from forge.spec.services import NamedVolume, Service
 from forge.state import past_runs
 from forge.sweep.renewal import LabFacts, edited_programs, repeated_jobs, written_volumes
+from forge.sweep.stale_lab import failure_of
 from forge.sweep.workloads import losses_by_step
 
 
@@ -56,6 +59,7 @@ def find_facts(prepared: PreparedPlan) -> LabFacts:
             facts.obstacles.append(f"the command of {key} would not run again")
 
     records = prepared.state.resources if prepared.state else {}
+    facts.failed = dict(_failures(facts.exited, prepared))
     completed = past_runs.recall(prepared.lab.root) | completed_services(observed, records)
     for name, lifetime in spec.lifetimes.items():
         if lifetime is Lifetime.JOB or (lifetime is not Lifetime.SERVER and name in completed):
@@ -100,6 +104,16 @@ def _has_exited(key: Key, prepared: PreparedPlan) -> bool:
     if live is None:
         return state.resources[key].phase is RecordPhase.CREATED
     return not live.is_active and live.phase is not Phase.BROKEN
+
+
+def _failures(exited: Collection[str], prepared: PreparedPlan) -> Iterator[tuple[str, str]]:
+    """Yield each exited service that stops the sweep, and how it ended."""
+    lifetimes = prepared.desired_state.spec.spec.lifetimes
+    for key, record in prepared.state.resources.items() if prepared.state else ():
+        if key.kind == "service" and key.name in exited:
+            failure = failure_of(lifetimes[key.name], record, prepared.observed.get(key))
+            if failure:
+                yield key.name, failure
 
 
 def _older_data(prepared: PreparedPlan, facts: LabFacts) -> Iterator[str]:
@@ -152,16 +166,18 @@ class NewerFiles:
 
 
 def newer_files(root: Path, service: Service, started_at: float, facts: LabFacts) -> Iterator[NewerFiles]:
+    """Yield the files of each of a service's mounts that changed after a Unix time, except a database's."""
     written: set[Path] = set()
     for one in facts.services:
         written.update(path for path in user_folders(one, root).values() if path.is_dir())
     mounts = {(root / mount.source).resolve(): mount.target for mount in service.volumes if mount.source}
-    if not service.image:
-        mounts.setdefault(root, "")
+    if service.restart_on_change == ():  # it reloads itself
+        return
     for path, target in mounts.items():
         names = []
         for file in changed_files(path, started_at):
-            if not is_editor_file(file.name) and not holds_data(file, target if path in written else ""):
+            is_data = holds_data(file, target if path in written else "") or is_database_file(file.name)
+            if not is_editor_file(file.name) and not is_data and not is_in_a_database(file, path):
                 names.append(file.name)
         if names:
             yield NewerFiles(service.name, names, are_edits=path not in written)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 import shutil
 import sys
+import time
 import zlib
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
@@ -15,12 +17,15 @@ import pytest
 
 from forge.api import Lab, open_lab, parse_bounds
 from forge.api.bounds import invalid
+from forge.app import lab as labs
 from forge.app.lab import LabOptions, find
 from forge.app.services import service_runs
 from forge.errors import ForgeError
 from forge.render.problems import error_text
+from forge.testing.old_code import old_code_warning
 from forge.testing.sharing import SharedLab
 from forge.testing.summary import WarningSummary
+from forge.testing.variables import is_under_test
 
 _LAB = pytest.StashKey[Lab]()
 _TIMELINE, _LOGS = "forge_timeline", "forge_logs"
@@ -31,6 +36,10 @@ def with_pytest_flags(message: str) -> str:
     return re.sub(r"--runtime (?=docker|podman|embedded)", "--forge-runtime ", message)
 
 
+def _located(lab: Lab) -> labs.Lab:
+    return find(LabOptions(lab.config, lab.state_dir, name=lab.name))
+
+
 class Run:
     """Turns pytest's options and nodes into turns on shared labs."""
 
@@ -39,6 +48,8 @@ class Run:
         self._shared: dict[Path, SharedLab] = {}
         self._broken: dict[Path, str] = {}
         self._warnings = WarningSummary()
+        self._began = time.time()
+        self._checked_for_edits: set[Path] = set()
 
     def reserve(self, test_file: Path) -> None:
         with suppress(ForgeError):  # each test reports it
@@ -74,6 +85,7 @@ class Run:
             return self._broken[lab.state_dir]
         try:
             self._revive(lab)
+            self._warn_about_old_code(lab)
             node.stash[_LAB].assert_no_crashes()  # the first look, which later ones are compared with
         except ForgeError as error:
             return error_text(error)
@@ -81,11 +93,18 @@ class Run:
 
     def _revive(self, lab: Lab) -> None:
         """Start the services that crashed in an earlier test, so that this one is not blamed for it."""
-        located = find(LabOptions(lab.config, lab.state_dir, name=lab.name))
-        dead = [name for name, run in service_runs(located).items() if run.is_dead]
+        dead = [name for name, run in service_runs(_located(lab)).items() if run.is_dead]
         if dead:
             self._say(f"starting {', '.join(dead)} again after a crash")
             lab.start(*dead)
+
+    def _warn_about_old_code(self, lab: Lab) -> None:
+        """Warn once for each lab. Under `praxis-forge test -- pytest`, that command gives the warning."""
+        if lab.state_dir in self._checked_for_edits or is_under_test(lab.state_dir):
+            return
+        self._checked_for_edits.add(lab.state_dir)
+        if warning := old_code_warning(_located(lab), self._began, self._say):
+            logging.getLogger("forge").warning("%s", warning)
 
     def reword_hint(self, failure: BaseException) -> None:
         if isinstance(failure, ForgeError):
@@ -93,9 +112,9 @@ class Run:
 
     def crashes(self, item: pytest.Item) -> str:
         """Describe the services that crashed during a test. In a module's turn, also start them again."""
-        labs = [node.stash[_LAB] for node in item.listchain() if _LAB in node.stash]
+        opened = [node.stash[_LAB] for node in item.listchain() if _LAB in node.stash]
         found = ""
-        for lab in labs:  # only the innermost knows what the test expected
+        for lab in opened:  # only the innermost knows what the test expected
             found = ""
             try:
                 lab.assert_no_crashes()
@@ -103,7 +122,7 @@ class Run:
                 found = str(crashed)
         if found and _LAB not in item.stash:
             with suppress(ForgeError):
-                self._revive(labs[-1])
+                self._revive(opened[-1])
         return found
 
     def _open(self, test_file: Path) -> Lab:

@@ -44,6 +44,11 @@ def command_environ(lab: Lab, private: Path) -> dict[str, str]:
     return environ
 
 
+def is_under_test(state_dir: Path) -> bool:
+    """Return True if this process is part of the command that `praxis-forge test` runs on this lab."""
+    return json.dumps(str(state_dir)) in os.environ.get(TESTED_LAB, "")
+
+
 def _selection(lab: Lab) -> dict[str, str]:
     """Make `praxis-forge` and the pytest plugin select this lab from any folder."""
     options = lab.options

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Protocol
@@ -39,6 +39,7 @@ from forge.plan.reports.run import ActionEvent, RunOutcome
 from forge.plan.values import Desired, Key, Owner, Phase, Plan, RecordPhase, Verb
 from forge.scheduler import SchedulerCallbacks, apply
 from forge.state.registry import RegistryEntry, register
+from forge.threads import IMPORT_LOCK
 
 
 class RestoreFault(Protocol):
@@ -125,9 +126,11 @@ def apply_plan(  # noqa: PLR0913 - independent options
 
     run = Dispatcher(journal, executor, links, prepared.restarts, awaiting, on_applied)
     work = masking.around(SchedulerCallbacks(run.act, run.await_gate, events.forward, time.monotonic))
+    began = now()
     with closing(awaiting.jobs):
         outcome = apply(plan.schedule, desired_state.resources, work, parallel=parallel, cancel=cancel)
     outcome = awaiting.services.conclude(events.without_tasks(outcome), note)
+    _record_code(prepared, journal, began)
     _clear_restored_faults(journal, prepared, outcome)
     warnings = [*prepared.restarts.outdated(journal.state.resources), *map(masking.text, awaiting.remarks)]
     if outcome.is_complete:
@@ -139,6 +142,18 @@ def apply_plan(  # noqa: PLR0913 - independent options
     if not no_op or outcome.failed:
         _record_outcome(journal, outcome)
     return replace(plan, desired=executor.desired), outcome
+
+
+def _record_code(prepared: PreparedPlan, journal: Journal, began: float) -> None:
+    """Remember the code with which the run has started processes, so that a sweep or test notices edits."""
+    services = prepared.desired_state.spec.spec.services
+    if prepared.plan.is_empty or all(service.image for service in services):
+        return
+    with IMPORT_LOCK:
+        from forge.app.restarts.edited_code import record_code
+
+    with suppress(ForgeError):  # without the record, the files' times decide
+        record_code(prepared.lab, journal.state, prepared.host, services, began)
 
 
 def _started_on_demand(prepared: PreparedPlan) -> list[str]:

@@ -41,7 +41,7 @@ def with_left_alone(
         if key in exited:
             found = observed[key].fingerprint if key in observed else None
             as_it_is = replace(one, start=False, fingerprint=found or one.fingerprint)
-            wanted[key] = replace(as_it_is, needs=(), watched=(), replaces_with=())
+            wanted[key] = replace(as_it_is, needs=(), watched=(), sources=(), replaces_with=())
         elif key in keys and key in observed:
             wanted[key] = replace(one, in_place=False, start=False)
         else:

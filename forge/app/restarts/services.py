@@ -1,4 +1,4 @@
-"""Compare the images and mounted files of a lab's services with those that they started with."""
+"""Compare the images, mounts and sources of a lab's services with those that they started with."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from forge.app.restarts.live_updates import LiveUpdates
 from forge.app.restarts.reloads import ReloadTarget
 from forge.host.copied_files import CopiedFiles
 from forge.host.file_times import MountedFiles
+from forge.host.source_folders import SourceFolders
 from forge.plan.interfaces.containers import Container
 from forge.plan.resources import ServiceResource
 from forge.plan.restarts import RestartTrigger
@@ -21,7 +22,7 @@ _NO_VERSION = "unknown"
 
 
 class ServiceInputs:
-    """Tracks the images and mounted files that each service started with.
+    """Tracks the images, mounted files and sources that each service started with.
 
     Attributes:
         reloaded_at: When a service got this run's live update as a copy.
@@ -35,6 +36,7 @@ class ServiceInputs:
         observed: Mapping[Key, Observed],
     ) -> None:
         self._mounts = MountedFiles(state_dir)
+        self._sources = SourceFolders(state_dir)
         self._copies = CopiedFiles(state_dir)
         self._live_updates = live_updates
         self._desired = desired
@@ -58,11 +60,17 @@ class ServiceInputs:
                 desired.key.name, Path(path), started
             )
             yield RestartTrigger(desired.key, f"volume {path}", changed, writers)
+        for path in desired.sources:
+            changed = started is not None and bool(self._sources.edits(desired.key.name, Path(path), started))
+            yield RestartTrigger(desired.key, f"source {path}", changed)
 
     def record_mounts(self, service: Observed | None) -> None:
+        """Record which files a service's watched mounts and sources have, so that a deletion is noticed."""
         if service is not None and service.started_at is not None and service.key in self._desired:
             for path in self._desired[service.key].watched:
                 self._mounts.record(service.key.name, Path(path), service.started_at)
+            for path in self._desired[service.key].sources:
+                self._sources.record(service.key.name, Path(path), service.started_at)
 
     def reload_targets(self, image: Key) -> Iterator[ReloadTarget]:
         for key, desired in self._desired.items():

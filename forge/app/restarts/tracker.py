@@ -164,7 +164,7 @@ class RestartTracker:
             self.services.set_image(key, record.id, self._copied.get(key, ()))
         if key.kind == "load":
             self.cluster_of(key).set_image(record.name, record.id)
-        if key in self._desired and self._desired[key].watched:
+        if key in self._desired and (self._desired[key].watched or self._desired[key].sources):
             self.services.record_mounts(self._live_state.host.inspect_service(key, record.name))
 
     def repair(self, step: Key, progress: Progress) -> None:

@@ -64,6 +64,9 @@ def sweep(
     restart: Annotated[
         bool, Option("--restart", help="Restart the running services between faults, on an older lab too.")
     ] = False,
+    ignore_edits: Annotated[
+        bool, Option("--ignore-edits", help="Sweep even if a process runs code that has since been edited.")
+    ] = False,
     hold: Annotated[float, _time_option("Seconds for which each fault lasts.")] = 5.0,
     rest: Annotated[float, _time_option("Seconds without a failed request around each fault.")] = 2.0,
     recovery: Annotated[float, _time_option("Seconds for a recovery, and for a proxy's cooldown.")] = 30.0,
@@ -107,6 +110,7 @@ def sweep(
             timing=Timing(hold, rest, recovery, rate or (4 if command else 10)),
             request_timeout_s=request_timeout,
             report=report,
+            ignores_edits=ignore_edits,
         )
         rounds = Rounds(located, RunOptions(timeout_s=timeout), may_restart=restart)
         with rounds.lab:

@@ -115,6 +115,9 @@ def _service_paths(service: Service, path: Path) -> Iterator[PathReference]:
         if not file.startswith("/"):
             is_created = service.volumes[index].create_source
             yield PathReference((*path, "volumes", index, "source"), file, is_created=is_created)
+    for index, file in enumerate(service.restart_on_change or ()):
+        if not file.startswith("/"):
+            yield PathReference((*path, "restartOnChange", index), file)
     for index, file in enumerate(service.env_file):
         yield PathReference((*path, "envFile", index), file, text=True)
 

@@ -148,6 +148,9 @@ class ScriptedLab:
     def await_jobs(self, timeout_s):
         return self.unfinished
 
+    def last_errors(self, since):
+        return []
+
     def keep_logs(self, name, target):
         self.kept_logs.append(name)
 

@@ -7,9 +7,11 @@ from functools import partial
 import pytest
 
 from forge.app import services, stop
+from forge.app.services import stop as stop_services
 from forge.errors import Unhealthy, UsageError
 from forge.plan.faults import FaultTarget, TargetType
 from forge.plan.folders import FolderWriter
+from forge.plan.values import Key
 from forge.sweep.discard import discard
 from forge.sweep.renewal import Renewal
 from forge.sweep.rounds import Rounds
@@ -167,7 +169,7 @@ def test_a_crashed_service_with_a_tmpfs_is_part_of_the_mending(lab):
     assert rounds.mending_command() == "`praxis-forge service restart cache`"
 
 
-@pytest.mark.parametrize("what", ["edited", "failed", "pruned", "rebuilt"])
+@pytest.mark.parametrize("what", ["edited", "pruned", "rebuilt"])
 def test_nothing_that_has_exited_starts_on_a_running_lab(lab, what):
     web = SERVER | {"dependsOn": {"seed": {"condition": "completed"}}}
     services = {"db": DB, "seed": SEED | {"image": "seed:1"}, "web": web, "worker": {}}
@@ -175,10 +177,9 @@ def test_nothing_that_has_exited_starts_on_a_running_lab(lab, what):
     lab.declare(**services)
     lab.up()
     lab.machine.containers["lab-worker"].exits_with = 1
+    stop_services(lab.lab, ["worker"], lab.listener, open_host=lab.open_host)
     if what == "edited":
         lab.declare(**services | {"seed": SEED | EDITED})
-    elif what == "failed":
-        lab.machine.containers["lab-seed"].exits_with = 1
     elif what == "pruned":
         del lab.machine.containers["lab-seed"]
     else:
@@ -192,6 +193,62 @@ def test_nothing_that_has_exited_starts_on_a_running_lab(lab, what):
 
     assert lab.changes_by(sweep) == {"stop_service web", "start_service web"}
     assert {action.change.key.name for action in lab.up()[0].actions} >= {"seed", "worker"}
+
+
+@pytest.mark.parametrize(
+    ("fields", "code", "refusal"),
+    [
+        ({}, 1, "service/other exited with 1"),
+        ({"job": True, "args": ["exit", "0"]}, 3, "service/other exited with 3"),
+        (SERVER, 0, "service/other exited with 0"),
+        (SERVER, None, "service/other was removed"),
+        ({}, 0, ""),
+        ({}, None, ""),
+    ],
+    ids=[
+        "a crash",
+        "a failed job",
+        "a server's clean exit",
+        "a removed server",
+        "a late seed",
+        "a pruned one",
+    ],
+)
+def test_a_failed_service_stops_the_sweep_until_it_is_started(lab, fields, code, refusal):
+    lab.declare(web=SERVER, other=fields)
+    lab.up()
+    other = lab.machine.containers["lab-other"]
+    if code is None:
+        del lab.machine.containers["lab-other"]
+    elif code:
+        other.exits_with = code
+    else:
+        other.has_exited = True
+    if not refusal:
+        assert lab.begin().facts.exited == {"other"}
+        return
+    changes = set()
+    lab.machine.before = changes.add
+    with pytest.raises(Unhealthy) as refused:
+        lab.begin()
+    assert (refused.value.code, refused.value.why, changes) == ("FG0940", refusal, set())
+    assert "`praxis-forge service start other`" in refused.value.hint
+
+
+def test_a_failed_repeat_of_a_one_off_is_only_listed(lab):
+    lab.declare(db=SERVER, createdb=ONE_OFF | {"composeDefaults": True})
+    lab.up()
+    lab.machine.containers["lab-createdb"].exits_with = 1
+    state = lab.lab.state()
+    record = state.resources[Key("service", "createdb")]
+    lab.lab.store.write(state.with_record(replace(record, is_repeat=True)))
+    assert lab.begin().facts.exited == {"createdb"}
+
+
+def test_a_broken_row_gets_the_failing_services_errors_masked(lab):
+    leaking = {"args": ["say", "error: login hunter22 refused"], "env": {"PASSWORD": "hunter22"}}
+    lab.declare(db=SERVER | leaking, web=SERVER)
+    assert lab.begin().last_errors(0.0) == ["db | error: login *** refused"]
 
 
 @pytest.mark.parametrize(("db", "repeats"), [(DB, False), (SERVER, True)])

@@ -1,0 +1,94 @@
+"""Remember the tracked files with which each process started, to find later edits.
+
+A file's time alone gives false alarms: `git stash` and `git stash pop` change it, and so does a start-up
+script that generates a file. So a file counts as edited only if it is newer than the process, its content
+differs from the snapshot, and `up` did not write that content. A process that has no snapshot, for example
+because it restarted by itself, is judged by the other two conditions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from pydantic import BaseModel, ValidationError
+
+from forge.host import cache_files, git_files
+from forge.host.source_folders import changed_at
+from forge.plan.fingerprint import keyed_hash
+
+
+class _Snapshot(BaseModel):
+    """The digests of a repository's files, and the start times of the services that one run started."""
+
+    started_at: dict[str, float]
+    digests: dict[str, str]
+
+
+class _Record(BaseModel):
+    """The snapshots of one repository, and the digests of the files that were written during `up`."""
+
+    snapshots: list[_Snapshot] = []
+    generated: dict[str, str] = {}
+
+
+class CodeSnapshots:
+    """The snapshots of one git repository, in a lab's cache.
+
+    Args:
+        key: The lab's key for hashes. The plain digest of a file with a short secret could be guessed.
+    """
+
+    def __init__(self, state_dir: Path, repository: Path, key: bytes) -> None:
+        self._file = state_dir / "cache/code-snapshots.json"
+        self.repository = repository
+        tracked = git_files.tracked_files(repository)
+        self._digests = {str(path): keyed_hash(digest, key) for path, digest in tracked.items()}
+        try:
+            self._record = _Record.model_validate(cache_files.read(self._file).get(str(repository), {}))
+        except ValidationError:
+            self._record = _Record()
+
+    def tracks_files_in(self, folder: Path) -> bool:
+        return any(Path(name).is_relative_to(folder) for name in self._digests)
+
+    def record(self, started_at: Mapping[str, float], run_began: float, *, is_restore: bool) -> None:
+        """Take a snapshot at the end of a run.
+
+        Args:
+            started_at: The services that the run has started, with the Unix times of their starts.
+            run_began: The Unix time at which the run began to change the lab.
+            is_restore: The run ended a fault.
+        """
+        known = self._record.generated
+        generated = {name: digest for name, digest in known.items() if self._digests.get(name) == digest}
+        digests = {}
+        for name, digest in self._digests.items():
+            if changed_at(Path(name)) < run_began:
+                digests[name] = digest
+            elif name in known or not is_restore:
+                # Users begin to fix their code while a sweep still runs. So during a restore, only a file
+                # that an earlier `up` wrote too counts as generated.
+                generated[name] = digest
+        snapshots = [_Snapshot(started_at=dict(started_at), digests=digests)] if started_at else []
+        for earlier in self._record.snapshots:
+            still_running = {name: at for name, at in earlier.started_at.items() if name not in started_at}
+            if still_running:
+                snapshots.append(_Snapshot(started_at=still_running, digests=earlier.digests))
+        self._record = _Record(snapshots=snapshots, generated=generated)
+        cache_files.update(self._file, {str(self.repository): self._record.model_dump()})
+
+    def edits(self, service: str, started_at: float) -> list[Path]:
+        """Return the tracked files that were changed, added or deleted after a service started."""
+        before: Mapping[str, str] = {}
+        is_of_this_start = False
+        for snapshot in self._record.snapshots:
+            if service in snapshot.started_at:
+                before = snapshot.digests
+                is_of_this_start = snapshot.started_at[service] == started_at
+        candidates = [name for name in before.keys() - self._digests.keys() if not Path(name).exists()]
+        for name, digest in self._digests.items():
+            is_unchanged = is_of_this_start and before.get(name) == digest
+            if not is_unchanged and self._record.generated.get(name) != digest:
+                candidates.append(name)
+        return sorted(path for path in map(Path, candidates) if changed_at(path) > started_at)

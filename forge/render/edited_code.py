@@ -1,0 +1,45 @@
+"""The messages about processes that run code from before an edit."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping, Sequence
+
+_FILES_SHOWN = 10
+
+
+def edit_lines(files_by_service: Mapping[str, Sequence[str]]) -> list[str]:
+    """Return a sentence for each set of edited files, with the services that started before the edit."""
+    services_by_files: dict[tuple[str, ...], list[str]] = {}
+    for service, files in sorted(files_by_service.items()):
+        services_by_files.setdefault(tuple(files), []).append(service)
+    lines = []
+    for files, services in services_by_files.items():
+        shown = ", ".join(name if name.isprintable() else json.dumps(name) for name in files[:_FILES_SHOWN])
+        if len(files) > _FILES_SHOWN:
+            shown += f" and {len(files) - _FILES_SHOWN} more"
+        lines.append(f"{shown} changed after {', '.join(services)} started")
+    return lines
+
+
+def restart_command(services: Collection[str]) -> str:
+    return f"`praxis-forge service restart {' '.join(sorted(services))}`"
+
+
+def edit_warning(files_by_service: Mapping[str, Sequence[str]]) -> str:
+    """Return the warning of a test or sweep that went on in spite of the edits."""
+    edits = "; ".join(edit_lines(files_by_service))
+    return f"the lab may run old code: {edits}. To load the edits, run {restart_command(files_by_service)}"
+
+
+def uptime_note(started_at: Mapping[str, float], now: float) -> str:
+    """Say how long services have been running, where Forge cannot tell whether their code was edited."""
+    uptimes = [f"{name} for {_rounded(now - at)}" for name, at in sorted(started_at.items())]
+    return f"already running: {', '.join(uptimes)}. Forge sees edits of their code only if git tracks it"
+
+
+def _rounded(seconds: float) -> str:
+    for unit, length_s in (("d", 86_400), ("h", 3600), ("min", 60)):
+        if seconds >= 2 * length_s:
+            return f"{seconds // length_s:.0f} {unit}"
+    return f"{seconds:.0f} s"

@@ -1,0 +1,67 @@
+"""Decide whether a running lab would give another verdict than a fresh one, and word the refusal. No I/O.
+
+A sweep restarts nothing on a lab that it did not make, because a start may reset data. A worker that an
+earlier sweep crashed would then stay dead, and every row would say "unaffected". So the sweep stops, and
+prints the command that brings the lab up to date.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from itertools import chain
+
+from forge.errors import Unhealthy
+from forge.plan.lifetimes import IF_A_JOB, command_to_run
+from forge.plan.values import Observed, Phase, Recorded
+from forge.render.edited_code import edit_lines, restart_command
+from forge.spec.lifetime import Lifetime
+from forge.sweep.report import first_few
+
+_EXITED_WITH_0 = "exited with 0"
+
+
+def failure_of(lifetime: Lifetime, record: Recorded, live: Observed | None) -> str:
+    """Return how a service that no longer runs has failed, or "" if a sweep may go on without the service.
+
+    Args:
+        live: None if its container was removed.
+    """
+    if record.stopped or (live is not None and live.phase is Phase.STOPPED):
+        return ""
+    if record.is_repeat and lifetime is not Lifetime.SERVER:
+        return ""  # `createdb` fails from its second run on
+    is_server = lifetime is Lifetime.SERVER or (lifetime is not Lifetime.JOB and record.has_listened)
+    if live is None:
+        return "was removed" if is_server else ""
+    if live.phase is Phase.COMPLETED:
+        return _EXITED_WITH_0 if is_server else ""
+    return "has failed" if live.exit_code is None else f"exited with {live.exit_code}"
+
+
+def failed_services_error(failures: Mapping[str, str], edits: Mapping[str, Sequence[str]]) -> Unhealthy:
+    """Return the refusal for services that are down. It lists edits too, to spare a second refusal."""
+    why = [f"service/{name} {how}" for name, how in sorted(failures.items())]
+    hint = f"run {command_to_run(failures)}"
+    if edits:
+        why += edit_lines(edits)
+        hint += f" and {restart_command(edits)}"
+    hint += (
+        ", and then sweep again. To sweep without a service, stop it with `praxis-forge service stop NAME`"
+    )
+    if _EXITED_WITH_0 in failures.values():
+        hint += f"; {IF_A_JOB}"
+    what = "part of the lab is down, so the sweep did not begin"
+    return Unhealthy("FG0940", what, why="\n".join(why), hint=hint, changed=False)
+
+
+def edited_code_error(edits: Mapping[str, Sequence[str]]) -> Unhealthy:
+    """Return the refusal for processes that run code from before an edit."""
+    service = min(edits)
+    hint = (
+        f"run {restart_command(edits)} and sweep again, or pass --ignore-edits to sweep the lab as it is. "
+        f"To have Forge restart {service} after an edit, list its sources in forge.yaml, as in "
+        "`restartOnChange: [src]`. If it reloads itself, write `restartOnChange: []`"
+    )
+    files = sorted(set(chain.from_iterable(edits.values())))
+    what = f"the lab has not loaded your edits of {first_few(files)}, so the sweep did not begin"
+    return Unhealthy("FG0945", what, why="\n".join(edit_lines(edits)), hint=hint)

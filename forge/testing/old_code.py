@@ -1,0 +1,24 @@
+"""Tell the user of pytest or `praxis-forge test` that the lab may run code from before an edit."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+
+from forge.app.lab import Lab
+from forge.app.live_services import observe_services
+from forge.app.restarts.edited_code import find_edited_code
+from forge.render.edited_code import edit_warning, uptime_note
+
+
+def old_code_warning(lab: Lab, tests_began: float, say: Callable[[str], None]) -> str:
+    """Return the warning for the summary of the tests, or "" if no edit was found.
+
+    Args:
+        tests_began: The Unix time before the lab was brought up to date.
+        say: Receives the uptimes of the services whose edits cannot be seen.
+    """
+    edited = find_edited_code(lab, observe_services(lab, is_quick=True).live, tests_began)
+    if edited.unchecked:
+        say(uptime_note(edited.unchecked, time.time()))
+    return f"warning: {edit_warning(edited.files)}" if edited.files else ""
