@@ -32,6 +32,11 @@ class TrafficOptions:
 ALL_TRAFFIC = TrafficOptions()
 
 
+def has_named_peers(fault: Fault) -> bool:
+    """Whether the fault was aimed at certain peers. This is the released name of `Fault.has_named_peers`."""
+    return fault.has_named_peers
+
+
 def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], at: float) -> Fault:
     """Name a fault, and fill in its peers if it has none. *ends* are on the lab network.
 
