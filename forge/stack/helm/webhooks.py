@@ -14,15 +14,15 @@ from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import Object
 from forge.retry import Deadline, poll_until
 from forge.stack.handover import HELM_MANAGER
-from forge.stack.helm.client import HelmClient, set_status
+from forge.stack.helm.client import HelmClient
 from forge.stack.task import StepTask
 
 WEBHOOK_DOWN = "failed calling webhook"
 WEBHOOK_HINT = "check the webhook's pods; if they only start slowly, put a `wait` step before this one"
 _DENIED = "denied the request"
 _PATIENCE_S = 120.0
-_FAILED_INSTALL = ('Release "', "failed pre-install", "failed post-install")
-"""How helm's description of a failed installation begins. That of an upgrade begins with `Upgrade`."""
+KEEP_HISTORY = "--history-max=0"
+"""The flag of a repeated upgrade, so that failed attempts do not displace good revisions."""
 
 
 def is_webhook_down(result: CommandResult) -> bool:
@@ -32,7 +32,7 @@ def is_webhook_down(result: CommandResult) -> bool:
 
 
 def outlast_webhooks(
-    task: StepTask, client: HelmClient, upgrade: Callable[..., CommandResult], *flags: str, owned: bool
+    task: StepTask, client: HelmClient, upgrade: Callable[..., CommandResult], *flags: str
 ) -> CommandResult:
     """Call *upgrade* with the flags until no webhook is silent, or time is up. Return its last result."""
     result = upgrade(*flags)
@@ -45,20 +45,11 @@ def outlast_webhooks(
                 break
         if patience.is_set():
             break
-        if owned:
-            _forget_failed_install(client, task.kube)
-        result = upgrade(*flags, "--history-max=0")  # failed attempts must not displace good revisions
+        result = upgrade(*flags, KEEP_HISTORY)
         pause_s *= 2
     if is_webhook_down(result) and task.context.cancel.is_set():
         raise task.stopped()
     return result
-
-
-def _forget_failed_install(client: HelmClient, kube: Kube) -> None:
-    """Make the next attempt an installation too. An upgrade would skip the chart's `post-install` hooks."""
-    last = client.status()
-    if last and last["info"].get("description", "").startswith(_FAILED_INSTALL):
-        set_status(last, "uninstalled", kube)
 
 
 def _silent_webhook(manifest: Object, kube: Kube) -> str:

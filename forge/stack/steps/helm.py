@@ -25,18 +25,25 @@ from forge.spec.fields import Flag, Label, NonBlank, RelativePath, Text, field_e
 from forge.stack.commands import command_failed, kube_contexts
 from forge.stack.directories import list_files
 from forge.stack.embedded_limits import unserved_kinds
+from forge.stack.helm import reinstall
 from forge.stack.helm.chart import ChartOptions, chart_arguments, local_chart, render
 from forge.stack.helm.chart_build import may_have_crds, needs_download
 from forge.stack.helm.client import HelmClient, set_status
 from forge.stack.helm.crds import apply_crds
 from forge.stack.helm.handover import ReleaseObjects, is_known, reset_adopted, take_into_chart
 from forge.stack.helm.tracking import track_foreign, track_own
-from forge.stack.helm.webhooks import WEBHOOK_DOWN, WEBHOOK_HINT, is_webhook_down, outlast_webhooks
+from forge.stack.helm.webhooks import (
+    KEEP_HISTORY,
+    WEBHOOK_DOWN,
+    WEBHOOK_HINT,
+    is_webhook_down,
+    outlast_webhooks,
+)
 from forge.stack.ignored_fields import DriftCheckedStep
 from forge.stack.inputs import File, StepInput, digest, is_local
 from forge.stack.inventory import identities
 from forge.stack.namespaces import DefaultNamespaces
-from forge.stack.other_labs import other_lab, taken
+from forge.stack.other_labs import other_lab, revisions, taken
 from forge.stack.pod_status import first_unavailable
 from forge.stack.recreate import delete_for_recreation
 from forge.stack.step import StepSources
@@ -49,7 +56,7 @@ _NOT_ADOPTED = "cannot be imported"
 _NOT_PATCHED = "cannot patch"
 _REPAIRED = (_CONFLICT, _NOT_ADOPTED, _NOT_PATCHED, WEBHOOK_DOWN, "error occurred:", "errors occurred:")
 _RECOVERY = {
-    "pending-install": "uninstalled",
+    "pending-install": "failed",
     "uninstalling": "uninstalled",
     "pending-upgrade": "failed",
     "pending-rollback": "failed",
@@ -141,17 +148,29 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         detached = objects.offer(task.view, task.resource, task.key, context)
         objects.detach_moved(context.owner)
         objects.reclaim_fields(task.view)
-        _check_dropped_data(task, self, objects)
+        is_reinstall = before is not None and reinstall.needs_install(revisions(release, task.kube))
+        if is_reinstall:
+            reinstall.refuse_loss_of_hook_data(task, release)
+        else:
+            _check_dropped_data(task, self, objects)
         if before and (status := _RECOVERY.get(before["info"]["status"])):
             context.progress(f"release {release.name} was interrupted; running helm again")
             set_status(before, status, task.kube)
         for ref in objects.strays(()):
             delete_for_recreation(task, ref)
         crds = _apply_crds(task, self, release)
+        if is_reinstall:
+            context.progress(f"release {release.name} is not deployed; installing it again, with its hooks")
+            reinstall.apply_edits(task, release, _rendered_objects(task, self, release))
         _upgrade(task, self, client, crds, owned=True)
         after = client.status()
         tracked = track_own(task, release, after, crds or []) if after else ()
-        delete.known_objects(objects.strays(tracked) if after else (), task.cluster, context, task.deadline)
+        strays = objects.strays(tracked) if after else []
+        for ref in delete.with_data(strays, task.kube) if is_reinstall else ():
+            # Some charts render a claim only while it does not exist.
+            context.progress(f"warning: keeping {ref}, which the chart no longer has")
+            strays.remove(ref)
+        delete.known_objects(strays, task.cluster, context, task.deadline)
         return StepResult(tracked, releases=(release,), detached=tuple(detached))
 
     def chart_options(self) -> ChartOptions:
@@ -234,6 +253,16 @@ def _check_dropped_data(task: StepTask, step: HelmStep, objects: ReleaseObjects)
     delete.before_helm(dropped, task.cluster, task.context)
 
 
+def _rendered_objects(task: StepTask, step: HelmStep, release: HelmRelease) -> list[Object]:
+    """Return the chart's objects, or none if it cannot be rendered. helm will then say why."""
+    try:
+        return step.render_chart(release, task.sources).objects
+    except OperationFailed as error:
+        if error.code != "FG0740":
+            raise
+        return []
+
+
 def _apply_crds(task: StepTask, step: HelmStep, release: HelmRelease) -> list[Object] | None:
     """Return the CRDs that the release maintains, or None if the chart's are left to helm."""
     local = None if step.repo else local_chart(step.chart, task.files)
@@ -253,15 +282,15 @@ def _apply_crds(task: StepTask, step: HelmStep, release: HelmRelease) -> list[Ob
 def _upgrade(
     task: StepTask, step: HelmStep, client: HelmClient, crds: list[Object] | None, *, owned: bool
 ) -> None:
+    """Run helm, and run it again after each failure that Forge can repair. Raises OperationFailed FG0740."""
     release = client.release
     arguments, owner = chart_arguments(step.chart_options(), release, task.sources), task.context.owner
-    argv = ["helm", "upgrade", "--install", *arguments.argv]
+    argv = list(arguments.argv)
     if step.skip_crds or crds is not None:
         argv.append("--skip-crds")
     if step.namespace and read_namespace(task.kube, step.namespace) is None:
         argv.append("--create-namespace")  # needs cluster-wide rights even if the namespace exists
     if owned:
-        argv.append("--reset-values")  # with empty values, helm would reuse the previous ones
         argv.append(f"--labels={ENVIRONMENT}={owner.environment},{ENVIRONMENT_ID}={owner.environment_id}")
     if step.wait:
         argv += ["--wait", "--timeout", f"{task.deadline.left + 1:.0f}s"]
@@ -271,9 +300,10 @@ def _upgrade(
             task.context.progress(VERBOSE_ONLY + without_quoted_secrets(line))
 
     def run_once(*flags: str) -> CommandResult:
+        command = _next_command(task, release, [*argv, *flags], owned=owned)
         try:
             return task.context.tools.run(
-                [*argv, *flags],
+                command,
                 files=arguments.files,
                 in_scratch=arguments.in_scratch,
                 contexts=kube_contexts(task.resource, task.context.lab),
@@ -286,7 +316,7 @@ def _upgrade(
                 _explain_wait(stopped, release, task.kube)
             raise
 
-    run = partial(outlast_webhooks, task, client, run_once, owned=owned)
+    run = partial(outlast_webhooks, task, client, run_once)
     result = run()
     if owned and _failed_with(result, _NOT_ADOPTED) and take_into_chart(task, release):
         result = run()
@@ -301,6 +331,17 @@ def _upgrade(
         error = command_failed(task.name, f"helm upgrade {step.release}", result.exit_code, lines)
         error.hint = WEBHOOK_HINT if is_webhook_down(result) else error.hint
         raise error
+
+
+def _next_command(task: StepTask, release: HelmRelease, arguments: list[str], *, owned: bool) -> list[str]:
+    """Prepare one attempt, and return its command. An earlier attempt may have left a failed installation."""
+    if not owned:
+        return ["helm", "upgrade", "--install", *arguments]
+    if reinstall.needs_install(revisions(release, task.kube)):
+        reinstall.delete_leftover_hooks(task, release)
+        return ["helm", "install", "--replace", *(one for one in arguments if one != KEEP_HISTORY)]
+    # With empty values, helm would reuse the previous ones.
+    return ["helm", "upgrade", "--install", *arguments, "--reset-values"]
 
 
 def _explain_wait(stopped: Interrupted, release: HelmRelease, kube: Kube) -> None:

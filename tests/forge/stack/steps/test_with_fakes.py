@@ -86,8 +86,8 @@ def test_helm_gets_its_values_by_a_private_file(fake: Fake, helm: Path, tmp_path
         "sys",
         "--values",
         "--create-namespace",
-        "--reset-values",
         "--labels=dev.praxis.forge/environment=lab,dev.praxis.forge/environment-id=0123456789abcdef",
+        "--reset-values",
     ]
     assert said[1] == "mode 0o600"
     end = said.index("{")
