@@ -31,6 +31,8 @@ _WORKERS = 8
 _VARIABLE = "FORGE_MIN_UPTIME"
 _LOADING_UPTIMES = 2.5
 """A program without a probe may take this many minimal uptimes until it serves those that need it."""
+_CLOCK_TOLERANCE_S = 1.0
+"""Kubernetes rounds its times down to whole seconds."""
 _UNSEEN = Verdict(Cause.STARTING)
 _WAITING = (Decision.WAIT, Decision.FAIL_UNLESS_OTHERS_START)
 
@@ -55,6 +57,7 @@ class Awaited:
     Attributes:
         is_only_observed: It is watched only because a crashing one may need it.
         parts: The workloads that it owns.
+        is_new: This run has created or started it, so none of its containers is older than that action.
         progressed_at: When it appeared or became ready during the wait, in Unix seconds.
     """
 
@@ -67,6 +70,7 @@ class Awaited:
     first_seen: dict[tuple[str, float], float] = field(default_factory=dict)
     parts: list[Awaited] = field(default_factory=list)
     progressed_at: float = 0.0
+    is_new: bool = False
 
 
 Search = Callable[[bool], Sequence[Awaited] | None]
@@ -89,10 +93,12 @@ class Waits:
         self.workload_ready_at = 0.0
         self._busy: set[object] = set()
         self._first_starts: dict[str, float] = {}
+        self._action_began: dict[Key, float] = {}
 
     @contextmanager
-    def acting(self, *, runs_command: bool) -> Iterator[None]:
-        """Enclose an action, which may bring what a crashing program lacks."""
+    def acting(self, key: Key, *, runs_command: bool) -> Iterator[None]:
+        """Enclose the action on a resource, which may bring what a crashing program lacks."""
+        self._action_began[key] = time.time()
         token = object()
         self._busy.add(token)
         try:
@@ -124,7 +130,7 @@ class Waits:
             asked_at = time.time()  # the wait for a slow answer is no uptime
             programs = parallel_map(_observe, some, _WORKERS)
             for one, observed in zip(some, programs, strict=True):
-                program = _on_our_clock(one, observed)
+                program = _on_our_clock(one, observed, self._action_began.get(one.target.owner, 0.0))
                 self._record(one, program, judge(program, asked_at, min_uptime_s, crashes_since))
                 if one.verdict.cause is Cause.NONE and one.verdict.is_at_work:
                     # A Job that is not awaited may never end, but may also be what a crashing program lacks.
@@ -227,12 +233,21 @@ def _observe(one: Awaited) -> Program:
         return Program(controller=Verdict(Cause.STARTING, error.why or error.what))
 
 
-def _on_our_clock(one: Awaited, program: Program) -> Program:
-    """Let no container start after we first saw it run. The clock of a node or an engine may be ahead."""
+def _on_our_clock(one: Awaited, program: Program, action_began: float) -> Program:
+    """Replace a start time that cannot be true with the time at which this wait first saw the container.
+
+    The clock of an engine or a node may differ from ours, as that of a virtual machine does after a sleep.
+    A container then seems to start in the future, or before the action that created it. In the second case
+    it would count as having stayed up already.
+    """
+    earliest = action_began - _CLOCK_TOLERANCE_S if one.is_new else 0.0
     containers = []
     for container in program.containers:
         first = one.first_seen.setdefault((container.pod, container.started_at), time.time())
-        containers.append(replace(container, started_at=min(container.started_at, first)))
+        is_too_early = 0 < container.started_at < earliest
+        containers.append(
+            replace(container, started_at=first if is_too_early else min(container.started_at, first))
+        )
     return replace(program, containers=containers)
 
 

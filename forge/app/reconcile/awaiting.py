@@ -283,7 +283,7 @@ class RunWaits:
                 is_awaited = is_required or not self._prepared.partial
                 expected = replace(expected, may_fail=is_awaited and awaits_readiness(self._desired[owner]))
                 target = WorkloadTarget(self._lab, owner, ref, builds, restarts.changed_at.get(ref.uid, 0.0))
-                yield Awaited(target, expected, is_changed)
+                yield Awaited(target, expected, is_changed, is_new=ref.uid not in self._earlier_uids)
 
     def _add_operands(self, keys: Collection[Key], awaited: list[Awaited]) -> Search:
         """Add the steps' custom resources to *awaited*, and return the search for what their objects own."""

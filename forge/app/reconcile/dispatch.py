@@ -37,7 +37,8 @@ class Dispatcher:
             case None:
                 desired = self.executor.desired.get(key)
                 self._follow_jobs(key)
-                with self.awaiting.waits.acting(runs_command=desired is not None and runs_a_command(desired)):
+                is_command = desired is not None and runs_a_command(desired)
+                with self.awaiting.waits.acting(key, runs_command=is_command):
                     self.executor.act(action, progress)
                 self._follow_jobs(key)  # the step may have used a new namespace
                 self.links.after(action.change)

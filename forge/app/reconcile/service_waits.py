@@ -89,7 +89,7 @@ class ServiceWaits:
                 not expected.is_required and not must_end
             ):  # `healthGate: false` asks not to wait for its check
                 expected = replace(expected, patience_s=min_uptime_s)
-            yield Awaited(target, expected, is_changed)
+            yield Awaited(target, expected, is_changed, is_new=self._is_started_anew(key))
             if isinstance(desired.resource, ServiceResource):
                 ports = PortsTarget(
                     self._host, key, desired.resource, SHORT_PATIENCE_S if is_changed else 0.0
@@ -97,6 +97,12 @@ class ServiceWaits:
                 if not require_all:
                     patience_s = min(patience_s, _PORT_PATIENCE_S)
                 yield Awaited(ports, Expectation(patience_s), is_changed)
+
+    def _is_started_anew(self, key: Key) -> bool:
+        """Return True if this run starts a new process for a service, rather than resuming a paused one."""
+        before = self._prepared.observed.get(key)
+        was_down = before is None or not before.is_active
+        return self._planned.get(key) in _MAKES_ANEW or (self._planned.get(key) is Verb.START and was_down)
 
     def _builds(self, service: Desired) -> Collection[str]:
         """Return the image ids that a service may run, or none if any will do.

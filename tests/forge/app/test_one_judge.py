@@ -154,6 +154,32 @@ def test_status_names_the_port_that_up_names(tmp_path, monkeypatch):
     assert [row.health_detail for row in status(lab.lab, print, lab.request).rows if not row.ok] == [reason]
 
 
+@pytest.mark.parametrize(
+    ("engine_ahead_s", "is_new", "cause"),
+    [
+        pytest.param(-60, True, Cause.ENDED, id="a lagging engine"),
+        pytest.param(60, True, Cause.ENDED, id="an engine that is ahead"),
+        pytest.param(-60, False, Cause.NONE, id="a server that really is old"),
+    ],
+)
+def test_the_minimum_uptime_is_measured_with_our_clock(monkeypatch, engine_ahead_s, is_new, cause):
+    clock = SimpleNamespace(now=1000.0)
+    monkeypatch.setattr(waits, "time", SimpleNamespace(time=lambda: clock.now))
+
+    def observe():
+        clock.now += 1
+        phase = Phase.RUNNING if clock.now < 1003 else Phase.FAILED
+        return Program([ContainerState(phase, started_at=1000.0 + engine_ahead_s)])
+
+    target = SimpleNamespace(owner=Key("service", "a"), observe=observe)
+    one = waits.Awaited(target, Expectation(), is_new=is_new)
+    run = waits.Waits(threading.Event())
+    with run.acting(target.owner, runs_command=False):
+        pass
+    run.wait([one], 600, 4.0, lambda: None)
+    assert one.verdict.cause is cause
+
+
 def test_a_slow_answer_is_no_uptime(monkeypatch):
     clock = SimpleNamespace(now=100.0)
     monkeypatch.setattr(waits, "time", SimpleNamespace(time=lambda: clock.now))
