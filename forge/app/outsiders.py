@@ -65,6 +65,11 @@ def _mix_up(name: str, listener: Listener) -> str:
 
 
 def _advice(name: str, listener: Listener) -> str:
+    if listener.moved_to:
+        return (
+            f"{name} has moved to port {listener.moved_to}; give it a free port, "
+            f"or end that program and run `praxis-forge service restart {name}`"
+        )
     line = f'ports: ["127.0.0.1::{listener.port}"]'
     return (
         f"end that program; to run both, give {name} `{line}` in forge.yaml, and use the address that it gets"
@@ -125,6 +130,8 @@ class OutsiderWatch:
                 # A Procfile's web server may take longer to listen than the test takes.
                 port = self._services[key.name].env.get("PORT", "")
                 listeners = host.expected_listeners(key, int(port)) if port.isdecimal() else []
+            elif listeners:
+                listeners = [*listeners, *host.displaced_listeners(key)]
             if listeners:
                 self._listeners[key.name] = list(listeners)
             for listener in self._listeners.get(key.name, ()):

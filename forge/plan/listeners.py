@@ -21,6 +21,7 @@ class Listener:
         outsider: The program outside the lab that holds this port on the machine's localhost, if any.
         is_outsider_a_lab: That program only passes the port on to a service or pod of an embedded lab.
         misled: The services that have connected to the outsider.
+        moved_to: The port that the program took instead, if it found `port` taken.
     """
 
     port: int
@@ -29,6 +30,7 @@ class Listener:
     outsider: str = ""
     is_outsider_a_lab: bool = False
     misled: tuple[str, ...] = ()
+    moved_to: int = 0
 
 
 def unserved(service: ServiceResource, listeners: Collection[Listener]) -> list[PortBinding]:

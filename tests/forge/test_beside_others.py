@@ -48,6 +48,12 @@ def forward(*_):
 signal.signal(signal.SIGTERM, forward)
 shell.stdout.read()
 """
+MOVING_SERVER = """
+import contextlib, socket, sys, time
+for port in sys.argv[1:]:
+    with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", int(port))):
+        time.sleep(600)
+"""
 SERVE = f"{sys.executable} -IS server.py"
 
 
@@ -115,6 +121,19 @@ def test_a_held_port_gives_no_verdict_and_serves_once_it_is_free(start, tmp_path
                 lab.assert_no_crashes()
     lab.up()
     assert answer_at(("127.0.0.1", port))
+
+
+def test_a_server_that_moved_to_another_port_gives_no_verdict_while_the_first_is_held(start, tmp_path):
+    write_files(tmp_path, {"moving.py": MOVING_SERVER})
+    second = free_port()
+    with socket.create_server(("127.0.0.1", 0)) as outsider:
+        first = outsider.getsockname()[1]
+        lab = start({"name": "vite", "command": f"{sys.executable} -IS moving.py {first} {second}"})
+        assert lab.address("vite").port == second
+        with pytest.raises(Unhealthy, match=f"FG0942.*localhost:{first}") as refused:
+            refuse_held_ports(find(LabOptions(tmp_path)))
+        assert f"vite has moved to port {second}" in refused.value.hint
+    refuse_held_ports(find(LabOptions(tmp_path)))
 
 
 @pytest.mark.long

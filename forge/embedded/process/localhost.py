@@ -39,10 +39,11 @@ class Localhost:
         self._loans: dict[Port, _BorrowedPort] = {}
         self._prune_at = _MIN_PORTS_TO_PRUNE
         self._bound: dict[str, dict[int, int]] = {}  # by process and inode, the TCP port that it asked for
+        self._refused: dict[str, set[int]] = {}  # by process, the TCP ports that it found taken
         self._on_free_ports: deque[tuple[Port, Listener, int]] = deque(maxlen=_RECENT_FREE_PORTS)
 
     def report(self, process: str) -> dict[str, object]:
-        """Return a process's TCP sockets, and what on the machine's localhost is the lab's own."""
+        """Return a process's TCP sockets, the ports that it found taken, and the lab's own ports."""
         inodes: list[int] = []
         for sockets in self._bound.values():
             inodes += sockets
@@ -50,7 +51,8 @@ class Localhost:
         for loan in self._loans.values():
             loans += loan.listening
         ports = list(self._bound.get(process, {}).items())
-        return {"ports": ports, "inodes": inodes, "loans": loans}
+        refused = sorted(self._refused.get(process, ()))
+        return {"ports": ports, "inodes": inodes, "loans": loans, "refused": refused}
 
     def note_socket(self, process: str, own: socket.socket, port: int) -> None:
         """Remember a socket that a process binds to a port of its choice."""
@@ -102,6 +104,8 @@ class Localhost:
         code = _bind(own, listener.address)
         if code == errno.EADDRNOTAVAIL and wanted[0] == "::":  # this machine has no ::1
             return _bind(own, ("::", 0))
+        if code == errno.EADDRINUSE and port.protocol == "tcp":
+            self._refused.setdefault(process, set()).add(port.number)
         if code == 0:
             self.note_socket(process, own, port.number)
             self._add_twin(listener, port)
@@ -126,6 +130,7 @@ class Localhost:
 
     def on_exit(self, process: str) -> None:
         self._bound.pop(process, None)
+        self._refused.pop(process, None)
         self.offer_ports(process)
 
     def offer_ports(self, process: str) -> None:

@@ -32,7 +32,12 @@ from forge.errors import ForgeError, OperationFailed, ToolMissing
 from forge.host import written_files
 from forge.host.embedded import commands, conflicts, processes, subnet_claims
 from forge.host.embedded.disks import EmbeddedDisks
-from forge.host.embedded.listeners import expected_listeners, find_listeners, last_listeners
+from forge.host.embedded.listeners import (
+    displaced_listeners,
+    expected_listeners,
+    find_listeners,
+    last_listeners,
+)
 from forge.host.system import cpu_waits, host_network, probe
 from forge.plan.interfaces.host import (
     AS_SERVICE,
@@ -284,6 +289,9 @@ class EmbeddedHost:
 
     def expected_listeners(self, service: Key, port: int) -> Sequence[Listener]:
         return expected_listeners(self._client, service.name, port)
+
+    def displaced_listeners(self, service: Key) -> Sequence[Listener]:
+        return displaced_listeners(self._client, service.name)
 
     def last_listeners(self, service: Key) -> Sequence[Listener] | None:
         return last_listeners(self._client, service.name)

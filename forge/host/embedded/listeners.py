@@ -47,6 +47,26 @@ def expected_listeners(supervisor: SupervisorClient, name: str, port: int) -> li
     return [_with_outsider(Listener(port, address, address), listening, report)]
 
 
+def displaced_listeners(supervisor: SupervisorClient, name: str) -> list[Listener]:
+    """Return a listener for each port that a service found taken, and that another program still holds.
+
+    Development servers such as Vite then move to the next port. The listener has the port that the service
+    wanted, and the address at which it listens instead.
+    """
+    listeners = find_listeners(supervisor, name)
+    listening = listening_addresses()
+    report = supervisor.bindings(name)
+    if not listeners or report is None:
+        return []
+    found = []
+    for port in report.get("refused", ()):  # the supervisor of an earlier release does not record them
+        instead = next((one for one in listeners if one.port >= port), listeners[0])
+        if instead.port != port:
+            wanted = Listener(port, instead.address, instead.entrance, moved_to=instead.port)
+            found.append(_with_outsider(wanted, listening, report))
+    return [listener for listener in found if listener.outsider]
+
+
 def last_listeners(supervisor: SupervisorClient, name: str) -> list[Listener] | None:
     """Return the listeners and remember them, or else return those that were remembered.
 

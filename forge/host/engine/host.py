@@ -238,6 +238,9 @@ class ContainerHost:
     def expected_listeners(self, service: Key, port: int) -> tuple[()]:  # noqa: ARG002 - likewise
         return ()
 
+    def displaced_listeners(self, service: Key) -> tuple[()]:  # noqa: ARG002 - likewise
+        return ()
+
     def last_listeners(self, service: Key) -> None:  # noqa: ARG002 - an engine does not know them
         return None
 

@@ -222,6 +222,10 @@ class Host(Protocol):
         """Return what `listeners` would, if the service listened on this port of all addresses."""
         ...
 
+    def displaced_listeners(self, service: Key) -> Sequence[Listener]:
+        """Return the ports that the service has given up, because a program outside the lab holds them."""
+        ...
+
     def last_listeners(self, service: Key) -> Sequence[Listener] | None:
         """As `listeners`, but while there are none, return those of the last call or before the last stop."""
         ...

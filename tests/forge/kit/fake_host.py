@@ -251,6 +251,9 @@ class FakeHost:
     def expected_listeners(self, service, port):
         return ()
 
+    def displaced_listeners(self, service):
+        return ()
+
     def listening_ports(self, observed):
         return self.machine.listening.get(observed.key.name, set())
 
