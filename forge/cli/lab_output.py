@@ -104,8 +104,11 @@ class LabOutput:
                 self._console.line(log_line(masked, LogStyle(self._width), self._console.out))
 
     def _print_crash(self, crash: Crash) -> None:
-        lines = [self._console.err.paint(f"{crash.source} {crash.summary}", "red")]
-        if self._stream not in self._started and crash.program not in self._with_log_shown:
+        lines = [
+            self._console.err.paint(f"{crash.source} {crash.summary}", "dim" if crash.is_clean else "red")
+        ]
+        is_log_shown = self._stream in self._started or crash.program in self._with_log_shown
+        if not crash.is_clean and not is_log_shown:
             self._with_log_shown.add(crash.program)
             lines += [f"  {self._masker.text(line)}" for line in crash.read_log()]
         with self._printing:

@@ -9,20 +9,17 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from forge.app.lab import Lab
+from forge.app.logs.exits import ExitWatch
 from forge.app.logs.follow import LabLogs, LogRequest
 from forge.app.logs.pods import watch_pods
 from forge.app.masker import Masker
 from forge.app.readiness.services import LOG_LINES
 from forge.app.secrets import all_secrets
-from forge.app.services import service_runs
 from forge.errors import ForgeError
-from forge.plan.crashes import ServiceRun, crashes
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object
 from forge.stack.pod_containers import PodContainer, containers_of, is_selected, workload_of
-
-_SERVICE_POLL_S = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,12 +30,14 @@ class Crash:
         source: A service or container, as `logs` names it.
         program: The same for all replicas of a version.
         read_log: Returns its last lines, masked.
+        is_clean: The exit code was 0, so the log need not be shown.
     """
 
     source: str
     summary: str
     program: tuple[str, ...]
     read_log: Callable[[], list[str]]
+    is_clean: bool = False
 
 
 def watch_pod_crashes(lab: Lab, report: Callable[[Crash], None], cancel: Cancel) -> None:
@@ -66,15 +65,12 @@ def watch_pod_crashes(lab: Lab, report: Callable[[Crash], None], cancel: Cancel)
 
 
 def watch_service_crashes(lab: Lab, report: Callable[[Crash], None], cancel: Cancel) -> None:
-    """Report the crashes of services that were seen running, until cancelled."""
-    before: dict[str, ServiceRun] = {}
-    while not cancel.is_set():
-        with suppress(ForgeError, OSError):
-            after = service_runs(lab)
-            for name, summary in crashes(before, after).items():
-                report(Crash(name, summary, (after[name].live.id,), partial(_service_log, lab, name)))
-            before = after
-        cancel.wait(_SERVICE_POLL_S)
+    """Report each exit of a service that no Forge command has caused, until cancelled."""
+    for one in ExitWatch(lab).follow(cancel):
+        if not one.is_requested:
+            name = one.live.key.name
+            is_clean = one.live.exit_code == 0
+            report(Crash(name, one.summary, (one.live.id,), partial(service_log, lab, name), is_clean))
 
 
 def _pod_log(lab: Lab, kube: Kube, container: PodContainer) -> list[str]:
@@ -84,7 +80,9 @@ def _pod_log(lab: Lab, kube: Kube, container: PodContainer) -> list[str]:
     return lines or _masked(lab, (text for _, text in kube.timed_log(replace(query, previous=True))))
 
 
-def _service_log(lab: Lab, name: str) -> list[str]:
+def service_log(lab: Lab, name: str) -> list[str]:
+    """Return the last lines of a service's log, masked."""
+
     def lines() -> Iterator[str]:
         for line in LabLogs(lab, LogRequest((name,), LOG_LINES, only_services=True)).stored():
             yield line.text

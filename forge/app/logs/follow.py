@@ -17,6 +17,7 @@ from forge.app import lab as labs
 from forge.app.adapters import Adapters, namespaces
 from forge.app.lab import Lab
 from forge.app.live_services import observe_services, replicas_of, select_services
+from forge.app.logs.exits import ExitWatch
 from forge.app.logs.pod_logs import MAX_FAILURES, ContainerFollower, stream_stored
 from forge.app.logs.pods import POLL_S, running_clusters, start_thread, states, watch_pods
 from forge.errors import ForgeError, UsageError
@@ -146,6 +147,18 @@ class LabLogs:
                 return
             with suppress(queue.Empty):
                 yield lines.get(timeout=CANCEL_POLL_S)
+
+    def report_exits(self, report: Callable[[str], None], cancel: Cancel) -> None:
+        """Until cancelled, call *report* in a thread with a line for each exit of a selected service."""
+        watch = ExitWatch(self._lab, self._open_host)
+
+        def run() -> None:
+            for one in watch.follow(cancel):
+                name = one.live.key.name
+                if _is_selected_service(name, self._request.names, {name, *self.labels}):
+                    report(f"{name} {one.summary}")
+
+        start_thread(run)
 
     def _follow_services(self, emit: Emit, cancel: Cancel) -> None:
         """Start a stream for each selected service, and again whenever one has ended."""

@@ -75,6 +75,7 @@ def print_logs(
         as_text = log_json if console.is_json else printer.line
         if follow:
             streams.on_reader_closed(sys.stdout, stopped.set)
+            lab_logs.report_exits(console.progress, stopped)  # on stderr, so that stdout has only the logs
         new = lab_logs.follow(stopped) if follow else ()
         for text in chain(streams.in_blocks(map(as_text, stored)), map(as_text, new)):
             if stopped.is_set() or not streams.write_result(sys.stdout, text):

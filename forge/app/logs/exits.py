@@ -1,0 +1,71 @@
+"""Notice the exits of a lab's services. Without a line for an exit, a followed log only falls silent."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from forge.app import lab as labs
+from forge.app.lab import Lab
+from forge.app.live_services import LiveServices, observe_services
+from forge.errors import ForgeError
+from forge.plan.exits import exits
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.runtimes import traits_of
+from forge.plan.values import Observed, RecordPhase
+
+_POLL_S = 0.5
+_ENGINE_POLL_S = 2.0
+"""Each look at an engine starts its client twice."""
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceExit:
+    """The end of one run of a service.
+
+    Attributes:
+        summary: A phrase such as "exited with 1".
+        is_requested: A Forge command has stopped, killed or replaced the service.
+    """
+
+    live: Observed
+    summary: str
+    is_requested: bool
+
+
+class ExitWatch:
+    """Reports the exits that happen after it was created."""
+
+    def __init__(self, lab: Lab, open_host: labs.HostFactory = labs.open_host) -> None:
+        self._lab = lab
+        self._open_host = open_host
+        self._last = self._look()
+
+    def follow(self, cancel: Cancel) -> Iterator[ServiceExit]:
+        """Yield each exit until cancelled."""
+        while not cancel.wait(self._pause_s):
+            found = self._look()
+            if found is None:
+                continue
+            before = self._last.live if self._last else {}
+            self._last = found
+            for name, summary in exits(before, found.live).items():
+                live = found.live[name]
+                record = found.state.resources.get(live.key)
+                is_requested = record is None or record.stopped or record.phase is not RecordPhase.CREATED
+                is_faulted = any(fault.key == live.key for fault in found.state.faults)
+                yield ServiceExit(live, summary, is_requested or is_faulted)
+
+    @property
+    def _pause_s(self) -> float:
+        is_engine = self._last is not None and traits_of(self._last.state.runtime).runs_images
+        return _ENGINE_POLL_S if is_engine else _POLL_S
+
+    def _look(self) -> LiveServices | None:
+        """Return None if the lab is down, has no services, or cannot be seen at the moment."""
+        try:
+            if not any(key.kind == "service" for key in self._lab.state().resources):
+                return None
+            return observe_services(self._lab, self._open_host, is_quick=True)
+        except (ForgeError, OSError):
+            return None
