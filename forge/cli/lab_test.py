@@ -32,6 +32,7 @@ from forge.plan.one_offs import OneOff
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Plan
 from forge.testing.old_code import old_code_warning
+from forge.testing.processes import await_listening
 from forge.testing.sharing import SharedLab
 from forge.testing.variables import command_environ
 
@@ -80,6 +81,7 @@ class LabTest:
                 shared.start(keep=self.keep, up=partial(self._up, cancel), with_volumes=True)
             if isinstance(self.command, OneOff) and self.lab.state().faults:
                 self._up(cancel, keep_data=True)  # unlike a whole `up`, this ends no fault
+            await_listening(self.lab, self.console.note, cancel)
             warning = old_code_warning(self.lab, began, self.console.note)
             shared.begin_command()
             code = self._run_command(cancel)

@@ -359,6 +359,11 @@ class Service(ContainerSettings, _CommonSettings):
         return self.command or self.args
 
     @property
+    def shell_line(self) -> str:
+        """Its command as one line. For `sh -c LINE`, which runs a Procfile's entry, that is LINE."""
+        return self.command[-1] if self.command[1:2] == ("-c",) else " ".join(self.command)
+
+    @property
     def bind_sources(self) -> dict[int, str]:
         """The host paths that it mounts, by position in `volumes`."""
         return {index: volume.source for index, volume in enumerate(self.volumes) if volume.source}

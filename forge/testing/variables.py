@@ -16,21 +16,33 @@ from forge.app import clusters
 from forge.app.lab import TESTED_LAB, Lab
 from forge.plan.host_ports import host_ports
 from forge.plan.kubeconfigs import combine_kubeconfigs
+from forge.plan.listeners import main_port
 from forge.plan.values import Key
 from forge.spec.model import EnvironmentSpec
+from forge.testing.processes import process_ports
+
+_OF_A_CI_POD = (
+    "KUBERNETES_SERVICE_HOST",
+    "KUBERNETES_SERVICE_PORT",
+    "KUBERNETES_MASTER",
+    "HELM_KUBEAPISERVER",
+)
+"""With these, a client in a CI pod falls back on the cluster that runs the job."""
+_OF_TERRAFORM = (
+    *("KUBE_CONFIG", "KUBE_CONFIG_PATHS", "KUBE_CTX", "KUBE_CTX_AUTH_INFO", "KUBE_CTX_CLUSTER"),
+    *("KUBE_HOST", "KUBE_PROXY_URL", "KUBE_TLS_SERVER_NAME", "KUBE_INSECURE", "KUBE_CLUSTER_CA_CERT_DATA"),
+    *("KUBE_TOKEN", "KUBE_USER", "KUBE_PASSWORD", "KUBE_CLIENT_CERT_DATA", "KUBE_CLIENT_KEY_DATA"),
+)
+"""In Terraform's providers, these override the kubeconfig with another cluster's address or credentials."""
 
 
 def command_environ(lab: Lab, private: Path) -> dict[str, str]:
     """Return this process's variables with those of the lab. It writes a kubeconfig into *private*."""
     spec = lab.load().environment.spec
-    environ = {**os.environ, **_selection(lab), "KUBECONFIG": str(_kubeconfig(lab, spec, private))}
-    # With these, a client in a CI pod falls back on the cluster that runs the job.
-    for name in (
-        "KUBERNETES_SERVICE_HOST",
-        "KUBERNETES_SERVICE_PORT",
-        "KUBERNETES_MASTER",
-        "HELM_KUBEAPISERVER",
-    ):
+    kubeconfig = str(_kubeconfig(lab, spec, private))
+    # Terraform's Kubernetes and Helm providers ignore KUBECONFIG, and read KUBE_CONFIG_PATH.
+    environ = {**os.environ, **_selection(lab), "KUBECONFIG": kubeconfig, "KUBE_CONFIG_PATH": kubeconfig}
+    for name in (*_OF_A_CI_POD, *_OF_TERRAFORM):
         environ.pop(name, None)
     for name, address in _addresses(lab):
         prefix = "FORGE_" + re.sub(r"\W", "_", name.upper())
@@ -85,3 +97,11 @@ def _addresses(lab: Lab) -> Iterator[tuple[str, Address]]:
         if key.name not in named:  # as for `Lab.address`, a service wins over a forward
             named.add(key.name)
             yield key.name, address
+    for service, ports in process_ports(lab):
+        published = {port.container for port in service.ports}
+        for binding in ports:
+            if binding.container not in published:
+                yield f"{service.name}-{binding.target}", address_of(binding)
+        main = main_port(ports, [service.env.get("PORT", "")])
+        if main is not None and service.name not in named:
+            yield service.name, address_of(main)

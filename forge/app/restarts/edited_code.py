@@ -160,9 +160,7 @@ def _needs_a_guess(service: Service) -> bool:
     """Return True for a process that may run the user's code, and that does not list its sources."""
     if service.image or service.job or service.restart_on_change is not None:
         return False
-    words = service.command
-    line = words[-1] if words[1:2] == ("-c",) else " ".join(words)
-    return is_application(service.name) or not runs_a_server(line)
+    return is_application(service.name) or not runs_a_server(service.shell_line)
 
 
 def _folder_of(service: Service, lab: Lab) -> Path:

@@ -14,6 +14,7 @@ from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.praxis_forge import processes_left, read_until
 from tests.kit.docker_engine import new_name
 from tests.kit.eventually import eventually
+from tests.kit.ports import free_port
 
 pytestmark = pytest.mark.slow
 
@@ -63,6 +64,22 @@ def test_the_command_has_stdout_the_addresses_and_no_other_cluster(lab):
     (bundle,) = (lab.folder / "lab-logs").iterdir()
     assert "GET /" in (bundle / "services/web.log").read_text()
     assert not (lab.folder / ".forge").exists()
+
+
+def test_the_command_waits_for_a_procfiles_web_and_cannot_reach_terraforms_cluster(lab):
+    files = {
+        "forge.yaml": HEAD % new_name() + "\ninclude: [Procfile]\n",
+        "Procfile": "web: until test -e go; do sleep 0.1; done; exec sh web.sh\n",
+        "web.sh": "exec python3 -m http.server $PORT\n",
+        ".env": f"PORT={free_port()}\n",
+    }
+    write_files(lab.folder, files)
+    lab.env |= {"KUBE_CONFIG_PATH": "/mine", "KUBE_CONFIG_PATHS": "/mine", "KUBE_CTX": "prod"}
+    script = 'test "$KUBE_CONFIG_PATH$KUBE_CONFIG_PATHS$KUBE_CTX" = "$KUBECONFIG" && '
+    with lab.running("test", "sh", "-c", f"{script} python3 fetch.py http://$FORGE_WEB_ADDRESS") as test:
+        read_until(test.stderr, "waiting for web to listen")
+        (lab.folder / "go").touch()
+        assert (test.communicate()[0], test.returncode) == ("200\n", 0)
 
 
 def test_an_existing_lab_keeps_its_data_and_loses_the_commands_faults(lab):

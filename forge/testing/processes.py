@@ -1,0 +1,97 @@
+"""Wait for the lab's processes to listen before `praxis-forge test` runs its command, and find their ports.
+
+`up` waits for published ports, and a Procfile's line has one only if it spells out `$PORT`. But `npm start`
+and `gunicorn app:app` read that variable themselves, and a database has a port of its own.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+
+from forge.app.lab import Lab, open_host
+from forge.app.logs.crashes import service_log
+from forge.app.outsiders import refuse_held_ports
+from forge.errors import Unhealthy
+from forge.plan.interfaces.host import Host
+from forge.plan.interfaces.progress import Cancel
+from forge.plan.listeners import unpublished
+from forge.plan.patience import PATIENCE_S
+from forge.plan.resources import PortBinding
+from forge.plan.values import Key, Observed, Phase
+from forge.spec.procfile import runs_a_server
+from forge.spec.services import Service
+
+_POLL_S = 0.2
+_SERVER_PATIENCE_S = 15.0
+"""A known server is awaited for a shorter time, because it may listen only on a Unix socket."""
+
+
+def await_listening(lab: Lab, note: Callable[[str], None], cancel: Cancel) -> None:
+    """Wait until `web` listens on its PORT, and each known server on any port. Warn if `web` does not.
+
+    Raises Unhealthy FG0402 if such a process exits meanwhile.
+    """
+    for service, host in _processes(lab):
+        if service.ports or service.health_check or service.job:  # `up` has waited for it
+            continue
+        if service.name == "web" and service.env.get("PORT"):
+            port = service.env["PORT"]
+            if not _await_port(service.name, port, PATIENCE_S, host, lab, note, cancel):
+                note(
+                    f"warning: web does not listen on its PORT, {port}, a minute after its start. "
+                    "If it uses another port, set PORT to that in its `env`"
+                )
+        elif runs_a_server(service.shell_line):
+            _await_port(service.name, "", _SERVER_PATIENCE_S, host, lab, note, cancel)
+
+
+def process_ports(lab: Lab) -> Iterator[tuple[Service, list[PortBinding]]]:
+    """Yield each service without an image, and where this machine reaches the ports that it has opened."""
+    for service, host in _processes(lab):
+        yield service, unpublished((), host.last_listeners(Key("service", service.name)) or ())
+
+
+def _processes(lab: Lab) -> Iterator[tuple[Service, Host]]:
+    state = lab.state()
+    for service in lab.load().environment.spec.services:
+        if not service.image and Key("service", service.name) in state.resources:
+            yield service, open_host(state.runtime, lab.state_dir)
+
+
+def _await_port(
+    name: str, port: str, patience_s: float, host: Host, lab: Lab, note: Callable[[str], None], cancel: Cancel
+) -> bool:
+    """Return False if a running service has not opened the port in time. With "", any port will do."""
+    key = Key("service", name)
+    first = host.inspect_service(key, name)
+    if first is None or first.phase is not Phase.RUNNING:  # a fault may hold it
+        return True
+    deadline = (first.started_at or 0.0) + patience_s
+    is_announced = False
+    while True:
+        listeners = host.listeners(key)
+        if listeners is None or any(port in ("", str(listener.port)) for listener in listeners):
+            return True
+        if listeners:  # it may have moved to the next port
+            refuse_held_ports(lab)
+        live = host.inspect_service(key, name)
+        if live is not None and live.phase in (Phase.FAILED, Phase.COMPLETED):
+            raise _exited_early(live, lab)
+        if time.time() >= deadline:
+            return False
+        if not is_announced:
+            note(f"waiting for {name} to listen" + (f" on port {port}" if port else ""))
+            is_announced = True
+        if cancel.wait(_POLL_S):
+            return True
+
+
+def _exited_early(live: Observed, lab: Lab) -> Unhealthy:
+    return Unhealthy(
+        "FG0402",
+        f"{live.key} did not come up",
+        why=f"it exited with {live.exit_code} before it listened",
+        hint=f"read its full log with: praxis-forge service logs {live.key.name}",
+        detail=tuple(service_log(lab, live.key.name)),
+    )
