@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import re
+import shlex
 import shutil
 import sys
 import time
@@ -103,7 +104,13 @@ class Run:
         if lab.state_dir in self._checked_for_edits or is_under_test(lab.state_dir):
             return
         self._checked_for_edits.add(lab.state_dir)
-        if warning := old_code_warning(_located(lab), self._began, self._say):
+        located = _located(lab)
+        warning = old_code_warning(located, self._began, self._say)
+        if lab.name or located.root != self._config.invocation_params.dir:  # pasted, it must reach this lab
+            warning = warning.replace(
+                "`praxis-forge ", f"`praxis-forge {shlex.join(located.selecting_flags)} "
+            )
+        if warning:
             logging.getLogger("forge").warning("%s", warning)
 
     def reword_hint(self, failure: BaseException) -> None:

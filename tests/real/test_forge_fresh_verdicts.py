@@ -81,7 +81,7 @@ COMMANDS = {
     ),
 }
 NOTICES = ("part of the lab is down", "has not loaded your edits", "the lab may run old code")
-PRINTED_COMMAND = re.compile(r"`praxis-forge (service (?:start|restart) [\w -]+)`")
+PRINTED_COMMAND = re.compile(r"`\S*praxis-forge --runtime embedded (service (?:start|restart) [\w -]+)`")
 
 SKIPPED_HOOK, OLD_CODE, DEAD_WORKER = 23, 32, 6
 """The seeds that find each of the three false passes of release 0.9.0."""

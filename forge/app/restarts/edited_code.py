@@ -24,6 +24,7 @@ from forge.plan.source_files import is_written_by_programs, may_be_code
 from forge.plan.values import Observed, Phase
 from forge.spec.lifetime import Lifetime
 from forge.spec.procfile import PROCFILES, is_application, is_named_like_a_server, runs_a_server
+from forge.spec.rules.walk import all_leaf_steps
 from forge.spec.services import Service
 from forge.state import past_runs
 from forge.state.model import State
@@ -74,10 +75,13 @@ def find_edited_code(lab: Lab, live: Mapping[str, Observed], started_before: flo
         started_before: The Unix time at which the command began. What it has started since is up to date.
     """
     lab_files = {lab.config, *(lab.root / name for name in PROCFILES)}
-    spec = replace(lab, on_read=lab_files.add).load().environment.spec
+    environment = replace(lab, on_read=lab_files.add).load().environment
+    spec = environment.spec
+    for _, step in all_leaf_steps(environment):
+        lab_files.update(lab.root / one.name for one in step.inputs() if one.IS_PATH)
     for service in spec.services:
         lab_files.update(lab.root / name for name in service.env_file)
-    tracked = _TrackedCode(lab, {path.resolve() for path in lab_files})
+    tracked = _TrackedCode(lab, {path.resolve() for path in lab_files} - {lab.root.resolve()})
     past_jobs = past_runs.recall(lab.root)
     found = EditedCode()
     for service in spec.services:
@@ -110,7 +114,7 @@ class _TrackedCode:
     """Guesses the code of a process from the files that git tracks.
 
     Args:
-        lab_files: The files that define the lab. `up` has applied their edits.
+        lab_files: The files and folders that define the lab, such as a chart. `up` has applied their edits.
     """
 
     def __init__(self, lab: Lab, lab_files: Collection[Path]) -> None:
@@ -132,10 +136,12 @@ class _TrackedCode:
         in_command = {Path(os.path.normpath(folder / word)) for word in words}
         edits = []
         for path in snapshots.edits(service.name, started_at):
-            if path in self._lab_files or is_in_a_database(path, snapshots.repository) or not _is_text(path):
+            if is_in_a_database(path, snapshots.repository) or not _is_text(path):
                 continue
             if path in in_command:  # such as `python tests/fake_api.py`
                 is_code = not is_written_by_programs(path.name) and path.suffix != ".md"
+            elif any(one in self._lab_files for one in (path, *path.parents)):
+                is_code = False
             else:
                 # A line such as `db: ./start-postgres.sh` does not run the application's code.
                 project = folder if path.is_relative_to(folder) else snapshots.repository

@@ -80,6 +80,15 @@ def test_only_tracked_text_files_that_may_be_code_count(project):
     assert project.found().files == {"web": [*code, "start-db.sh", "web.py"]}
 
 
+def test_the_inputs_of_a_step_are_not_a_processs_code(project):
+    project.start(web=WEB)
+    project.edit("k8s/app.yaml", "web.py")
+    project.git("add", "k8s")
+    stack = "  stacks: {app: {steps: [{type: manifest, path: k8s}]}}\n"
+    project.write((project.folder / "forge.yaml").read_text() + stack)
+    assert project.found().files == {"web": ["web.py"]}
+
+
 def test_who_is_advised_to_restart(project):
     project.start(
         web=WEB,
