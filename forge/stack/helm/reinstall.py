@@ -48,7 +48,7 @@ def needs_install(secrets: Sequence[Object]) -> bool:
 
 def refuse_loss_of_hook_data(task: StepTask, release: HelmRelease) -> None:
     """Raise OperationFailed FG0768 if helm would delete a volume claim in order to run a hook again."""
-    hooks = []
+    hooks: list[ObjectRef] = []
     for secret in revisions(release, task.kube)[:1]:
         hooks += map(ObjectRef.of, _live_install_hooks(secret, task.kube))
     # helm never deletes a CRD, even if it is a hook.

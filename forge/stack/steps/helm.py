@@ -166,10 +166,11 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         after = client.status()
         tracked = track_own(task, release, after, crds or []) if after else ()
         strays = objects.strays(tracked) if after else []
-        for ref in delete.with_data(strays, task.kube) if is_reinstall else ():
-            # Some charts render a claim only while it does not exist.
+        # Some charts render a claim only while it does not exist, so a second installation drops it.
+        kept = delete.with_data(strays, task.kube) if is_reinstall else []
+        for ref in kept:
             context.progress(f"warning: keeping {ref}, which the chart no longer has")
-            strays.remove(ref)
+        strays = [ref for ref in strays if ref not in kept]
         delete.known_objects(strays, task.cluster, context, task.deadline)
         return StepResult(tracked, releases=(release,), detached=tuple(detached))
 
