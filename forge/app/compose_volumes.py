@@ -1,23 +1,29 @@
-"""Track which of Compose's volumes a lab's volume stands for.
+"""Find out and record which of Compose's volumes each of a lab's volumes holds.
 
-A variable can give a volume another name under Compose, which then has two volumes where the lab has one.
-So each run records the name that it means, and `down -v` gives up only the name that it means itself.
+A new volume has Compose's name as a label. Folders of the embedded runtime, volumes with a `size` and volumes
+of earlier releases lack that label, so the names are also recorded with the lab.
+`forge.plan.compose_volumes` decides what follows from them.
 """
 
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from forge.app.lab import Lab
-from forge.errors import ForgeError
+from forge.errors import ForgeError, UsageError
+from forge.plan.compose_volumes import second_name_refusal, sharing_warning
 from forge.plan.data import UNKNOWN_NAME, is_named_volume
 from forge.plan.values import Key, Observed
 from forge.spec.problems import ConfigErrors
 from forge.state import kept_data
 from forge.state.overrides import read_overrides
+
+if TYPE_CHECKING:
+    from forge.spec.load import Loaded
 
 
 def held_names(lab: Lab, observed: Mapping[Key, Observed]) -> dict[str, set[str]]:
@@ -29,21 +35,55 @@ def held_names(lab: Lab, observed: Mapping[Key, Observed]) -> dict[str, set[str]
     held = {}
     for key in filter(is_named_volume, observed):
         live = observed[key]
-        if key.name in in_this_lab:
+        if live.compose_name:
+            held[key.name] = {live.compose_name}
+        elif key.name in in_this_lab:
             held[key.name] = in_this_lab[key.name]
         elif earlier and earlier.made_by.get(live.id) == live.made_by:
-            held[key.name] = earlier.compose_names.get(key.name, {UNKNOWN_NAME})
+            held[key.name] = earlier.compose_names.get(key.name) or {UNKNOWN_NAME}
         else:
             held[key.name] = {UNKNOWN_NAME}
     return held
 
 
-def note_use(
+def volume_under_second_name(
+    lab: Lab, loaded: Loaded, observed: Mapping[Key, Observed], note: Callable[[str], None]
+) -> UsageError | None:
+    """Return the error FG0961 if a run would use a volume under a second name. Warns about shared volumes."""
+    meant = loaded.compose_volume_names
+    if not meant:
+        return None
+    with_own_name = _volumes_with_name(loaded)
+    for volume, held in held_names(lab, observed).items():
+        if volume not in meant:
+            continue
+        if refusal := second_name_refusal(volume, held, meant[volume]):
+            return refusal
+        if warning := sharing_warning(volume, held, meant[volume], has_own_name=volume in with_own_name):
+            note(warning)
+    return None
+
+
+def require_recorded_names(lab: Lab) -> None:
+    """Raise UsageError FG0961 if the running lab mounts a volume under another name than the command means.
+
+    This is for a test that uses the lab as it is, without the `up` that would check the names.
+    """
+    recorded = read_overrides(lab.state_dir).volume_names
+    if not recorded:
+        return
+    with suppress(ConfigErrors):  # a lab that is used as it is needs no valid files
+        for volume, meant in lab.load().compose_volume_names.items():
+            if refusal := second_name_refusal(volume, recorded.get(volume, ()), meant):
+                raise refusal
+
+
+def record_names(
     lab: Lab, meant: Mapping[str, str], planned: Collection[Key], observed: Mapping[Key, Observed]
 ) -> dict[str, set[str]]:
-    """Return what the *planned* volumes hold once a run has used them under the *meant* names.
+    """Return the names that the *planned* volumes hold once a run has used them under the *meant* names.
 
-    It also updates the record of an earlier `down`, which would otherwise mislead if the state is lost.
+    This also updates the record of an earlier `down`, which would otherwise mislead if the state is lost.
     """
     used = [volume for volume in meant if Key("volume", volume) in planned]
     if not used:
@@ -57,8 +97,21 @@ def note_use(
     return names
 
 
+def names_to_remember(lab: Lab, kept: Mapping[Key, Observed], *, is_down_v: bool) -> dict[str, set[str]]:
+    """Return the names to record for the volumes that a `down` keeps."""
+    held = held_names(lab, kept)
+    if not is_down_v:
+        return held
+    remaining = names_after_down_v(lab, kept)
+    # A volume that is spared for another reason, such as `external`, still has the data of its last name.
+    return {volume: remaining[volume] or names for volume, names in held.items()}
+
+
 def names_after_down_v(lab: Lab, observed: Mapping[Key, Observed]) -> dict[str, set[str]]:
-    """Return what each named volume must still hold. Raises ConfigErrors."""
+    """Return, for each named volume, the names whose data this `down -v` must not delete.
+
+    Raises ConfigErrors if the lab's files do not load.
+    """
     held = held_names(lab, observed)
     if not held:
         return {}
@@ -68,9 +121,7 @@ def names_after_down_v(lab: Lab, observed: Mapping[Key, Observed]) -> dict[str, 
         meant_by_shell = _without_overruled_variables(lab).load().compose_volume_names
     except ConfigErrors:  # Compose would refuse the shell's values, so they name no other volume
         meant_by_shell = meant
-    with_own_name: set[str] = set()
-    for project in loaded.compose_projects:
-        with_own_name.update(project.volumes_with_name)
+    with_own_name = _volumes_with_name(loaded)
 
     remaining = {}
     for volume, names in held.items():
@@ -79,6 +130,13 @@ def names_after_down_v(lab: Lab, observed: Mapping[Key, Observed]) -> dict[str, 
             given_up.add(meant[volume])
         remaining[volume] = names - given_up
     return remaining
+
+
+def _volumes_with_name(loaded: Loaded) -> set[str]:
+    names: set[str] = set()
+    for project in loaded.compose_projects:
+        names.update(project.volumes_with_name)
+    return names
 
 
 def _without_overruled_variables(lab: Lab) -> Lab:

@@ -22,12 +22,12 @@ from forge.app.compose_project import (
     require_same_project,
     require_services_in_files,
 )
-from forge.app.compose_volumes import held_names, names_after_down_v
+from forge.app.compose_volumes import names_to_remember
 from forge.app.journal import Journal
 from forge.app.lab import DIRECTORY, NAMED_LABS, Lab, now
 from forge.app.live_services import services_to_remove
 from forge.app.observed import ObservedState, observe_lab
-from forge.app.reconcile.desired import RuntimeFactories, note_remembered_flags
+from forge.app.reconcile.desired import RuntimeFactories
 from forge.app.reconcile.executor import Executor, ExecutorContext
 from forge.app.reconcile.losses import LossFinder
 from forge.app.reconcile.suspension import thaw
@@ -55,6 +55,7 @@ from forge.plan.runtimes import traits_of
 from forge.plan.teardown import with_teardown_order
 from forge.plan.values import Change, Key, Observed, Plan, Verb
 from forge.scheduler import SchedulerCallbacks, apply
+from forge.spec.compose.choice import NO_FLAGS, as_arguments
 from forge.stack import undo
 from forge.state import location, past_runs, registry
 from forge.state.lock import sweep as sweep_directory
@@ -134,9 +135,8 @@ def down(
         past_runs.remember(lab.root, completed_services(observed, present))
         for one_off in _one_offs(state, factories):  # first, because they hold the network and the volumes
             delete.one_off(one_off, state.owner, factories.host(state.runtime), DeletionPolicy(DOWN))
-        find_names = names_after_down_v if retention.deletes_declared else held_names
         kept = {change.key: observed[change.key] for change in plan.kept}
-        compose_names = find_names(lab, kept)  # before the state goes
+        compose_names = names_to_remember(lab, kept, is_down_v=retention.deletes_declared)
         outcome = _run(lab, state, plan, observed, _Removal(listener, cancel, parallel, factories, grace_s))
         if outcome.is_complete and state.runtime:
             remember_kept(lab, state, plan, observed, retention, compose_names)
@@ -299,7 +299,7 @@ def _with_keys_kept(changes: Sequence[Change], observed: Mapping[Key, Observed])
 
 def _announce(lab: Lab, state: State, plan: Plan, listener: RunListener, retention: Retention) -> None:
     if retention.deletes_declared:
-        note_remembered_flags(lab, listener.note)
+        _announce_remembered_choice(lab, plan, listener.note)
     listener.plan(plan)
     for change in plan.kept:
         listener.note(f"keeping {change.key}: {change.cause}")
@@ -310,6 +310,24 @@ def _announce(lab: Lab, state: State, plan: Plan, listener: RunListener, retenti
     for path in state_cleanup.runtime_entries(lab.store, state.kept):
         if not path.name.startswith(".") and path.name not in (*owned, "certs"):
             listener.note(f"{path} is deleted with the state")
+
+
+def _announce_remembered_choice(lab: Lab, plan: Plan, note: Callable[[str], None]) -> None:
+    """Say which volumes `down -v` deletes, if the flags of an earlier command have chosen them.
+
+    Compose remembers no flags, so after `up --env-file ci.env` its users expect other volumes to go.
+    """
+    overrides = lab.overrides()
+    flags = as_arguments(overrides.compose) if lab.options.compose == NO_FLAGS else []
+    flags += [f"--set {name}" for name in sorted(overrides.inputs.keys() - dict(lab.options.inputs).keys())]
+    if not flags:
+        return
+    removed = [action.change.key for action in plan.actions if is_named_volume(action.change.key)]
+    volumes = ", ".join(map(str, sorted(removed))) or "no named volume"
+    note(
+        f"unlike Compose, `down -v` uses the flags of the last `up` ({' '.join(flags)}), "
+        f"and deletes {volumes}"
+    )
 
 
 def _observed_state(state: State, factories: RuntimeFactories) -> ObservedState:

@@ -45,7 +45,7 @@ def start_needs(
     request = services.only(lab, request, [name])
     _refuse_to_escape_faults(lab, request.only[0])
     state = lab.store.read()
-    if not rebuilds_running and state is not None and state.suspension is None:
+    if request.builds and not rebuilds_running and state is not None and state.suspension is None:
         prepared = plan(lab, lambda _: None, request)
         in_use = edited_images_in_use(prepared.plan, prepared.observed)
         for image, users in in_use.items():

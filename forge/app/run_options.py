@@ -47,6 +47,7 @@ class RunOptions:
         known_state: If the state is still this, a live update is planned from its records.
         wait: A program that does not become ready is a failure, as with `spec.wait`. So is a failed repeat.
         left_alone: Exited services that the run neither starts nor edits, and images that it does not build.
+        builds: If false, use the images that exist, however old, as `--no-build` asks.
         stay_up_s: Shortens the last wait for programs without a probe, for a caller that then tests them
             itself.
     """
@@ -66,6 +67,7 @@ class RunOptions:
     left_alone: frozenset[Key] = frozenset()
     stay_up_s: float = math.inf
     reach: Reach = WHOLE_REACH
+    builds: bool = True
 
     def factories(self, lab: Lab, owner: Owner) -> RuntimeFactories:
         """Return factories that open each runtime's host and adapters once."""

@@ -16,9 +16,10 @@ from forge.app.live_services import (
     with_created_replicas,
     with_replicas,
 )
+from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.shutdown import Shutdown, service_dependencies
-from forge.app.up import plan, up
+from forge.app.up import plan, require_applicable, up
 from forge.errors import ForgeError, LockHeld, UsageError
 from forge.plan.crashes import ServiceRun
 from forge.plan.deletion_policy import DeletionPolicy
@@ -47,6 +48,17 @@ def services(lab: Lab, open_host: labs.HostFactory = labs.open_host) -> tuple[Se
     recorded = {key.name: r for key, r in found.state.resources.items() if key.kind == "service"}
     names = sorted(set(recorded) | set(found.live))
     return tuple(ServiceSummary(name, recorded.get(name), found.live.get(name)) for name in names)
+
+
+def container_ids(lab: Lab, names: Sequence[str], *, with_exited: bool) -> list[str]:
+    """Return the ids of the named services' containers, or of all. Raises UsageError FG0408."""
+    if lab.store.read() is None:
+        return []
+    found = observe_services(lab, is_quick=True)
+    created = existing(lab, names)
+    if names and not created:
+        return []
+    return [live.id for live in select_services(found, created) if with_exited or live.is_active]
 
 
 def stop(
@@ -95,11 +107,23 @@ def start(
 def restart(
     lab: Lab, names: Sequence[str], listener: RunListener, cancel: Cancel, request: RunOptions
 ) -> tuple[Plan, RunOutcome]:
-    """Restart services but not their dependencies. Plans first, so that a refusal stops nothing."""
+    """Restart services, but not their dependencies.
+
+    The plan is checked and the images are built first, so that a refusal or a failed build stops nothing.
+    """
+    lab = replace(lab, named=tuple(names))
     left_alone = _finished_one_offs(lab, request) - set(only(lab, request, names).only)
     request = replace(request, left_alone=request.left_alone | left_alone)
     prepared = plan(lab, listener.note, only(lab, request, names))
-    DeletionPolicy("service restart").admit(prepared.plan)
+    _require_restartable(prepared)
+    images = tuple(action.change.key for action in prepared.plan.actions if action.change.key.kind == "image")
+    if images:
+        built, outcome = up(lab, listener, cancel, replace(request, only=images), "service restart")
+        if not outcome.is_complete:
+            return built, outcome
+        # Only now is it certain which containers the new images replace, and which files those would lose.
+        _require_restartable(plan(lab, lambda _: None, only(lab, request, names)))
+    _note_dependents_left_running(prepared, names, listener.note)
     stop(lab, names, listener, open_host=request.open_host, is_cancelled=cancel.is_set)
     try:
         return start(lab, names, listener, cancel, request)
@@ -111,6 +135,31 @@ def restart(
             hint=f"when the lock is free, run: praxis-forge service start {' '.join(names)}",
             changed=True,
         ) from error
+
+
+def _require_restartable(prepared: PreparedPlan) -> None:
+    DeletionPolicy("service restart").admit(prepared.plan)
+    require_applicable(prepared, lambda _: None)
+
+
+def _note_dependents_left_running(
+    prepared: PreparedPlan, names: Sequence[str], note: Callable[[str], None]
+) -> None:
+    """Warn about the services that Compose would restart too, because of `restart: true` in `depends_on`."""
+    created = (
+        [key.name for key in prepared.state.resources if key.kind == "service"] if prepared.state else []
+    )
+    restarted = set(with_replicas(names, created))
+    dependents = set()
+    for project in prepared.desired_state.loaded.compose_projects:
+        for service, others in project.restarted_with.items():
+            if restarted.intersection(project.replicas.get(service, ())):
+                dependents.update(with_replicas(others, created))
+    if left := sorted(dependents.intersection(created) - restarted):
+        note(
+            f"warning: unlike Compose, Forge ignores `restart: true` and does not restart {', '.join(left)}; "
+            f"to do that, run `praxis-forge restart {' '.join(left)}`"
+        )
 
 
 def _finished_one_offs(lab: Lab, request: RunOptions) -> set[Key]:
@@ -223,9 +272,8 @@ def only(lab: Lab, request: RunOptions, names: Sequence[str]) -> RunOptions:
         raise UsageError(
             "FG0408", "no service was specified", hint="name at least one, or use `up`", changed=False
         )
-    state = lab.store.read()
-    if state is None or any(Key("service", name) not in state.resources for name in names):
-        names = with_replicas(names, [service.name for service in lab.load().environment.spec.services])
+    # The files decide, not the state: the number of replicas may have changed since the last `up`.
+    names = with_replicas(names, [service.name for service in lab.load().environment.spec.services])
     return replace(request, only=tuple(Key("service", name) for name in dict.fromkeys(names)))
 
 

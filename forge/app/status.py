@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from forge.app.lab import Lab, now
+from forge.app.live_services import with_replicas
 from forge.app.observed import ObservedState, begin_observing, observe_lab
 from forge.app.readiness.services import service_health
 from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
 from forge.app.restarts.tracker import RestartTracker
 from forge.app.run_options import DEFAULTS, RunOptions
-from forge.errors import ForgeError
+from forge.errors import ForgeError, UsageError
 from forge.plan.faults import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.resource_kind import LabAdapters
@@ -210,3 +211,18 @@ def _judge_services(
 
     running = [k for k in desired if k.kind == "service" and k in live and live[k].phase is Phase.RUNNING]
     return dict(zip(running, parallel_map(health, running, _WORKERS), strict=True))
+
+
+def only_services(found: LabStatus, names: Sequence[str]) -> LabStatus:
+    """Narrow a status to the named services. Raises UsageError FG0408 for an unknown name."""
+    known = [row.key.name for row in found.rows if row.key.kind == "service"]
+    wanted = {name.removeprefix("service/") for name in with_replicas(names, known)}
+    if unknown := sorted(wanted.difference(known)):
+        raise UsageError(
+            "FG0408",
+            f"this lab has no service called {', '.join(map(repr, unknown))}",
+            hint=f"available services: {', '.join(sorted(known)) or 'none'}",
+            changed=False,
+        )
+    rows = tuple(row for row in found.rows if row.key.kind == "service" and row.key.name in wanted)
+    return replace(found, rows=rows)

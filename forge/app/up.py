@@ -8,6 +8,7 @@ from functools import partial
 
 from forge.app import lab as labs
 from forge.app.compose_project import refuse_project_variable
+from forge.app.compose_volumes import volume_under_second_name
 from forge.app.faults.ending import restore_fault
 from forge.app.journal import Journal
 from forge.app.lab import Lab
@@ -38,13 +39,20 @@ def plan(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS) 
     if state is not None and state.suspension is not None:
         note("the lab is suspended, so it looks stopped to this plan; `up` resumes it and plans again")
     prepared = _prepare(lab, state, note, request)
-    missing = _unsupported(prepared) or _missing_tool(prepared) or folder_in_use(prepared, note)
+    missing = _unsupported(prepared) or _missing_tool(prepared) or _risk_to_data(prepared, note)
     if missing is not None:
         note(f"warning: {missing.what}: {missing.why}; `up` will refuse to start")
     _preflight(lab, prepared, note)
     for warning in prepared.restarts.outdated(state.resources if state else {}, prepared.plan.actions):
         note(f"warning: {warning}")
     return prepared
+
+
+def require_applicable(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
+    """Raise the error with which `up` refuses a plan before it changes anything, if there is one."""
+    refusal = _unsupported(prepared) or _missing_tool(prepared) or _risk_to_data(prepared, note)
+    if refusal is not None:
+        raise refusal
 
 
 def _preflight(lab: Lab, prepared: PreparedPlan, note: Callable[[str], None]) -> None:
@@ -75,6 +83,14 @@ def _warn_about_ports(prepared: PreparedPlan, note: Callable[[str], None]) -> No
     starting = [a.change.key for a in prepared.plan.actions if a.change.verb in _TAKES_PORTS]
     for taken in held_ports(prepared.desired_state, starting, prepared.state, prepared.factories):
         note(f"warning: port {taken.port} is held by {taken.holder}: stop it, or publish another one")
+
+
+def _risk_to_data(prepared: PreparedPlan, note: Callable[[str], None]) -> ForgeError | None:
+    """Return the error for a plan that would give a service a volume or a folder with someone else's data."""
+    second_name = volume_under_second_name(
+        prepared.lab, prepared.desired_state.loaded, prepared.observed, note
+    )
+    return second_name or folder_in_use(prepared, note)
 
 
 def _unsupported(prepared: PreparedPlan) -> ForgeError | None:
@@ -118,9 +134,7 @@ def up(
         prepared = _prepare(lab, state, listener.note, request, pull=cancel)
         listener.plan(prepared.plan)
         deletions = DeletionPolicy(command).admit(prepared.plan)
-        missing = _unsupported(prepared) or _missing_tool(prepared) or folder_in_use(prepared, listener.note)
-        if missing is not None:
-            raise missing
+        require_applicable(prepared, listener.note)
         _preflight(lab, prepared, listener.note)
         same_runtime = replace(lab, options=replace(lab.options, runtime=prepared.plan.runtime))
         plan_again = partial(_prepare, same_runtime, note=lambda _: None, request=request)
@@ -189,4 +203,5 @@ def _prepare(
         repeats_one_offs=request.repeats_one_offs,
         repeats_must_succeed=request.wait,
         left_alone=request.left_alone,
+        builds=request.builds,
     )

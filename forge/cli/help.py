@@ -20,6 +20,7 @@ SECTIONS = {
     "Get help": ("explain", "completion"),
 }
 _WITH_DOCKER = "Use `docker {verb}`; a service's container is called LAB-SERVICE."
+_WITH_ATTACH = "To keep using Compose, start the project with it and run `praxis-forge attach`."
 _FOR_COMPOSE = {
     "create": "Use `praxis-forge build` and `praxis-forge pull` to prepare, or `praxis-forge up`.",
     "events": "Use `praxis-forge status --watch`.",
@@ -49,13 +50,19 @@ _FOR_COMPOSE_FLAGS = {
     "--abort-on-container-exit": "Use `praxis-forge test --service SERVICE`.",
     "--force-recreate": "Use --replace service/NAME.",
     "--build-arg": "Write ${NAME} under the build's `args`, and export NAME.",
-    "--scale": _FOR_COMPOSE["scale"],
+    "--scale": f"{_FOR_COMPOSE['scale']} {_WITH_ATTACH}",
     "--attach": "Use `praxis-forge logs -f SERVICE` after `up`.",
     "--services": "Use `praxis-forge service list`.",
     **dict.fromkeys(("--quiet-pull", "--progress"), "Leave it out, or use --quiet."),
+    **dict.fromkeys(("--cap-add", "--cap-drop", "--label", "--privileged", "--use-aliases"), _WITH_ATTACH),
+    "--pull": "Run `praxis-forge pull` first.",
     "--force-rm": "Leave it out.",
     "--rmi": "Use `docker image rm` after `down`.",
-    "--project-directory": "Use --config FOLDER.",
+    "--project-directory": "A lab resolves paths and .env from the folder of its first Compose file. "
+    + _WITH_ATTACH,
+    "--env-from-file": "Give the service that `env_file`, or pass each variable with -e NAME=VALUE.",
+    "--index": "Name the replica, as in `web-2`.",
+    "--with-dependencies": "Name those services too, or name none to get all.",
     "--no-log-prefix": "Use --no-prefix.",
     "--no-color": "Set NO_COLOR=1.",
     "--wait-timeout": "Use --timeout.",
@@ -63,11 +70,22 @@ _FOR_COMPOSE_FLAGS = {
 _FOR_FLAGS_OF = {
     "stop": dict.fromkeys(("-t", "--timeout"), "Use `praxis-forge service stop --grace SECONDS SERVICE`."),
     "run": {
-        **dict.fromkeys(("-d", "--detach"), "Use `praxis-forge up SERVICE`, or your shell's `&`."),
-        **dict.fromkeys(("-p", "--publish"), "Give the service that port, and use --service-ports."),
-        **dict.fromkeys(("-v", "--volume"), "Give the service that mount, in a further --compose-file."),
+        **dict.fromkeys(
+            ("-d", "--detach"), f"Use `praxis-forge up SERVICE`, or your shell's `&`. {_WITH_ATTACH}"
+        ),
+        **dict.fromkeys(
+            ("-p", "--publish"), f"Give the service that port, and use --service-ports. {_WITH_ATTACH}"
+        ),
+        **dict.fromkeys(
+            ("-v", "--volume", "--volumes"),
+            f"Give the service that mount, in a further --compose-file. {_WITH_ATTACH}",
+        ),
     },
-    "ps": dict.fromkeys(("-q", "--quiet", "--format"), "Use --output json."),
+    "restart": {"-t": "Use `praxis-forge service stop --grace SECONDS SERVICE`, and then `start`."},
+    "ps": dict.fromkeys(("--format", "--filter", "--status"), "Use --output json."),
+    "up": dict.fromkeys(
+        ("--no-recreate", "--no-start", "--always-recreate-deps", "--renew-anon-volumes", "-V"), _WITH_ATTACH
+    ),
 }
 """By command, the flags whose meaning depends on it."""
 

@@ -13,8 +13,9 @@ from forge.app.lab import Lab
 _PROGRAM = "praxis-forge"
 # A command in parentheses names the holder of a lock and is not a hint.
 _COMMAND = re.compile(
-    rf"(?<![^\s`]){_PROGRAM}(?= (?:(?P<lab>up|down|stop|start|suspend|resume|plan|apply|status|doctor|graph"
-    r"|config|service|cluster|stack|fault|evidence|export|ui|logs|run|exec|test|build|pull)|explain|ls|gc)\b)"
+    rf"(?<![^\s`]){_PROGRAM}(?= (?:(?P<lab>up|down|stop|start|restart|suspend|resume|plan|apply|status"
+    r"|doctor|graph|config|service|cluster|stack|fault|evidence|export|ui|logs|run|exec|test|build|pull)"
+    r"|explain|ls|gc)\b)"
 )
 
 

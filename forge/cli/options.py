@@ -152,9 +152,12 @@ class GlobalFlags:
         False
     )
     non_interactive: Annotated[bool, Option("--non-interactive", hidden=True, help=_NEVER_PROMPTS)] = False
+    is_read_only: bool = False
+    """Whether the command changes nothing. The command declares this, and it is not a flag."""
 
 
 GLOBAL_FLAGS = get_type_hints(GlobalFlags, include_extras=True)
+del GLOBAL_FLAGS["is_read_only"]
 LAB = ("config", "state_dir", "lab_name", "inputs")
 """The flags that select a lab."""
 COMPOSE = ("compose_files", "profiles", "env_files")
@@ -180,6 +183,9 @@ Timeout = Annotated[
 ]
 Force = Annotated[bool, Option("--force", help=_NEVER_PROMPTS)]
 NoDeps = Annotated[bool, Option("--no-deps", help="Do not start the services that it depends on.")]
+NoBuild = Annotated[
+    bool, Option("--no-build", help="Build no image; use the existing ones, even if their files changed.")
+]
 Quiet = Annotated[bool, Option("-q", "--quiet", help="Print only problems.")]
 
 
@@ -203,7 +209,7 @@ def global_flags(*names: str, read_only: bool = False) -> Callable[[Command], Co
 
     def decorate(function: Command) -> Command:
         def command(context: typer.Context, **values: Any) -> None:
-            flags = read_flags(context)
+            flags = replace(read_flags(context), is_read_only=read_only)
             if flags.dry_run and "dry_run" not in names:
                 context.fail("This command does not support --dry-run. Nothing was changed.")
             function(flags, **{k: v for k, v in values.items() if k not in names})

@@ -56,10 +56,23 @@ def session(flags: GlobalFlags, *, search: Collection[str] | None = None) -> Ite
             console.note(f"using the running lab {console.lab.config}")
         if has_other_flags(console.lab):
             require_same_project(console.lab)
+        _check_project_variable(flags, console.lab, console)
         yield console.lab, console
     except ForgeError as error:
         console.error(error)
         raise typer.Exit(exit_code(error)) from error
+
+
+def _check_project_variable(flags: GlobalFlags, lab: Lab, console: Console) -> None:
+    """Refuse to change a lab if COMPOSE_PROJECT_NAME names another project. Looking at it only warns."""
+    from forge.app.compose_project import refuse_project_variable
+
+    try:
+        refuse_project_variable(lab)
+    except ForgeError as error:
+        if not flags.is_read_only:
+            raise
+        console.note(f"warning: {error.what}; {error.hint}")
 
 
 def read_ahead(flags: GlobalFlags) -> None:

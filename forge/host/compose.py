@@ -31,6 +31,8 @@ from forge.threads import SharedCalls, in_background
 _TIMEOUT_S = 60.0
 _VARIABLES = "x-forge-variables"
 """An extension that Forge adds to the project, so that Compose also reports the variables' values."""
+_FILES = "x-forge-compose-file"
+"""Another extension, for the value of COMPOSE_FILE, which .env may set too."""
 _UNSET = re.compile(r'The \\?"(\w+)\\?" variable is not set')
 _LOG_LINE = re.compile(r'time="[^"]*" level=(warning|info)|WARN\[')
 _QUOTED_LINE = re.compile(
@@ -59,6 +61,7 @@ def read_project(
         ) from None
 
     project = Project(model, str(project_folder), str(folder), model.get(_VARIABLES) or {})
+    project.file_variable = model.get(_FILES) or ""
     for name in sorted(set(_UNSET.findall(log))):
         message = f"the variable {name} is not set, so Compose reads it as empty"
         project.warn((), message, "export it, set it in .env, or pass it with --set")
@@ -93,7 +96,9 @@ def _prepare(
     flags = (*map(str, client.docker_compose_cmd[2:]), "config", "--format", "json")
     if request.service:
         flags += ("--", request.service)
-    extension = json.dumps({_VARIABLES: {name: f"${{{name}-}}" for name in sorted(inputs.variables)}})
+    extension = json.dumps(
+        {_VARIABLES: {name: f"${{{name}-}}" for name in sorted(inputs.variables)}, _FILES: "${COMPOSE_FILE-}"}
+    )
     # $PWD must not depend on the directory from which Forge was started.
     variables = tuple({**environ, "PWD": str(files[0].parent)}.items())
     run = _shared_config if inputs.is_complete else _config.__wrapped__

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from forge.plan.build_file import BuildFile
 
 KIND: Final = "image"
+_OLDER_IMAGE_HINT = "to use the older image, pass --no-build to `up` or `run`"
 _SAVED_LOGS = "lab-logs"
 _DEFAULT_FILES = ("Containerfile", "Dockerfile")
 _BUILD_FILES = (*_DEFAULT_FILES, ".dockerignore")
@@ -205,9 +206,15 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     resource = desired.resource
     if not isinstance(resource, ImageResource):
         raise TypeError(f"{desired.key} is not an image")
-    if resource.build is not None:
+    if resource.build is None:
+        return context.host.ensure_image(desired.key, resource, context.progress, context.cancel)
+    try:
         return context.images.build(resource, context.owner, context.progress, context.cancel)
-    return context.host.ensure_image(desired.key, resource, context.progress, context.cancel)
+    except OperationFailed as error:
+        # The command that repairs the build, such as `uv lock`, may have to run in this very image.
+        if observed is not None and not context.cancel.is_set():
+            error.hint = "; ".join(filter(None, (error.hint, _OLDER_IMAGE_HINT)))
+        raise
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:

@@ -172,6 +172,7 @@ def _resource(service: Service, spec: Environment, context: PlanContext) -> Serv
         files=tuple(map(_copied_file, service.files or ())),
         flags=flags,
         compose_defaults=service.compose_defaults,
+        unset_env=service.unset_env,
     )
 
 

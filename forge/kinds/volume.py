@@ -30,8 +30,8 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> str:
     size = declared_size(desired)
     if not size:
-        tmpfs = desired.resource.tmpfs if isinstance(desired.resource, DiskResource) else None
-        context.host.ensure_volume(desired.key, desired.name, context.owner, tmpfs)
+        disk = desired.resource if isinstance(desired.resource, DiskResource) else DiskResource(0)
+        context.host.ensure_volume(desired.key, desired.name, context.owner, disk.tmpfs, disk.compose_name)
         return desired.name
     context.host.disks.ensure(desired.key, desired.name, context.owner, size)
     if observed is not None and observed.size and observed.fingerprint is None:

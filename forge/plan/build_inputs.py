@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from forge.errors import UsageError
 from forge.plan.losses import list_files
-from forge.plan.values import Key, Observed, Plan
+from forge.plan.resources import ImageResource
+from forge.plan.values import Desired, Key, Observed, Plan
 
 
 def changed_inputs_text(image: Observed) -> str:
@@ -25,3 +27,27 @@ def edited_images_in_use(plan: Plan, observed: Mapping[Key, Observed]) -> dict[K
             if need.key in observed and observed[need.key].changed_inputs:
                 users.setdefault(need.key, []).append(key.name)
     return users
+
+
+def has_build(desired: Desired) -> bool:
+    """Whether a resource is an image that the lab builds."""
+    return isinstance(desired.resource, ImageResource) and desired.resource.build is not None
+
+
+def is_build_skipped(desired: Desired) -> bool:
+    """Whether a resource is a built image that this run uses as it is, even if it is out of date."""
+    return has_build(desired) and not desired.in_place
+
+
+def builds_to_skip(desired: Mapping[Key, Desired], observed: Mapping[Key, Observed]) -> set[Key]:
+    """Return the images that `--no-build` uses as they are. Raises UsageError FG0962 for a missing one."""
+    built = {key for key, one in desired.items() if has_build(one)}
+    missing = sorted(key.name for key in built - observed.keys())
+    if missing:
+        raise UsageError(
+            "FG0962",
+            f"--no-build needs the image {', '.join(missing)}, which does not exist",
+            hint="leave out --no-build, or run `praxis-forge build` first",
+            changed=False,
+        )
+    return built

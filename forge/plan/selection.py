@@ -15,10 +15,12 @@ class Reach:
     Attributes:
         with_dependencies: Also start the services that the named ones depend on.
         with_named: Start the named ones. `run` only prepares what they need.
+        with_unscaled: Start a named Compose service that has 0 replicas. `up SERVICE` does not.
     """
 
     with_dependencies: bool = True
     with_named: bool = True
+    with_unscaled: bool = True
 
 
 WHOLE_REACH = Reach()

@@ -194,6 +194,7 @@ class Observed:
         clock_lead_s: What was subtracted from the engine's times, to put them on this machine's clock.
         changed_inputs: The files of an image's build that differ from those of its last one.
         ended_at: When the last run of a service ended, in Unix seconds.
+        compose_name: From a named volume's label: the name that Compose would have given it.
         made_by: The id of the lab that created a named volume, which a later lab may have adopted.
     """
 
@@ -219,6 +220,7 @@ class Observed:
     clock_lead_s: float = 0.0
     changed_inputs: tuple[str, ...] = ()
     ended_at: float | None = field(default=None, compare=False)
+    compose_name: str = field(default="", compare=False)
     made_by: str = field(default="", compare=False)
 
     @property

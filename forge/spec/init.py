@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import re
 
+from forge.spec.compose.choice import NO_FLAGS
+from forge.spec.compose.project import ComposeRequest
 from forge.spec.model import API_VERSION
 from forge.spec.parser.scalars import resolve
 from forge.spec.procfile import is_procfile_name
@@ -114,9 +116,19 @@ def procfile_starter(name: str, file: str) -> str:
     return _FROM_PROCFILE + yaml_text({**header, "include": [entry], "spec": {"wait": True}})
 
 
-def compose_starter(name: str, file: str) -> str:
-    """Return a forge.yaml that includes the Compose file beside it."""
+def compose_starter(name: str, file: str, choice: ComposeRequest = NO_FLAGS) -> str:
+    """Return a forge.yaml that includes the Compose file beside it.
+
+    Args:
+        choice: Further files, profiles and env files. Its files begin with *file*, if it has any.
+    """
     written = file if re.fullmatch(r"[\w.-]+", file) else json.dumps(file, ensure_ascii=False)
+    if len(choice.files) > 1 or choice.profiles or choice.env_files:
+        settings = {"path": choice.files or file, "profiles": choice.profiles, "envFile": choice.env_files}
+        lines = [
+            f"{key}: {json.dumps(value, ensure_ascii=False)}" for key, value in settings.items() if value
+        ]
+        written = "\n    ".join(lines)
     return _WITH_COMPOSE.format(name=name[:24].rstrip("-"), file=written)
 
 

@@ -78,6 +78,14 @@ class Loaded:
         return names
 
     @property
+    def compose_replicas(self) -> dict[str, tuple[str, ...]]:
+        """By the lab's name of each Compose service, the names of its replicas."""
+        replicas: dict[str, tuple[str, ...]] = {}
+        for project in self.compose_projects:
+            replicas.update(project.replicas)
+        return replicas
+
+    @property
     def private_inputs(self) -> dict[str, str]:
         """The inputs in use, except those marked `secret: false`."""
         public = {entry.name for entry in self.environment.spec.inputs if entry.secret is False}

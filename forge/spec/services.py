@@ -263,6 +263,11 @@ class _CommonSettings(SpecModel):
     env: Mapping[ContainerVariable, EnvValue] = Field(
         default_factory=dict, repr=False, description="Environment variables; values may use templates."
     )
+    unset_env: tuple[ContainerVariable, ...] = Field(
+        default=(),
+        exclude_if=not_,
+        description="Variables of the image that a new container does not get, unless `env` sets them.",
+    )
     env_file: Annotated[tuple[RelativePath, ...], _SINGLE_PATH] = Field(
         default=(), description="Files of NAME=value lines. Later files win, and `env` wins over all."
     )

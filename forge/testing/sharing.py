@@ -31,6 +31,7 @@ from forge.api.faults import identities, restore_only
 from forge.api.runner import Runner
 from forge.app import down
 from forge.app import lab as labs
+from forge.app.compose_volumes import require_recorded_names
 from forge.app.retention import Retention, existing_volumes
 from forge.app.run_options import DEFAULTS
 from forge.errors import ForgeError, OperationFailed
@@ -123,6 +124,7 @@ class SharedLab:
         elif self._is_ready:
             return
         elif faults := lab.fault.active():  # `up` would end them
+            require_recorded_names(self._located)
             self._say(f"using {lab.config} as it is, with {', '.join(map(str, faults))}")
         else:
             up(keep_data=True)

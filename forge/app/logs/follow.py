@@ -164,7 +164,11 @@ class LabLogs:
         """Start a stream for each selected service, and again whenever one has ended."""
         streams: dict[Key, Future[None]] = {}
         failures: dict[Key, int] = {}
+        was_up = True
         for state in states(self._lab, cancel, _SERVICE_POLL_S):
+            if was_up and not state.resources and not self._request.only_services:
+                self._note("the lab is down; unlike Compose, `logs -f` waits for the next `up` until Ctrl-C")
+            was_up = bool(state.resources)
             for key in [key for key, stream in streams.items() if stream.done()]:
                 error = streams.pop(key).exception()
                 failures[key] = failures.get(key, 0) + 1 if error else 0

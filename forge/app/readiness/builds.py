@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from forge.app.workloads import unless_refused
+from forge.plan.build_inputs import is_build_skipped
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object
 from forge.plan.resources import ClusterResource, Driver, ImageResource
@@ -22,6 +23,8 @@ def build_ids(lab: LabAdapters, image: Desired | None, current: Recorded | None)
     """Return the ids of a built image's last full build and its live updates; none for another image."""
     resource = image and image.resource
     if not isinstance(resource, ImageResource) or resource.build is None or current is None or not current.id:
+        return frozenset()
+    if image is not None and is_build_skipped(image):  # whatever has the tag will do, whoever built it
         return frozenset()
     ids = {current.id}
     history = lab.images.history(resource.reference) if resource.build.live is not None else None

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Protocol
 
 from forge import catalog
-from forge.app.compose_volumes import note_use
+from forge.app.compose_volumes import record_names
 from forge.app.journal import Journal
 from forge.app.lab import Lab, now
 from forge.app.live_services import with_replicas
@@ -28,6 +28,7 @@ from forge.app.reconcile.masking import RunMasking
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError
+from forge.plan.build_inputs import is_build_skipped
 from forge.plan.deletion_policy import SAVE, DeletionPolicy
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import KIND as FAULT
@@ -78,7 +79,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
         with_compose=deletions.is_up or deletions.command == SAVE,
         on_demand=_started_on_demand(prepared),
         project=desired_state.loaded.compose_name,
-        volume_names=note_use(
+        volume_names=record_names(
             lab, desired_state.loaded.compose_volume_names, plan.desired, prepared.observed
         ),
     )
@@ -254,6 +255,8 @@ def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
         a.change.key for a in prepared.plan.actions if a.change.verb is Verb.WAIT
     }
     for key in kept & wanted.keys():
+        if is_build_skipped(wanted[key]):  # recording it would make the next `up` take it for up to date
+            continue
         instance, record = prepared.observed.get(key), journal.state.resources.get(key)
         is_stale = record is None or record.phase is not RecordPhase.CREATED or record.resume
         if record is not None and record.stopped and instance is not None and instance.phase is Phase.RUNNING:

@@ -15,6 +15,7 @@ from forge.errors import UsageError
 from forge.host.system.host_network import udp_port_in_use
 from forge.kinds.service import services_with_address
 from forge.plan.allocate import AllocationRequest, allocate, is_allocated
+from forge.plan.compose_volumes import with_compose_names
 from forge.plan.facts import RuntimeFacts
 from forge.plan.flat_network import allocate_ranges, needs_ranges, reserved_ranges
 from forge.plan.host_ports import allocate_ports
@@ -96,7 +97,7 @@ def load_desired_state(
     allocation = _allocation(spec, runtime, state, host, is_partial=is_partial)
     adapters = factories.adapters(runtime)
     context = plan_context(lab, spec, runtime, allocation, state, adapters)
-    desired = catalog.desire(spec, context)
+    desired = with_compose_names(catalog.desire(spec, context), loaded.compose_volume_names)
     private = loaded.private_inputs.values()
     for key, one in desired.items():
         if isinstance(one.resource, StepResource):

@@ -18,6 +18,7 @@ from forge.app.reconcile.resume import with_left_alone, with_resumed, without_re
 from forge.app.restarts.live_updates import LiveUpdates, with_rebuilds
 from forge.app.restarts.tracker import RestartTracker
 from forge.errors import UsageError
+from forge.plan.build_inputs import builds_to_skip
 from forge.plan.faults import KIND as FAULT
 from forge.plan.faults import (
     Fault,
@@ -34,6 +35,7 @@ from forge.plan.lifetimes import is_repeat, with_due_services
 from forge.plan.links import with_link_causes
 from forge.plan.node_images import only_with_loads
 from forge.plan.order import order
+from forge.plan.replicas import surplus_replicas
 from forge.plan.schedule import schedule
 from forge.plan.selection import WHOLE_REACH, Reach, select
 from forge.plan.shutdown import with_images_first
@@ -93,6 +95,7 @@ def prepare(  # noqa: PLR0913 - independent options
     repeats_must_succeed: bool = False,
     left_alone: Collection[Key] = (),
     reach: Reach = WHOLE_REACH,
+    builds: bool = True,
 ) -> PreparedPlan:
     """Plan the resources in *only*, or all. For *pull*, see `choose_runtime`."""
     early = None if only or trust_records else begin_observing(state, factories.host)
@@ -118,6 +121,11 @@ def prepare(  # noqa: PLR0913 - independent options
     )
     observed = _selected_observations(found, desired_state, only)
     named = set(only) - {fault.key for fault in known.faults}
+    if named:
+        surplus = _surplus_replicas(desired_state, found, named, reach)
+        observed = {**observed, **{key: found[key] for key in surplus}}
+    if not builds:
+        left_alone = {*left_alone, *builds_to_skip(desired_state.resources, observed)}
     is_whole_up = repeats_one_offs and not only
     wanted = with_left_alone(desired_state.resources, observed, left_alone)
     observed = with_due_services(observed, wanted, recorded, named, is_whole_up=is_whole_up)
@@ -257,7 +265,33 @@ def _select(desired_state: DesiredState, keys: tuple[Key, ...], reach: Reach) ->
         return desired_state
     _refuse_unknown(desired_state, keys)
     part = select(desired_state.resources, keys, reach)
+    for name in _unscaled(desired_state, keys, reach):
+        del part[Key("service", name)]
     return replace(desired_state, resources=only_with_loads(part))
+
+
+def _unscaled(desired_state: DesiredState, named: Collection[Key], reach: Reach) -> set[str]:
+    """Return the named Compose services of which the command must leave no container."""
+    if reach.with_unscaled:
+        return set()
+    without_replicas = {name for name, names in desired_state.loaded.compose_replicas.items() if not names}
+    for service in desired_state.spec.spec.services:
+        without_replicas -= {dependency.name for dependency in service.depends_on}  # forge.yaml needs it
+    return {key.name for key in named if key.kind == "service" and key.name in without_replicas}
+
+
+def _surplus_replicas(
+    desired_state: DesiredState, found: Mapping[Key, Observed], named: Collection[Key], reach: Reach
+) -> list[Key]:
+    """Return the former replicas of the services that a partial run covers."""
+    unscaled = _unscaled(desired_state, named, reach)
+    names = surplus_replicas(
+        desired_state.loaded.compose_replicas,
+        selected={key.name for key in desired_state.resources if key.kind == "service"} | unscaled,
+        declared={service.name for service in desired_state.spec.spec.services} - unscaled,
+        existing=[key.name for key in found if key.kind == "service"],
+    )
+    return [Key("service", name) for name in sorted(names)]
 
 
 def _refuse_unknown(desired_state: DesiredState, keys: tuple[Key, ...]) -> None:

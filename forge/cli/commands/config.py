@@ -85,6 +85,7 @@ def init(
         template_files,
         write_new_files,
     )
+    from forge.spec.compose.choice import NO_FLAGS
     from forge.spec.init import compose_starter, name_from, starter
     from forge.spec.procfile import is_procfile_name
 
@@ -116,8 +117,11 @@ def init(
             summary += f", which includes {procfile}"
         elif compose_file is not None:
             name = name_that_fits(name, lab.root / compose_file)
-            files = {lab.config: compose_starter(name, compose_file).encode()}
-            summary += f", which includes {compose_file}"
+            choice = NO_FLAGS if lab.options.compose == NO_FLAGS else lab.overrides().compose
+            if choice.files[:1] != (compose_file,):  # --config has named another Compose file
+                choice = replace(choice, files=())
+            files = {lab.config: compose_starter(name, compose_file, choice).encode()}
+            summary += f", which includes {', '.join(choice.files) or compose_file}"
         else:
             files = {lab.config: starter(name).encode()}
         write_new_files(files, force=force)

@@ -19,6 +19,7 @@ from forge.cli.options import (
     TIMEOUT_S,
     Force,
     GlobalFlags,
+    NoBuild,
     NoDeps,
     Parallel,
     Quiet,
@@ -106,12 +107,15 @@ def up(
     quiet: Quiet = False,
     replacements: Replace = None,
     rebuild: Rebuild = False,
-    _always: Annotated[bool, always_so("-d", "--detach", "--build", "--remove-orphans")] = False,
+    no_build: NoBuild = False,
+    build: Annotated[bool, always_so("--build")] = False,
+    _always: Annotated[bool, always_so("-d", "--detach", "--remove-orphans")] = False,
 ) -> None:
     """Create or update the lab described in forge.yaml.
 
     Safe to interrupt and to repeat. With services, it brings up those and what they need, and removes
-    nothing. It always runs in the background and builds what has changed, so -d and --build change nothing.
+    only their surplus replicas. It always runs in the background and builds what has changed, so -d and
+    --build change nothing.
     """
     if names and watch:
         raise typer.BadParameter("--watch follows the whole lab; leave out the services")
@@ -121,6 +125,8 @@ def up(
         raise typer.BadParameter("--watch cannot be combined with --dry-run or --replace")
     if watch and rebuild:
         raise typer.BadParameter("--watch cannot be combined with --rebuild; run `up --rebuild` first")
+    if no_build and (build or rebuild or watch):
+        raise typer.BadParameter("--no-build cannot be combined with --build, --rebuild or --watch")
     read_ahead(flags)
     from forge.app.run_options import RunOptions
     from forge.plan.selection import Reach
@@ -138,7 +144,8 @@ def up(
         replace=tuple(replacements or ()),
         rebuild=rebuild,
         wait=wait,
-        reach=Reach(with_dependencies=not no_deps),
+        reach=Reach(with_dependencies=not no_deps, with_unscaled=False),
+        builds=not no_build,
     )
     _up(flags, request, names or (), verbose=verbose, quiet=quiet)
 
@@ -210,8 +217,7 @@ def down(
         Option(
             "-v",
             "--volumes",
-            help="Also delete a Compose file's named volumes, even after a plain `down`. "
-            "Spares mounted folders, `external` volumes and those with `keep: true`.",
+            help="Also delete a Compose file's named volumes, even after a plain `down`.",
         ),
     ] = False,
     _always: Annotated[bool, always_so("--remove-orphans")] = False,
@@ -221,6 +227,18 @@ def down(
 
     It keeps volumes with `keep: true`, and a Compose file's named ones. Works without a valid forge.yaml.
     With services, it removes only those, and their anonymous volumes.
+
+    With -v, it also deletes the named volumes that the chosen files and profiles use. Without flags, that is
+    the choice of the last `up`. It spares mounted folders, with an image's VOLUME below one, and a volume:
+
+    \b
+    - that is `external`, or has `keep: true` in forge.yaml;
+    - that the chosen files and profiles do not use;
+    - that no lab of this folder is known to have created;
+    - that another lab uses or has kept;
+    - that holds the data of another of Compose's names than this command means;
+    - whose name your shell and an earlier --set disagree on;
+    - that has a `name`, if nothing shows which names it has had.
     """
     if names and volumes:
         raise typer.BadParameter("--volumes is for the whole lab; leave it out, or the services")
@@ -284,14 +302,31 @@ def status(
 
 @app.command()
 @global_flags(*LAB, "runtime", "output", read_only=True)
-def ps(flags: GlobalFlags, *, _always: Annotated[bool, always_so("-a", "--all")] = False) -> None:
+def ps(
+    flags: GlobalFlags,
+    *,
+    names: Services = None,
+    quiet: Annotated[bool, Option("-q", "--quiet", help="Print only the ids of running containers.")] = False,
+    with_exited: Annotated[
+        bool, Option("-a", "--all", help="With -q, also print those that exited.")
+    ] = False,
+) -> None:
     """Same as `status`, but an unhealthy lab does not fail it."""
+    if quiet:
+        from forge.app.services import container_ids
+
+        with session(flags, search=()) as (lab, console):
+            ids = container_ids(lab, names or (), with_exited=with_exited)
+            console.result(ids, {"ids": ids})
+        return
     read_ahead(flags)
+    from forge.app.status import only_services
     from forge.app.status import status as use_case
     from forge.cli.status import print_status
 
     with session(flags, search=()) as (lab, console):
-        print_status(use_case(lab, console.note), console)
+        found = use_case(replace(lab, named=tuple(names or ())), console.note)
+        print_status(only_services(found, names) if names else found, console)
 
 
 @app.command()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 import typer
 
 from forge.cli.commands.service import Services, start_services
@@ -82,6 +84,11 @@ def restart(
         if not selected:
             console.result(["There is no service to restart."], {"plan": None})
             return
+        if timeout != TIMEOUT_S and "FORGE_TIMEOUT" not in os.environ and lab.load().compose_projects:
+            console.note(
+                "warning: --timeout limits the start, and not the stop as in Compose; "
+                "to limit the stop, use `praxis-forge service stop --grace SECONDS SERVICE`"
+            )
         request = RunOptions(parallel=parallel, timeout_s=timeout, reach=Reach(with_dependencies=False))
         run_plan(
             "restart",

@@ -20,6 +20,7 @@ from forge.cli.options import (
     PARALLEL,
     TIMEOUT_S,
     GlobalFlags,
+    NoBuild,
     NoDeps,
     Parallel,
     Timeout,
@@ -29,6 +30,7 @@ from forge.cli.options import (
 from forge.cli.session import read_ahead, session
 
 if TYPE_CHECKING:
+    from forge.cli.console import Console
     from forge.plan.interfaces.host import CommandSettings
 
 app = typer.Typer()
@@ -117,12 +119,15 @@ def run(
     build: Annotated[
         bool, Option("--build", help="Also rebuild and replace running dependencies whose files changed.")
     ] = False,
+    no_build: NoBuild = False,
     _always: Annotated[bool, always_so("-i", "--interactive", "-t", "--tty")] = False,
 ) -> None:
     """Run a service once, after starting what it needs.
 
     It gets a container or process of its own, with the service's settings. Exits with its exit code.
     """
+    if build and no_build:
+        raise typer.BadParameter("--no-build cannot be combined with --build")
     read_ahead(flags)
     from forge.app import one_offs
     from forge.app.run_options import RunOptions
@@ -144,8 +149,14 @@ def run(
         tty=_has_terminal() and not no_tty,
         keep=not rm,
     )
-    request = RunOptions(timeout_s=timeout, reach=Reach(with_dependencies=not no_deps))
+    request = RunOptions(timeout_s=timeout, reach=Reach(with_dependencies=not no_deps), builds=not no_build)
     with session(replace(flags, output="text")) as (lab, console):
+        _warn_about_unset(variables, console)
+        if flags.lab_name and flags.lab_name != os.environ.get("FORGE_NAME") and lab.store.read() is None:
+            console.note(
+                f"warning: --name starts a separate lab called {flags.lab_name}, with its own volumes; "
+                "unlike in Compose, it does not name the container"
+            )
         run_plan(
             "up",
             console,
@@ -182,7 +193,8 @@ def exec_(
     if not command:
         raise typer.BadParameter("give a command after --")
     settings = _settings(variables, user, workdir)
-    with session(flags) as (lab, _):
+    with session(flags) as (lab, console):
+        _warn_about_unset(variables, console)
         code = services.execute(lab, name, command, tty=_has_terminal() and not no_tty, settings=settings)
     raise typer.Exit(code)
 
@@ -193,6 +205,16 @@ def _without_separator(argv: list[str]) -> tuple[str, ...]:
 
 def _has_terminal() -> bool:
     return sys.stdin.isatty() and sys.stdout.isatty()
+
+
+def _warn_about_unset(variables: list[str] | None, console: Console) -> None:
+    """Warn about each `-e NAME` that passes nothing on. Compose would look the name up in .env too."""
+    for name in variables or ():
+        if "=" not in name and name not in os.environ:
+            console.note(
+                f"warning: -e {name} passes nothing, because your shell has not exported it; "
+                "unlike Compose, Forge does not look in .env"
+            )
 
 
 def _settings(variables: list[str] | None, user: str | None, workdir: str | None) -> CommandSettings:

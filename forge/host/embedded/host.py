@@ -186,7 +186,14 @@ class EmbeddedHost:
         atomic.write(self._supervisor_dir / "images", json.dumps(sorted(known)).encode())
         return wanted.reference
 
-    def ensure_volume(self, key: Key, name: str, owner: Owner, tmpfs: str | None = None) -> None:  # noqa: ARG002 - part of the interface
+    def ensure_volume(
+        self,
+        key: Key,
+        name: str,
+        owner: Owner,  # noqa: ARG002 - a folder has no labels
+        tmpfs: str | None = None,  # noqa: ARG002 - part of the interface
+        compose_name: str = "",  # noqa: ARG002 - a folder has no labels
+    ) -> None:
         try:
             Path(name).mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:

@@ -138,7 +138,7 @@ class Engine:
         self,
         *args: str,
         stdin: bytes = b"",
-        env: Mapping[str, str] | None = None,
+        env: Mapping[str, str | None] | None = None,
         timeout_s: float = _TIMEOUT_S,
         skip_missing: bool = False,
     ) -> str:
@@ -165,11 +165,16 @@ class Engine:
             time.sleep(_POLL_S)
 
     def _run_once(
-        self, args: Sequence[str], timeout_s: float, stdin: bytes = b"", env: Mapping[str, str] | None = None
+        self,
+        args: Sequence[str],
+        timeout_s: float,
+        stdin: bytes = b"",
+        env: Mapping[str, str | None] | None = None,
     ) -> CommandOutput:
         """Raises TimeoutExpired once the client has been killed, with any plugin that it started."""
         pipe = subprocess.PIPE
-        environ = {**self.client_environ(), **(env or {})}
+        merged = {**self.client_environ(), **(env or {})}
+        environ = {name: value for name, value in merged.items() if value is not None}  # None removes one
         with subprocess.Popen(self.argv(*args), stdin=pipe, stdout=pipe, stderr=pipe, env=environ) as client:
             _running_clients.add(client)
             try:

@@ -14,7 +14,7 @@ from pathlib import Path
 from forge.errors import ForgeError, Interrupted, OperationFailed
 from forge.host.engine import errors, health, ports, volumes
 from forge.host.engine.client import Engine
-from forge.host.engine.create_args import HostUser, container_args, restart_policy, split_env
+from forge.host.engine.create_args import HostUser, container_args, restart_policy, split_env, unset_variables
 from forge.host.engine.errors import EngineError
 from forge.host.engine.inline_files import copy_files
 from forge.host.engine.labels import FILES, RESTART_POLICY, Labels, belongs_to, resource_labels
@@ -98,8 +98,12 @@ def create_one_off(engine: Engine, service: ServiceResource, labels: Labels, hos
 
 def _create(engine: Engine, service: ServiceResource, args: Sequence[str]) -> str:
     env_file, inherited = split_env(service)
+    unset = unset_variables(service, engine.client_environ())
+    # To Docker, a name without a value means the client's value, or none at all if the client lacks it.
+    flags = [f"--unsetenv={name}" if engine.is_podman else f"--env={name}" for name in unset]
+    client_env = {**inherited, **dict.fromkeys(unset)}
     try:
-        return engine.run("container", "create", *args, stdin=env_file, env=inherited)
+        return engine.run("container", "create", *flags, *args, stdin=env_file, env=client_env)
     except EngineError as error:
         raise _cannot_create(engine, service, error) from None
     except OSError as error:  # the arguments or the environment exceed the kernel's limit

@@ -139,6 +139,16 @@ def split_env(service: ServiceResource) -> tuple[bytes, Mapping[str, str]]:
     return env_file, inherited
 
 
+def unset_variables(service: ServiceResource, client_environ: Mapping[str, str]) -> list[str]:
+    """Return the image's variables to remove. The client's own settings, such as PATH, cannot be removed."""
+    names = []
+    for name in service.unset_env:
+        is_client_setting = name in client_environ and _CLIENT_SETTING.fullmatch(name)
+        if name not in service.env and name != "POD_IP" and not is_client_setting:
+            names.append(name)
+    return names
+
+
 def _invalid_env(service: ServiceResource, name: str, problem: str) -> OperationFailed:
     return OperationFailed(
         "FG0313",

@@ -161,8 +161,10 @@ class ContainerHost:
     def ensure_image(self, key: Key, wanted: ImageResource, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002 - part of the interface
         return pull.ensure_image(self._engine, wanted, progress, cancel)
 
-    def ensure_volume(self, key: Key, name: str, owner: Owner, tmpfs: str | None = None) -> None:
-        volumes.ensure(self._engine, key, name, owner, tmpfs=tmpfs)
+    def ensure_volume(
+        self, key: Key, name: str, owner: Owner, tmpfs: str | None = None, compose_name: str = ""
+    ) -> None:
+        volumes.ensure(self._engine, key, name, owner, tmpfs=tmpfs, compose_name=compose_name)
 
     def remove_volume(self, observed: Observed) -> None:
         if observed.size:

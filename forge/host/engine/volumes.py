@@ -23,6 +23,7 @@ from forge.host.engine import errors
 from forge.host.engine.client import Engine
 from forge.host.engine.errors import EngineError
 from forge.host.engine.labels import (
+    COMPOSE_VOLUME,
     DATA_IN,
     ENVIRONMENT_ID,
     MANAGED,
@@ -55,7 +56,13 @@ def observe(
         if key := keys.get(name) or (key_of(labels) if is_ours else None):
             size = int(labels.get(SIZE, 0)) if is_named_volume(key) else None
             yield Observed(
-                key, owner if is_ours else owner_of(labels), None, Phase.PRESENT, id=name, size=size
+                key,
+                owner if is_ours else owner_of(labels),
+                None,
+                Phase.PRESENT,
+                id=name,
+                size=size,
+                compose_name=labels.get(COMPOSE_VOLUME, ""),
             )
     for container in containers:
         for key, name in _anonymous(container):
@@ -74,11 +81,21 @@ def inside_named(found: Mapping[str, Labels], containers: Iterable[ContainerInfo
 
 
 def ensure(
-    engine: Engine, key: Key, name: str, owner: Owner, data_in: str | None = None, tmpfs: str | None = None
+    engine: Engine,
+    key: Key,
+    name: str,
+    owner: Owner,
+    data_in: str | None = None,
+    *,
+    tmpfs: str | None = None,
+    compose_name: str = "",
 ) -> str:
     """Create the volume unless it exists. Returns the name of the volume that has the data."""
     flags = ("--opt=type=tmpfs", "--opt=device=tmpfs", f"--opt=o={tmpfs}") if tmpfs else ()
-    return _ensure(engine, name, resource_labels(key, owner, ""), data_in, str(key), *flags)
+    labels = resource_labels(key, owner, "")
+    if compose_name:
+        labels[COMPOSE_VOLUME] = compose_name
+    return _ensure(engine, name, labels, data_in, str(key), *flags)
 
 
 def _ensure(engine: Engine, name: str, labels: Labels, data_in: str | None, what: str, *flags: str) -> str:

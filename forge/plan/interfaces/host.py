@@ -168,8 +168,10 @@ class Host(Protocol):
         """Return the image's id, pulling it if the policy allows. Raises OperationFailed if unavailable."""
         ...
 
-    def ensure_volume(self, key: Key, name: str, owner: Owner, tmpfs: str | None = None) -> None:
-        """Create a named volume unless it exists. Raises OperationFailed."""
+    def ensure_volume(
+        self, key: Key, name: str, owner: Owner, tmpfs: str | None = None, compose_name: str = ""
+    ) -> None:
+        """Create a named volume unless it exists, with *compose_name* as a label. Raises OperationFailed."""
         ...
 
     def remove_volume(self, observed: Observed) -> None:

@@ -124,6 +124,7 @@ class ServiceResource:
         peers: The lab's names and addresses.
         folder: The lab's, where a service without an image runs. It is the user's, and is never cleared.
         is_job: It is known to be one. Saying so replaces nothing, or the job would run again.
+        unset_env: Variables of the image to remove. Not hashed, so that containers of earlier releases stay.
     """
 
     name: str
@@ -156,6 +157,7 @@ class ServiceResource:
     peers: tuple[str, ...] = field(default=(), repr=False, compare=False, metadata=NOT_HASHED)
     folder: str | None = field(default=None, metadata=HASHED_IF_SET)
     is_job: bool = field(default=False, metadata=NOT_HASHED)
+    unset_env: tuple[str, ...] = field(default=(), metadata=NOT_HASHED)
 
     @property
     def platform(self) -> str | None:
@@ -176,7 +178,14 @@ class ServiceResource:
 
 @dataclass(frozen=True, slots=True)
 class DiskResource:
-    """A named volume with a size in bytes, or else with the mount options of a tmpfs."""
+    """The settings of a named volume.
+
+    Attributes:
+        size: In bytes, or 0 for a plain volume.
+        tmpfs: The mount options of a volume in memory.
+        compose_name: For a volume of a Compose file, the name that Compose would give it on the engine.
+    """
 
     size: int
     tmpfs: str | None = None
+    compose_name: str = ""

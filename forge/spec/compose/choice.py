@@ -66,6 +66,7 @@ def separate_volumes(project: Project, usual: ComposeRequest, read: ComposeReade
     """Return the volumes of a chosen project that Compose would not share with the usual one.
 
     A file with a project name of its own has a database of its own, and its `down -v` must not reach ours.
+    This also decides the volumes' names on the engine, so changing the rule would lose released labs' data.
     """
     if not project.section("volumes"):
         return set()
@@ -85,3 +86,16 @@ def separate_volumes(project: Project, usual: ComposeRequest, read: ComposeReade
         if not is_shared:
             separate.add(key)
     return separate
+
+
+def warn_about_file_variable(project: Project, request: ComposeRequest) -> None:
+    """Warn if COMPOSE_FILE would make Compose read other files than the lab does."""
+    if not project.file_variable:
+        return
+
+    def absolute(names: Sequence[str]) -> list[str]:
+        return [posixpath.normpath(posixpath.join(project.lab_folder, name)) for name in names]
+
+    if absolute(project.file_variable.split(":")) != absolute(request.files):
+        message = f"Forge ignores COMPOSE_FILE, and reads {', '.join(request.files)}"
+        project.warn((), message, "pass each file with --compose-file, or list them under `include`")

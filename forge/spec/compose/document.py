@@ -13,8 +13,8 @@ from forge.spec.compose.images import images, root_of_builds
 from forge.spec.compose.keys import RENAMED, refuse_unknown_keys
 from forge.spec.compose.mounts import named_volume, volume_name
 from forge.spec.compose.networks import lab_subnet
-from forge.spec.compose.project import Fields, Project, ProjectIdentity
-from forge.spec.compose.services import service_entries
+from forge.spec.compose.project import Fields, Project, ProjectIdentity, lab_name
+from forge.spec.compose.services import replica_names, service_entries
 from forge.spec.compose.sources import outline
 from forge.spec.files import Files
 from forge.spec.parser.nodes import ListNode, MapNode, Node, Path, ScalarNode, Span
@@ -94,7 +94,20 @@ def _identity(project: Project) -> ProjectIdentity:
         services=tuple(project.section("services")),
         volume_names={name: volume.get("name", "") for name, volume in volumes.items()},
         volumes_with_name=tuple(with_name),
+        replicas={
+            lab_name(name): tuple(replica_names(name, project)) for name in project.section("services")
+        },
+        restarted_with=_restarted_with(project),
     )
+
+
+def _restarted_with(project: Project) -> dict[str, tuple[str, ...]]:
+    dependents: dict[str, tuple[str, ...]] = {}
+    for name, service in project.section("services").items():
+        for needed, dependency in service.get("depends_on", {}).items():
+            if dependency.get("restart"):
+                dependents[lab_name(needed)] = (*dependents.get(lab_name(needed), ()), lab_name(name))
+    return dependents
 
 
 def _is_hidden(name: str, value: str) -> bool:

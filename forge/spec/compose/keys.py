@@ -70,7 +70,7 @@ SUPPORTED = {
     "configs.*": "content environment file",
     "networks.*": "driver internal ipam.config.gateway ipam.config.subnet ipam.driver name",
     "secrets.*": "environment file",
-    "volumes.*": "driver driver_opts",
+    "volumes.*": "driver driver_opts name",
 }
 IGNORED = {
     "": "version",
@@ -88,7 +88,7 @@ IGNORED = {
     "configs.*": "labels name",
     "networks.*": "attachable ipam.config.ip_range labels",
     "secrets.*": "labels name",
-    "volumes.*": "external labels name",
+    "volumes.*": "external labels",
 }
 """Keys that change nothing in a lab."""
 NOT_APPLIED = {

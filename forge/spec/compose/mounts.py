@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 
-from forge.spec.compose.project import Fields, Finding, Project, lab_name, nested
+from forge.spec.compose.project import USE_ATTACH, Fields, Finding, Project, lab_name, nested
 from forge.spec.files import Files, Found
 from forge.spec.problems import Severity
 
@@ -16,6 +16,9 @@ def named_volume(name: str, project: Project) -> Fields:
     if project.section("volumes")[name].get("driver", "local") != "local":
         project.refuse(("volumes", name, "driver"), "a lab's volumes are local")
     declared = project.section("volumes")[name]
+    if declared.get("external"):
+        message = f"the volume {name} is external, but the lab uses its own copy, which starts empty"
+        project.warn(("volumes", name, "external"), message, USE_ATTACH)
     if _is_tmpfs(declared):
         options = nested(declared, "driver_opts.o") or "rw"
         return {"name": volume_name(name, project), "tmpfs": options, "suffix": "forge"}

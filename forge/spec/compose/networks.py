@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ipaddress import IPv4Network
 
-from forge.spec.compose.project import Fields, Project, nested
+from forge.spec.compose.project import USE_ATTACH, Fields, Project, nested
 
 _MODES = {None: "environment", "host": "host", "bridge": "none", "default": "none"}
 _TRUE = ("1", "t", "true")
@@ -35,6 +35,10 @@ def lab_subnet(project: Project) -> str | None:
             project.refuse(("networks", name, "driver"), "the lab's network is a bridge")
         if nested(network, "ipam.driver") not in (None, "default"):
             project.leave_out(("networks", name, "ipam", "driver"), "Forge assigns the addresses")
+        has_own_name = network.get("name") not in (None, f"{project.model.get('name')}_{name}")
+        if has_own_name and not network.get("external"):  # an external network has its own warning
+            message = f"the network {name} loses its `name` in the lab, so no other project can join it"
+            project.warn(("networks", name, "name"), message, USE_ATTACH)
         if network.get("internal"):
             message = f"the network {name} is internal, but in the lab its services can reach other machines"
             project.warn(("networks", name, "internal"), message)

@@ -13,6 +13,7 @@ from forge.spec.problems import Severity
 
 Fields = dict[str, Any]
 """A mapping of Compose's model or of forge.yaml."""
+USE_ATTACH = "to test the project as it is, start it with Compose and run `praxis-forge attach`"
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +41,8 @@ class ProjectIdentity:
         services: Compose's names of all its services.
         volume_names: By the lab's name of a volume, the name that Compose would give it on the engine.
         volumes_with_name: The lab's names of the volumes that have a `name` of their own.
+        replicas: By the lab's name of each Compose service, the names of its replicas.
+        restarted_with: By the lab's name of a service, those that depend on it with `restart: true`.
     """
 
     name: str
@@ -49,6 +52,8 @@ class ProjectIdentity:
     services: tuple[str, ...] = ()
     volume_names: Mapping[str, str] = field(default_factory=dict)
     volumes_with_name: tuple[str, ...] = ()
+    replicas: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    restarted_with: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 
 class ComposeFailed(Exception):
@@ -78,6 +83,7 @@ class Project:
     folder: the directory of its first file. lab_folder: the directory of forge.yaml.
     variables: those that the files name; empty if unset. on_demand: as in `ProjectIdentity`.
     separate_volumes: those that Compose keeps apart from the usual project's volumes of the same key.
+    file_variable: the value of COMPOSE_FILE, from the shell or from .env.
     """
 
     model: Fields
@@ -87,6 +93,7 @@ class Project:
     findings: list[Finding] = field(default_factory=list)
     on_demand: list[str] = field(default_factory=list)
     separate_volumes: set[str] = field(default_factory=set)
+    file_variable: str = ""
 
     def section(self, name: str) -> dict[str, Fields]:
         """Return a top-level mapping, such as `services`."""
@@ -97,6 +104,7 @@ class Project:
         if reason:
             message += f": {reason}"
         help_ = "change it, or `!reset` it in a second Compose file that only forge.yaml includes"
+        help_ += f"; {USE_ATTACH}"
         self.findings.append(Finding("FG0157", Severity.ERROR, message, path, help_))
 
     def warn(self, path: Path, message: str, help_: str = "") -> None:

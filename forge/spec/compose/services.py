@@ -22,7 +22,7 @@ _SWARM_RESTART = {"none": "no", "any": "always"}
 
 def service_entries(name: str, project: Project, files: Files) -> list[Fields]:
     shared = _shared_fields(name, project) | mount_fields(name, project, files)
-    names = _replica_names(name, project)
+    names = replica_names(name, project)
     if not names:
         names = [lab_name(name)]
         shared["autoStart"] = False
@@ -41,7 +41,7 @@ def _is_set(key: str, value: object) -> bool:
     return value not in (None, "", [], {})
 
 
-def _replica_names(name: str, project: Project) -> list[str]:
+def replica_names(name: str, project: Project) -> list[str]:
     service = project.section("services")[name]
     count = service.get("scale", nested(service, "deploy.replicas"))
     if count is None or count == 1:
@@ -60,6 +60,7 @@ def _shared_fields(name: str, project: Project) -> Fields:
         "composeDefaults": True,
         "args": [_literal(word) for word in service.get("command") or ()],
         "env": {key: _literal(value) for key, value in environment.items() if value is not None},
+        "unsetEnv": [key for key, value in environment.items() if value is None and key.isidentifier()],
         "user": service.get("user", "").rstrip(":"),  # "${UID}:${GID}" is ":" unless both are exported
         "dependsOn": _dependencies(service, project),
         "healthCheck": health_check(name, project),
@@ -92,7 +93,7 @@ def _dependencies(service: Fields, project: Project) -> list[Fields]:
     for name, dependency in service.get("depends_on", {}).items():
         if name not in project.section("services"):  # it is optional, and its profile is off
             continue
-        for replica in _replica_names(name, project):
+        for replica in replica_names(name, project):
             dependencies.append({"name": replica, "condition": COMPOSE_CONDITIONS[dependency["condition"]]})
     return dependencies
 

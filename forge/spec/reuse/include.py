@@ -17,6 +17,7 @@ from forge.spec.compose.choice import (
     add_on_demand,
     chosen_request,
     separate_volumes,
+    warn_about_file_variable,
 )
 from forge.spec.compose.project import ComposeFailed, ComposeReader, ComposeRequest
 from forge.spec.compose.sources import DEFAULT_FILES, OVERRIDE_FILES, is_compose_file
@@ -199,6 +200,8 @@ class IncludeReader:
                 if pasted := paste_problem(text, name):
                     help_ = f"{pasted.place}: {pasted.message}"
             raise ReuseError("FG0156", error.message, span, help_) from None
+        if is_first and not self.choice.flags.files:  # as with Compose, a flag wins over the variable
+            warn_about_file_variable(project, request)
         document = compose_document(project, texts, self.file, self.files)
         for name, earlier in self.found.items():
             shared = _entry_names(earlier) & _entry_names(document)

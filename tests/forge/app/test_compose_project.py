@@ -7,6 +7,7 @@ import pytest
 from forge.app import down, one_offs, up
 from forge.app.lab import LabOptions, find
 from forge.app.retention import Retention
+from forge.cli.main import run
 from forge.errors import UsageError
 from forge.plan.compose_project import require_declared_owners
 from forge.plan.values import Key
@@ -51,6 +52,15 @@ def test_another_project_in_the_shell_is_refused(fake, monkeypatch, command):
         COMMANDS[command](fake)
     assert "--name ci" in caught.value.hint
     assert fake.running() == {"db"}
+
+
+@pytest.mark.parametrize(
+    ("line", "code"), [("exec db true", 2), ("stop", 2), ("restart db", 2), ("config validate", 0)]
+)
+def test_every_command_tells_that_the_shell_names_another_project(fake, monkeypatch, capsys, line, code):
+    monkeypatch.setenv("COMPOSE_PROJECT_NAME", "ci")
+    assert run(["--config", str(fake.folder), *line.split()]) == code
+    assert "this command means 'ci'" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("name", ["shop", ""])

@@ -29,6 +29,10 @@ def test_every_command_and_flag_has_complete_help(name, capsys, monkeypatch) -> 
         ("-f ci.yaml up", 2, "Use --compose-file FILE"),
         ("up --exit-code-from tests", 2, "praxis-forge test --service"),
         ("run -p 80:80 web", 2, "use --service-ports"),
+        ("run -d web", 2, "run `praxis-forge attach`"),
+        ("run --env-from-file a web", 2, "Give the service that `env_file`"),
+        ("up --no-build --build", 2, "--no-build cannot be combined"),
+        ("run --no-build --build web", 2, "--no-build cannot be combined"),
         ("-p shop up", 2, "use --name NAME"),
         ("down -v db", 2, "--volumes is for the whole lab"),
         ("init", 2, "Did you mean 'config init'?"),
@@ -56,3 +60,13 @@ def test_the_last_flag_wins_over_the_variable(line, written, tmp_path, monkeypat
     monkeypatch.setenv("FORGE_CONFIG", "variable")
     assert run(line.split()) == 0
     assert [path.name for path in tmp_path.iterdir()] == [written]
+
+
+def test_init_includes_all_that_the_flags_choose(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name in ("a.yaml", "b.yaml"):
+        (tmp_path / name).write_text("services: {}")
+    assert run(["--compose-file=a.yaml", "--compose-file=b.yaml", "--profile=debug", "config", "init"]) == 0
+    assert (
+        '  - path: ["a.yaml", "b.yaml"]\n    profiles: ["debug"]\n' in (tmp_path / "forge.yaml").read_text()
+    )

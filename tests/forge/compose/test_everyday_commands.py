@@ -129,9 +129,8 @@ def test_a_command_for_another_project_or_other_files_deletes_nothing(lab):
     with_file = replace(lab, env={**lab.env, "COMPOSE_FILE": "test.yaml"})
     assert "COMPOSE_FILE" in with_file("down", "-v", check=2).stderr
     lab("down", "--compose-file=compose.yaml")
-    for _ in range(2):
-        in_ci("up", "db")
-        assert f"data of Compose's volume '{lab.folder.name}_data'" in in_ci("down", "-v").stderr
+    assert "FG0961" in in_ci("up", "db", check=2).stderr
+    assert f"data of Compose's volume '{lab.folder.name}_data'" in in_ci("down", "-v").stderr
     assert lab(*shlex.split(READ)).stdout == "me\n"
     lab("down", "-v")
     in_ci("up", "db")

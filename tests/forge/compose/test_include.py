@@ -267,3 +267,18 @@ def test_the_manual_decides_every_key_of_a_service_in_composes_own_schema(make):
         assert {path[-1] for path in key_paths(table)} <= sections[title]
         accepted |= {path[2] for path in key_paths(table) if path[0] == "services"}
     assert schema["$defs"]["service"]["properties"].keys() - accepted <= sections["Refused keys"]
+
+
+@pytest.mark.parametrize(
+    ("files", "warning"),
+    [
+        ({".env": "COMPOSE_FILE=compose.yaml:test.yaml"}, "Forge ignores COMPOSE_FILE"),
+        ({".env": "COMPOSE_FILE=./compose.yaml"}, None),
+        ({"compose.override.yaml": "volumes: {data: {external: true}}"}, "which starts empty"),
+        ({"compose.override.yaml": "networks: {default: {name: shared}}"}, "loses its `name`"),
+    ],
+)
+def test_a_setting_that_the_lab_does_not_follow_is_a_warning(make, files, warning):
+    text = "services: {web: {image: x, volumes: ['data:/d']}}\nvolumes: {data: {}}"
+    warnings = make({"compose.yaml": text, **files}).load().warnings
+    assert [warning in one.message for one in warnings] == ([True] if warning else [])

@@ -185,9 +185,12 @@ class FakeHost:
                 raise OperationFailed("FG0303", f"cannot pull {key}", why="no registry answers")
             return self._image_id(wanted.reference)
 
-    def ensure_volume(self, key: Key, name: str, owner: Owner, tmpfs: str | None = None) -> None:
+    def ensure_volume(
+        self, key: Key, name: str, owner: Owner, tmpfs: str | None = None, compose_name: str = ""
+    ) -> None:
         with self._mutation(f"ensure_volume {key.name}"):
-            self.machine.volumes.setdefault(name, Observed(key, owner, None, Phase.PRESENT, id=name))
+            volume = Observed(key, owner, None, Phase.PRESENT, id=name, compose_name=compose_name)
+            self.machine.volumes.setdefault(name, volume)
 
     def remove_volume(self, observed: Observed) -> None:
         with self._mutation(f"remove_volume {observed.key.name}"):

@@ -76,6 +76,7 @@ spec:
       args: ["--listen={{ services.web.address }}"]
       restart: on-failure
       inheritHostGroup: true
+      unsetEnv: [MODE]
       restartOnChange: []
       entrypoint: [sh]
       user: "1:1"

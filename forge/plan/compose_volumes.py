@@ -1,0 +1,72 @@
+"""Keep each of a lab's volumes for one of Compose's volume names. No I/O.
+
+With `name: ${STAGE}_data`, or with another project name, Compose has several volumes where a lab has one.
+A test with STAGE=test would then delete the data of STAGE=dev. So a volume belongs to the name under which it
+was created, and Forge refuses to use it under another.
+
+Release 0.9.0 and earlier ones did not refuse this. Their volumes may hold the data of several names, or of
+names that were never recorded. Such a volume stays shared, because nobody can separate its data any more.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+
+from forge.errors import UsageError
+from forge.plan.data import UNKNOWN_NAME
+from forge.plan.resources import DiskResource
+from forge.plan.values import Desired, Key
+from forge.spec.compose.project import lab_name
+
+
+def with_compose_names(desired: Mapping[Key, Desired], names: Mapping[str, str]) -> dict[Key, Desired]:
+    """Add Compose's name to each volume of a Compose file, so that a new volume is labelled with it."""
+    labelled = dict(desired)
+    for key, volume in desired.items():
+        if key.kind == "volume" and key.name in names:
+            disk = volume.resource if isinstance(volume.resource, DiskResource) else DiskResource(0)
+            labelled[key] = replace(volume, resource=replace(disk, compose_name=names[key.name]))
+    return labelled
+
+
+def is_shared(held: Collection[str]) -> bool:
+    """Whether a volume that holds the data of these names is one that an earlier release has left shared."""
+    return len(held) != 1 or UNKNOWN_NAME in held
+
+
+def second_name_refusal(volume: str, held: Collection[str], meant: str) -> UsageError | None:
+    """Return the error for a command that would use a volume under a second name, or None if it may."""
+    if is_shared(held) or meant in held:
+        return None
+    (first,) = held
+    return UsageError(
+        "FG0961",
+        f"volume/{volume} holds the data of Compose's volume {first!r}, and this command means {meant!r}",
+        why="Compose would keep the two apart, but this lab has only one volume for both",
+        hint=f"add `--name {lab_name(meant)[:24].rstrip('-')}` for a second lab with its own volumes, or "
+        f"restore the variable or project name that gave {first!r}; with that restored, "
+        "`praxis-forge down -v` deletes the data and frees the volume",
+        changed=False,
+    )
+
+
+def sharing_warning(volume: str, held: Collection[str], meant: str, *, has_own_name: bool) -> str:
+    """Return the warning for a shared volume of an earlier release, or "" if none is needed.
+
+    A volume without a `name` changes its name only with the project's, which is rare. If nothing is known
+    about such a volume, one warning is enough, and later commands are silent until a second name appears.
+    """
+    if not is_shared(held):
+        return ""
+    others = sorted(set(held) - {UNKNOWN_NAME, meant})
+    if not others and meant in held and not has_own_name:
+        return ""
+    if others:
+        what = f"it also holds the data of Compose's volume {others[0]!r}"
+    else:
+        what = "nothing shows which of Compose's volumes it holds"
+    return (
+        f"warning: volume/{volume} is used as {meant!r}, but stays shared between names, because {what}; "
+        "see `praxis-forge explain FG0961`"
+    )
