@@ -63,6 +63,8 @@ def strict(item: fields.Json, _place: int) -> Candidate:
         max_concurrency=fields.bounded(item, "max_concurrency", 0, MAX_CONCURRENCY),
         learned_concurrency=fields.bounded(item, "learned_concurrency", 0, MAX_CONCURRENCY),
         overflow=fields.flag(item, "overflow", default=False),
+        former_cluster=fields.optional_identifier(item, "former_cluster"),
+        api_clusters=fields.optional_identifiers(item, "api_clusters"),
     )
     if found.stable_id != stable_id(*found.identity):
         raise OverlayRejected(RejectReason.STABLE_ID_MISMATCH)

@@ -51,6 +51,14 @@ def optional_identifier(owner: Json, field: str) -> str:
     return value if isinstance(value, str) and is_identifier(value) else ""
 
 
+def optional_identifiers(owner: Json, field: str) -> tuple[str, ...]:
+    """Read a list of identifiers, and skip whatever else is in the field."""
+    values = owner.get(field)
+    if not isinstance(values, list):
+        return ()
+    return tuple(value for value in values if isinstance(value, str) and is_identifier(value))
+
+
 def instant(owner: Json, field: str) -> float:
     try:
         return read_instant(text(required(owner, field), field))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Iterable
 
 GROUP = "grid.praxis-proxy.io"
 CRD_VERSION = "v1alpha1"
@@ -36,6 +37,7 @@ PROBE_SECRET = "grid-probe-credentials"  # noqa: S105 (a name)
 # Maximum length of a label value or DNS label (RFC 1123, 2.1; apimachinery's validation.go).
 MAX_NAME = 63
 _PART_LENGTH = 20
+_MAX_CLUSTER_NAME = 256
 
 
 def overlay_configmap(network: str, gateway: str) -> str:
@@ -48,6 +50,30 @@ def overlay_configmap(network: str, gateway: str) -> str:
         return whole
     suffix = _short_hash(f"{network}/{gateway}")
     return f"{OVERLAY_PREFIX}{_truncate(network, _PART_LENGTH)}-{_truncate(gateway, _PART_LENGTH)}-{suffix}"
+
+
+def site_cluster(site: str) -> str:
+    """Return the name of the cluster that a site's providers share by default."""
+    return f"gateway-{site}"
+
+
+def api_cluster(site: str, provider: str, sites: Iterable[str]) -> str:
+    """Return the default cluster of a provider outside the grid, or the site's if the name is too long.
+
+    Args:
+        sites: The names of all known sites.
+    """
+    name = f"{site}-{provider}"
+    # The provider `east-openai` of the site `us` must not take a name that the site `us-east` may need.
+    if any(len(other) > len(site) and f"{name}-".startswith(f"{other}-") for other in sites):
+        name = f"{site}_{provider}"
+    cluster = site_cluster(name)
+    return cluster if len(cluster) <= _MAX_CLUSTER_NAME else site_cluster(site)
+
+
+def is_api_cluster(cluster: str, site: str) -> bool:
+    """Return whether *cluster* has the form that `api_cluster` gives the paid APIs of *site*."""
+    return cluster.startswith((f"{site_cluster(site)}-", f"{site_cluster(site)}_"))
 
 
 def label_value(name: str) -> str:

@@ -91,6 +91,9 @@ class Candidate:
     max_concurrency: the requests that its provider runs at once, as declared; 0 if unknown.
     learned_concurrency: the same, estimated from the provider's metrics; 0 if unknown.
     overflow: only load closed it, so it may take new work when the open candidates are busier.
+    former_cluster: for a paid API with its own default cluster, the site's cluster that it used up to 0.9.0.
+    api_clusters: the paid APIs for the same model whose `former_cluster` is this candidate's cluster.
+    listed_cluster: the overlay's `cluster`, if an edge has put `former_cluster` in its place. Never stored.
     """
 
     kind: str
@@ -112,6 +115,16 @@ class Candidate:
     max_concurrency: int = 0
     learned_concurrency: int = 0
     overflow: bool = False
+    former_cluster: str = ""
+    api_clusters: tuple[str, ...] = ()
+    listed_cluster: str = ""
+
+    @property
+    def cluster_names(self) -> tuple[str, ...]:
+        """The cluster names under which a gateway's settings apply to it, in order of precedence."""
+        if not self.former_cluster:
+            return (self.cluster,)
+        return (self.listed_cluster or self.cluster, self.former_cluster)
 
     @property
     def identity(self) -> tuple[str, str, str, str]:

@@ -21,6 +21,9 @@ TOPOLOGY_V1ALPHA1: Final = "topology.grid.praxis.fast/v1alpha1"
 MAX_BYTES: Final = 1 << 20  # the size limit of a ConfigMap
 _MAX_WRITTEN_BYTES = MAX_BYTES - 1024  # leaves room for the key
 
+SHARED_ROUTE: Final = "shared:"
+"""Precedes the candidate id of a route for edges that take a site's server and its paid API for one."""
+
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 _HOST = rf"{_LABEL}(?:\.{_LABEL})*"
 # Safe as a path segment, because it cannot be `.` or begin with `..`.

@@ -31,9 +31,13 @@ def routed_text(candidate: Candidate) -> str:
     overflow = '"overflow":true,' if candidate.overflow else ""
     region = f'"region":{quoted(candidate.region)},' if candidate.region else ""
     weight = "" if candidate.weight == 1 else f',"traffic_weight":{candidate.weight}'
+    former = f'"former_cluster":{quoted(candidate.former_cluster)},' if candidate.former_cluster else ""
+    apis = ""
+    if candidate.api_clusters:
+        apis = f'"api_clusters":[{",".join(map(quoted, candidate.api_clusters))}],'
     return (
-        f'{{"admission_state":"{candidate.admission}","cluster":{quoted(candidate.cluster)},{credential}'
-        f'{external}"fresh":{"true" if candidate.fresh else "false"},"kind":{quoted(candidate.kind)},'
+        f'{{"admission_state":"{candidate.admission}",{apis}"cluster":{quoted(candidate.cluster)},{credential}'
+        f'{external}{former}"fresh":{"true" if candidate.fresh else "false"},"kind":{quoted(candidate.kind)},'
         f'{_load(candidate)}"name":{quoted(candidate.name)},{overflow}{ramp}"rank":{candidate.rank},'
         f'{region}{tier}"site":{quoted(candidate.site)},"stable_id":{quoted(candidate.stable_id)}{weight}}}'
     )

@@ -211,7 +211,9 @@ class ProviderSpec(ResourceModel):
         "the same.",
     )
     routing_cluster_ref: str | None = Field(
-        default=None, description="The gateways' upstream cluster for it; `gateway-<site>` if unset."
+        default=None,
+        description="The gateways' upstream cluster for it. The default is `gateway-<site>`, or "
+        "`gateway-<site>-<name>` for a provider outside the grid if the network has a `providerGateway`.",
     )
     site_selector: SiteSelector = Field(
         default_factory=SiteSelector,

@@ -70,6 +70,9 @@ class _Record(msgspec.Struct, array_like=True, frozen=True):
     waiting: _Requests | None = None
     running: _Requests = 0
     has_invalid_settings: bool = False
+    # Operators up to 0.9.0 read only `cluster`, and their edges may have a spending cap under that name.
+    # So a paid API's own cluster travels here, and `cluster` keeps the name that those edges know.
+    api_cluster: str = ""
 
 
 _Records = Annotated[list[_Record], msgspec.Meta(max_length=MAX_RECORDS)]
@@ -162,7 +165,7 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
     known = capacity.measured and capacity.reading is not None
     return _Record(
         capacity.provider,
-        capacity.cluster,
+        capacity.former_cluster or capacity.cluster,
         list(capacity.models),
         capacity.category,
         capacity.phase,
@@ -188,6 +191,7 @@ def _record(capacity: ProviderCapacity, now: float) -> _Record:
         capacity.waiting,
         capacity.running,
         capacity.has_invalid_settings,
+        capacity.cluster if capacity.former_cluster else "",
     )
 
 
@@ -197,7 +201,8 @@ def _round(value: float | None) -> float | None:
 
 def _capacity(record: _Record, network: str, site: str, age_s: float, now: float) -> ProviderCapacity:
     labels = [text for pair in record.access for text in pair if text]
-    names = (record.provider, record.cluster, *record.models, *record.tools, *record.agents, *labels)
+    cluster = record.api_cluster or record.cluster
+    names = (record.provider, record.cluster, cluster, *record.models, *record.tools, *record.agents, *labels)
     if not all(map(is_identifier, names)):
         raise InvalidProviderRecord("a name is empty, too long or contains control characters")
     signals = Signals(record.queue, record.kv_cache, record.prefix_hit, record.p99_ms, record.cost_usd_per_1k)
@@ -211,7 +216,7 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         site=site,
         provider=record.provider,
         models=tuple(record.models),
-        cluster=record.cluster,
+        cluster=cluster,
         category=record.category,
         phase=record.phase,
         access=tuple(sorted(label for label in record.access if label != EGRESS_GUARD)),
@@ -233,4 +238,5 @@ def _capacity(record: _Record, network: str, site: str, age_s: float, now: float
         waiting=record.waiting,
         running=record.running,
         has_invalid_settings=record.has_invalid_settings,
+        former_cluster=record.cluster if record.api_cluster else "",
     )

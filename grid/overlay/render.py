@@ -244,6 +244,8 @@ def _unavailable_routes(
                 and each.offer.kind == INFERENCE_MODEL
             ):
                 down.add((each.offer.external is not True, each.offer.name, each.offer.cluster))
+                if each.offer.former_cluster:  # a cap may name that one
+                    down.add((False, each.offer.name, each.offer.former_cluster))
     size = sum(len(f'"{name}", '.encode()) for name in unavailable_models)
     for is_own, model, cluster in sorted(down):
         size += len(f'["{model}", "{cluster}", false], '.encode())
@@ -332,6 +334,8 @@ def _candidate(scored: ScoredOffer, place: int) -> Candidate:
         max_concurrency=offer.max_concurrency,
         learned_concurrency=offer.learned_concurrency,
         overflow=offer.overflow,
+        former_cluster=offer.former_cluster,
+        api_clusters=offer.api_clusters,
     )
 
 

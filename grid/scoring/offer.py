@@ -41,8 +41,9 @@ class Offer:
     external: it leads outside the grid; None for a stored candidate that does not say.
     residence: where its requests stay, if that is not `place`.
     load_percent, max_concurrency, learned_concurrency, overflow: as in a Candidate.
+    former_cluster, api_clusters: as in a Candidate.
     older_site: its site's operator is of 0.2.0 or before.
-    is_last_resort: it opens if no other offer is open, whatever its metrics say.
+    is_last_resort: it opens if no other offer inside the grid is open, whatever its metrics say.
     """
 
     kind: str
@@ -71,6 +72,8 @@ class Offer:
     overflow: bool = False
     older_site: bool = False
     is_last_resort: bool = False
+    former_cluster: str = ""
+    api_clusters: tuple[str, ...] = ()
 
     @property
     def runs_at(self) -> SiteLocation:

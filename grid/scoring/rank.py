@@ -7,6 +7,7 @@ Stable ids make the order total. Candidates whose scores are within the dead ban
 so metric noise causes no new revision.
 
 Load chooses between providers: if no fresh offer is open, those that only load closed are ranked as open.
+A paid API never keeps a healthy own server closed that has room.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from grid.contract.overlay import ADMISSION_ORDER, TIER_ORDER, Admission, Tier
+from grid.scoring.admission import AdmissionReason
 from grid.scoring.constraints import Refusal, admitted, refuse
 from grid.scoring.distance import TierCache
 from grid.scoring.offer import Freshness, GatewayView, Offer
@@ -146,15 +148,33 @@ def rank(
 
 
 def _last_resorts(passed: Mapping[str, Offer], view: GatewayView) -> dict[str, Offer]:
-    """Open the offers that only load closed and the last resorts, unless a fresh one is open."""
-    for offer in passed.values():
-        if offer.freshness is _FRESH and admitted(offer, view) is _OPEN:
-            return {}
-    return {
-        stable_id: replace(offer, admission=_OPEN, overflow=False)
-        for stable_id, offer in passed.items()
-        if offer.overflow or offer.is_last_resort
-    }
+    """Return the closed offers that have to open, by stable id.
+
+    If no fresh offer is open, those are the overloaded ones and all last resorts. If an offer outside the
+    grid is open, they are the healthy own servers that would otherwise lose their traffic to it.
+    """
+    open_offers = [
+        each for each in passed.values() if each.freshness is _FRESH and admitted(each, view) is _OPEN
+    ]
+    if not open_offers:
+        return {
+            stable_id: replace(offer, admission=_OPEN, overflow=False)
+            for stable_id, offer in passed.items()
+            if offer.overflow or offer.is_last_resort
+        }
+    if not any(offer.external for offer in open_offers):
+        return {}
+    has_open_server = not all(offer.external for offer in open_offers)
+    opened = {}
+    for stable_id, offer in passed.items():
+        # An overloaded server stays closed, so that each edge decides whether load may go to a paid API.
+        if offer.external or offer.overflow or not offer.is_last_resort:
+            continue
+        if has_open_server and offer.reason is AdmissionReason.RECOVERING:
+            continue  # its hold-down costs no money
+        # Only its metrics can be stale, and an edge would prefer the fresh API to a stale server.
+        opened[stable_id] = replace(offer, admission=_OPEN, freshness=_FRESH)
+    return opened
 
 
 def _duplicate_key(offer: Offer, view: GatewayView) -> tuple[int, bool, bool, str]:

@@ -2,12 +2,15 @@
 
 import subprocess
 import sys
+from dataclasses import replace
 
 import msgspec
 import pytest
 
 from grid.contract.topology import parse_topology, write_topology
+from grid.scoring.signals import BackendKind
 from tests.grid.kit.gossiped_providers import announce
+from tests.grid.kit.observed_states import capacity, lab, settle
 from tests.kit import release
 
 READ_OVERLAY = """
@@ -32,6 +35,18 @@ def test_an_overlay_with_an_external_candidate(version):
     overlay = announce(backendKind="api_provider")[2].stored[0].text
     assert '"external":true' in overlay
     assert run(version, READ_OVERLAY, overlay) == "['provider-east']"
+
+
+@pytest.mark.parametrize("version", release.VERSIONS)
+def test_an_overlay_with_a_paid_apis_own_cluster(version):
+    api = capacity(
+        provider="vendor", cluster="gateway-provider-east-vendor", category=BackendKind.API_PROVIDER
+    )
+    world, _ = settle(lab(capacity(), replace(api, former_cluster="gateway-provider-east")))
+    overlay = world.stored[0].text
+    assert '"former_cluster"' in overlay
+    assert '"api_clusters"' in overlay
+    assert run(version, READ_OVERLAY, overlay) == "['provider-east', 'provider-east']"
 
 
 def test_a_topology_with_a_grid_id():

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from grid.admin.status.rows import OK, UNSEEN, Verdict, false_conditions
 from grid.admin.status.snapshot import Snapshot
 from grid.crd.provider import InferenceProvider
+from grid.crd.routing_cluster import routing_cluster
 from grid.crd.site import GossipedProvider
 
 _NO_MODEL = "this provider has no model yet"
@@ -39,7 +40,7 @@ class Offer:
 def offers(snapshot: Snapshot) -> list[Offer]:
     found: list[Offer] = []
     for provider in snapshot.providers:
-        found += _own_offers(provider)
+        found += _own_offers(provider, snapshot)
     for site in snapshot.sites:
         gossiped = site.status.providers if site.status else None
         for each in gossiped or ():
@@ -54,7 +55,7 @@ def offers(snapshot: Snapshot) -> list[Offer]:
     return found
 
 
-def _own_offers(provider: InferenceProvider) -> Iterator[Offer]:
+def _own_offers(provider: InferenceProvider, snapshot: Snapshot) -> Iterator[Offer]:
     spec, status = provider.spec, provider.status
     failing = false_conditions(status.conditions if status else ())
     drain = spec.traffic_policy.drain if spec.traffic_policy else "none"
@@ -64,12 +65,16 @@ def _own_offers(provider: InferenceProvider) -> Iterator[Offer]:
     unlisted = status.unlisted_models if status else None  # an operator up to 0.5.0 names none
     not_routed = "agents are not routed" if names else _NO_MODEL
     sites = status.matching_sites if status else ()
+    site_names = [each.metadata.name for each in snapshot.sites]
     for site in sites or ("-",):
+        cluster, former = routing_cluster(provider, site, snapshot.networks, site_names)
+        if former and _has_former_route(snapshot, routed, site, former):
+            cluster = former
         for name in names or [provider.metadata.name]:
             yield Offer(
                 name,
                 site,
-                cluster=(spec.routing_cluster_ref or "").strip() or f"gateway-{site}",
+                cluster=cluster,
                 verdict=_own_verdict(failing, drain) if status else UNSEEN,
                 phase=status.phase if status else "-",
                 drain=drain,
@@ -78,6 +83,16 @@ def _own_offers(provider: InferenceProvider) -> Iterator[Offer]:
                 not_routed="" if name in routed else not_routed,
                 provider=provider.metadata.name,
             )
+
+
+def _has_former_route(snapshot: Snapshot, names: list[str], site: str, former: str) -> bool:
+    """Return whether a paid API is still routed by its site's cluster, as under an operator up to 0.9.0."""
+    for gateway in snapshot.gateways:
+        for name in names:
+            candidate = gateway.candidates.get((name, site, former))
+            if candidate is not None and candidate.external and not candidate.api_clusters:
+                return True
+    return False
 
 
 def _own_verdict(failing: dict[str, str], drain: str) -> Verdict:

@@ -183,7 +183,8 @@ spec:
                 maxLength: 256
                 nullable: true
               routingClusterRef:
-                description: The gateways' upstream cluster for it; `gateway-<site>` if unset.
+                description: The gateways' upstream cluster for it. The default is `gateway-<site>`, or `gateway-<site>-<name>`
+                  for a provider outside the grid if the network has a `providerGateway`.
                 type: string
                 nullable: true
               siteSelector:

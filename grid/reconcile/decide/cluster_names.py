@@ -35,6 +35,8 @@ def cluster_claims(
     for capacity in (*context.local, *context.remote):
         if capacity.site in allowed:
             claims[capacity.cluster].add(capacity.site)
+            if capacity.former_cluster:  # an edge uses it until its topology has caught up with its overlay
+                claims[capacity.former_cluster].add(capacity.site)
     for candidate in candidates:
         if candidate.site in context.sites:
             claims[candidate.cluster].add(candidate.site)

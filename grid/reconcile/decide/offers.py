@@ -14,7 +14,7 @@ from grid.contract.digest import stable_id
 from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 from grid.contract.overlay import Admission
 from grid.mesh.model import Drain, Membership, ProviderCapacity, SiteMember
-from grid.reconcile.decide.sharing import with_shared_constraints
+from grid.reconcile.decide.sharing import with_api_clusters, with_shared_constraints
 from grid.scoring.admission import (
     AdmissionLimit,
     AdmissionReason,
@@ -272,6 +272,7 @@ def _offers(
             learned_concurrency=capacity.learned_concurrency,
             overflow=overflow,
             older_site=not capacity.scopes_routes,
+            former_cluster=capacity.former_cluster,
         )
         for kind, names in ((INFERENCE_MODEL, capacity.models), (MCP_TOOL, capacity.tools))
         for name in names
@@ -286,4 +287,6 @@ def by_capability(
     for provider in previous.values():
         for offer in provider.offers:
             found.setdefault((offer.kind, offer.name), []).append(offer)
-    return {capability: with_shared_constraints(same) for capability, same in found.items()}
+    return {
+        capability: with_api_clusters(with_shared_constraints(same)) for capability, same in found.items()
+    }

@@ -14,6 +14,7 @@ from grid.contract.overlay import is_identifier
 from grid.crd.durations import seconds
 from grid.crd.network import SCRAPE_EVERY_S, GridNetwork
 from grid.crd.provider import InferenceProvider
+from grid.crd.routing_cluster import routing_cluster
 from grid.crd.site import GridSite
 from grid.mesh.model import FRESH_FOR_S, Drain, ProviderCapacity
 from grid.mesh.state_codec import is_publishable
@@ -263,13 +264,17 @@ def _capacity(
 ) -> ProviderCapacity:
     spec, reading = provider.spec, observed.readings.get(provider.metadata.name)
     cost = None if spec.cost is None else spec.cost.per_million_input_tokens * _PER_1K
-    cluster = (spec.routing_cluster_ref or "").strip()
+    # Only this site's provider gateway gets its routes from this operator.
+    networks = observed.networks if site == observed.site else ()
+    site_names = (each.metadata.name for each in observed.sites)
+    cluster, former_cluster = routing_cluster(provider, site, networks, site_names)
     return ProviderCapacity(
         network=spec.grid_network_ref,
         site=site,
         provider=provider.metadata.name,
         models=_model_names(provider, observed),
-        cluster=cluster if is_identifier(cluster) else f"gateway-{site}",
+        cluster=cluster,
+        former_cluster=former_cluster,
         category=CATEGORIES.get(spec.backend_kind, BackendKind.OTHER),
         phase=phase,
         access=tuple(sorted(spec.access_policy.site_selector.match_labels.items())),

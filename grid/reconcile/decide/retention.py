@@ -149,6 +149,8 @@ def add_stored_offers(
             max_concurrency=candidate.max_concurrency,
             learned_concurrency=candidate.learned_concurrency,
             overflow=overflow,
+            former_cluster=candidate.former_cluster,
+            api_clusters=candidate.api_clusters,
         )
         found.setdefault((offer.kind, offer.name), []).append(offer)
     return found

@@ -94,6 +94,30 @@ def with_shared_constraints(offers: Sequence[Offer]) -> tuple[Offer, ...]:
     return tuple(offer for same in by_id.values() for offer in _strictest(_with_served_load(same)))
 
 
+def with_api_clusters(offers: tuple[Offer, ...]) -> tuple[Offer, ...]:
+    """Tell each offer of one capability which paid APIs shared its cluster up to 0.9.0.
+
+    An edge may have a price under that cluster's name, which was meant for the API. The edge has to know
+    this even while the API is down or forbidden to it, or it would charge for the site's own server.
+    """
+    apis = defaultdict(set)
+    for offer in offers:
+        if offer.former_cluster:
+            apis[offer.place.site, offer.former_cluster].add(offer.cluster)
+    if not apis:
+        return offers
+    told = []
+    for offer in offers:
+        clusters = apis.get((offer.place.site, offer.cluster))
+        told.append(replace(offer, api_clusters=tuple(sorted(clusters))) if clusters else offer)
+    return tuple(told)
+
+
+def as_earlier_releases_see(capacity: ProviderCapacity) -> ProviderCapacity:
+    """Return *capacity* under the cluster name that operators up to 0.9.0 read from gossip."""
+    return replace(capacity, cluster=capacity.former_cluster) if capacity.former_cluster else capacity
+
+
 def serving_order(offer: Offer) -> tuple[int, bool, bool, bool, str]:
     """Order the providers of one candidate as their site's gateway does."""
     return (

@@ -65,6 +65,11 @@ def consumer_clusters(
     """Render a consumer gateway's clusters. *stored* has those in its ConfigMap."""
     draft = TopologyDraft()
     explicit = {endpoint.cluster: endpoint for endpoint in config.cluster_endpoints}
+    # The address that was stated for a site's cluster also leads to the paid APIs that used to share it.
+    for capacity in (*context.local, *context.remote):
+        if capacity.former_cluster in explicit and capacity.cluster not in explicit:
+            stated = explicit[capacity.former_cluster]
+            explicit[capacity.cluster] = stated.model_copy(update={"cluster": capacity.cluster})
     for endpoint in explicit.values():
         _add_explicit(draft, endpoint, context, result.gateway.ref.namespace)
     claims = cluster_claims(context, result.gateway, result.rendered.overlay.candidates)

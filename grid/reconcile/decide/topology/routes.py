@@ -5,11 +5,14 @@ Drained and unhealthy providers keep their routes, because an edge may still use
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Iterable, Mapping
+from dataclasses import replace
 from urllib.parse import urlsplit
 
+from grid.contract.digest import stable_id
 from grid.contract.inference import without_endpoint
-from grid.contract.topology import ProviderRoute
+from grid.contract.overlay import Admission
+from grid.contract.topology import SHARED_ROUTE, ProviderRoute
 from grid.crd.provider import InferenceProvider
 from grid.mesh.addresses import join
 from grid.reconcile.decide.networks import NetworkContext
@@ -31,8 +34,11 @@ def provider_routes(
     providers = {provider.metadata.name: provider for provider in observed.providers}
     offers: list[Offer] = []
     callers: set[str] = set()
+    taken_ids: set[str] = set()
     for capacity in context.local:
         admission = admissions.get(key_of(capacity))
+        if admission:
+            taken_ids.update(offer.stable_id for offer in admission.offers)
         if capacity.site == observed.site and admission and not capacity.has_invalid_settings:
             provider = providers[capacity.provider]
             allowed = allowed_sites(context, provider)
@@ -40,22 +46,51 @@ def provider_routes(
             callers.update(allowed or ())
             offers += admission.offers
     draft.callers = tuple(site_identities(context, callers))
-    unrestricted = {offer.stable_id for offer in offers if not offer.access}
-    routes: dict[str, ProviderRoute] = {}
-    for offer in sorted(offers, key=serving_order):
-        # Older operators give every edge a candidate that has an unrestricted provider.
-        if _cluster(offer.provider) not in draft.clusters or (
-            offer.access and offer.stable_id in unrestricted
-        ):
-            continue
+    served = [offer for offer in offers if _cluster(offer.provider) in draft.clusters]
+    chosen = _serving_offers(served, offers)
+    for route_id, offer in (chosen | _former_routes(served, chosen, taken_ids)).items():
         networks = {
             each.network for each in shared.get((offer.kind, offer.name, observed.site, offer.cluster), ())
         }
         scope = f"{context.network.grid_id}/" if len(networks) > 1 else ""
-        route = ProviderRoute(scope + offer.stable_id, offer.name, _cluster(offer.provider), offer.kind)
-        routes.setdefault(offer.stable_id, route)
-    draft.routes = [routes[candidate] for candidate in sorted(routes)]
+        draft.routes.append(ProviderRoute(scope + route_id, offer.name, _cluster(offer.provider), offer.kind))
+    draft.routes.sort(key=lambda route: route.candidate_id.rpartition("/")[2])
     return draft
+
+
+def _serving_offers(served: Iterable[Offer], offered: Iterable[Offer]) -> dict[str, Offer]:
+    """Pick the offer that gets each candidate's requests, by stable id. *served* are those with a backend."""
+    unrestricted = {offer.stable_id for offer in offered if not offer.access}
+    chosen: dict[str, Offer] = {}
+    for offer in sorted(served, key=serving_order):
+        # Older operators give every edge a candidate that has an unrestricted provider.
+        if not offer.access or offer.stable_id not in unrestricted:
+            chosen.setdefault(offer.stable_id, offer)
+    return chosen
+
+
+def _former_routes(
+    served: Iterable[Offer], chosen: Mapping[str, Offer], taken_ids: Container[str]
+) -> dict[str, Offer]:
+    """Return the routes by which sites up to 0.9.0 reach paid APIs under the site's shared cluster.
+
+    If one of the site's own servers has that candidate id, it keeps the route, because newer edges book its
+    answers as free. While that server is down or drained, older edges get a separate route to the API.
+    """
+    apis = [_under_former_cluster(offer) for offer in served if offer.former_cluster]
+    routes = {}
+    for former_id, api in _serving_offers(apis, apis).items():
+        own = chosen.get(former_id)
+        if former_id not in taken_ids:
+            routes[former_id] = api
+        elif own is None or own.admission is Admission.NONE:
+            routes[SHARED_ROUTE + former_id] = api
+    return routes
+
+
+def _under_former_cluster(offer: Offer) -> Offer:
+    former_id = stable_id(offer.kind, offer.name, offer.place.site, offer.former_cluster)
+    return replace(offer, cluster=offer.former_cluster, stable_id=former_id)
 
 
 def _cluster(provider: str) -> str:

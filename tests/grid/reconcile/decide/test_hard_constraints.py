@@ -88,7 +88,8 @@ def test_a_gateway_without_external_egress_does_not_learn_of_an_api(egress, mode
 
 @pytest.mark.parametrize("spec", [API, {"accessPolicy": {"siteSelector": {"matchLabels": {"team": "x"}}}}])
 def test_a_shared_candidate_has_the_constraints_of_all_its_providers(spec):
-    providers = provider("own", "shared", "alone"), provider("other", "shared", **spec)
+    other = provider("other", "shared", routingClusterRef=f"gateway-{EAST}", **spec)
+    providers = provider("own", "shared", "alone"), other
     assert [each.name for each in candidates(control(*providers))] == ["alone"]
     warning = complaint(east(*providers)[0].providers[0], "SpecHonoured")
     assert "for shared with other" in warning

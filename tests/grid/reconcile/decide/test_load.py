@@ -12,7 +12,7 @@ from grid.reconcile.observed_state import MetricsSample
 from grid.scoring.explain import explain
 from grid.scoring.health import HealthState, ProviderPhase
 from grid.scoring.rank import RankingPolicy
-from grid.scoring.signals import Signals
+from grid.scoring.signals import BackendKind, Signals
 from tests.grid.kit.gossiped_providers import announce
 from tests.grid.kit.observed_states import IDLE, NOW, capacity, lab, settle, with_provider
 from tests.grid.kit.resources import gateway, network, provider
@@ -206,3 +206,27 @@ def test_a_declared_concurrency_replaces_the_learned_one(spec, expected):
 
 def test_max_concurrency_reaches_another_site():
     assert announce(maxConcurrency=8)[2].stored[0].overlay.candidates[0].max_concurrency == 8
+
+
+API = {"category": BackendKind.API_PROVIDER, "measured": False, "reading": None}
+
+
+@pytest.mark.parametrize(
+    ("east", "expected"),
+    [
+        pytest.param({}, "open", id="in the hold-down"),
+        pytest.param({"reading": None}, "open", id="no metrics"),
+        pytest.param({"age_s": 40.0}, "open", id="late metrics"),
+        pytest.param({"drain": Drain.EXISTING_ONLY}, "closed", id="a drain stays"),
+        pytest.param({"phase": ProviderPhase.DEGRADED}, "closed", id="so does illness"),
+    ],
+)
+def test_a_paid_api_keeps_no_healthy_server_closed(east, expected):
+    operator = Operator(admissionPolicy={"lastResort": "healthy"})
+    operator.run(2, DOWN, API)
+    assert operator.states(3, east, API) == [expected, "open"]
+    assert operator.run(1, east, API)[EAST].fresh
+
+
+def test_the_edge_decides_whether_an_overloaded_server_spills_to_a_paid_api():
+    assert Operator(admissionPolicy={"lastResort": "healthy"}).states(3, FULL, API) == ["overflow", "open"]

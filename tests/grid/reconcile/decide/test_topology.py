@@ -3,11 +3,16 @@
 import json
 from dataclasses import replace
 
+import msgspec
 import pytest
 
+from grid.contract.digest import stable_id
+from grid.contract.names import api_cluster
+from grid.contract.topology import SHARED_ROUTE
 from grid.crd.network import read_network
 from grid.crd.site import read_site
 from grid.mesh.model import Drain
+from grid.mesh.state_codec import decode_capacities, encode_capacities
 from grid.reconcile.actions import WriteOverlay, WriteTopology
 from grid.reconcile.observed_state import TlsResult
 from tests.grid.kit.observed_states import VERIFIED, capacity, lab, provider_site, settle, with_provider
@@ -184,7 +189,7 @@ def test_a_bad_provider_affects_only_itself(spec):
     "spec",
     [
         {"trafficPolicy": {"drain": "all"}},
-        {"backendKind": "api_provider"},
+        {"backendKind": "api_provider", "routingClusterRef": f"gateway-{EAST}"},
         {"accessPolicy": {"siteSelector": {"matchLabels": {"team": "x"}}}},
     ],
 )
@@ -229,3 +234,46 @@ def test_a_restricted_backend_names_its_callers_without_admitting_them():
     found = stored(settle(with_sites(world, provider_site(WEST, "eu", labels={"team": "x"})))[0], ROUTES)
     assert [each.get("allowed_sites") for each in found["clusters"]] == [[WEST], None]
     assert (found["callers"], found.get("peers")) == ([{"site": WEST, "cert_digest": "ab" * 32}], None)
+
+
+def api_routes(*providers):
+    """Return the backend of each route by the cluster in its id, and the clusters that the site gossips."""
+    world, decision = settle(provider_cluster(*providers))
+    backends = {each["candidate_id"]: each["cluster"] for each in stored(world, ROUTES)["routes"]}
+    ids = {name: stable_id("inference_model", "m", EAST, f"gateway-{EAST}{name}") for name in ("", "-vendor")}
+    named = {"site": ids[""], "api": ids["-vendor"], "older edges": SHARED_ROUTE + ids[""]}
+    found = {
+        name: backends[each].removeprefix("backend-") for name, each in named.items() if each in backends
+    }
+    return found, decision.published
+
+
+VENDOR = provider("vendor", "m", backendKind="api_provider")
+
+
+@pytest.mark.parametrize(
+    ("others", "expected"),
+    [
+        pytest.param([], {"site": "vendor", "api": "vendor"}, id="alone"),
+        pytest.param([provider("own", "m")], {"site": "own", "api": "vendor"}, id="beside a server"),
+        pytest.param(
+            [provider("own", "m", trafficPolicy={"drain": "all"})],
+            {"site": "own", "api": "vendor", "older edges": "vendor"},
+            id="beside a drained server",
+        ),
+    ],
+)
+def test_a_paid_api_has_its_own_route_and_older_edges_still_reach_it(others, expected):
+    assert api_routes(VENDOR, *others)[0] == expected
+
+
+def test_older_operators_hear_of_a_paid_api_under_the_sites_cluster():
+    data = encode_capacities(api_routes(VENDOR)[1], 0.0)
+    assert msgspec.msgpack.decode(data)[0][1] == f"gateway-{EAST}"
+    (heard,) = decode_capacities(data, "production", EAST, 0.0, 0.0)
+    assert (heard.cluster, heard.former_cluster) == (f"gateway-{EAST}-vendor", f"gateway-{EAST}")
+
+
+@pytest.mark.parametrize(("others", "name"), [(["us", "usa"], "us-east-api"), (["us-east"], "us_east-api")])
+def test_a_paid_api_takes_no_name_that_another_site_may_need(others, name):
+    assert api_cluster("us", "east-api", others) == f"gateway-{name}"

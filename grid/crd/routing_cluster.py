@@ -1,0 +1,36 @@
+"""Name the cluster through which gateways reach a provider."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from grid.contract.names import api_cluster, site_cluster
+from grid.contract.overlay import is_identifier
+from grid.crd.network import GridNetwork
+from grid.crd.provider import InferenceProvider
+
+_INSIDE_THE_GRID = ("local", "remote")
+
+
+def routing_cluster(
+    provider: InferenceProvider, site: str, networks: Iterable[GridNetwork], sites: Iterable[str]
+) -> tuple[str, str]:
+    """Return a provider's cluster at *site*, and the cluster that it had up to 0.9.0 if that differs.
+
+    Args:
+        sites: The names of all known sites.
+    """
+    spec = provider.spec
+    stated = (spec.routing_cluster_ref or "").strip()
+    if is_identifier(stated):
+        return stated, ""
+    shared = site_cluster(site)
+    if spec.backend_kind in _INSIDE_THE_GRID:
+        return shared, ""
+    # A provider gateway whose routes are all written by hand has none for a new cluster name.
+    has_generated_routes = any(
+        network.metadata.name == spec.grid_network_ref and network.spec.provider_gateway is not None
+        for network in networks
+    )
+    own = api_cluster(site, provider.metadata.name, sites) if has_generated_routes else shared
+    return own, "" if own == shared else shared
