@@ -22,6 +22,8 @@ __all__ = ["Attempt", "Exchange", "Hooks", "NextUpstream", "refuse"]
 log = logging.getLogger("edge.chain")
 
 REFUSAL_STATUSES: Final = frozenset((*range(400, 500), 501, 503, 529))
+ERROR_STATUSES: Final = frozenset((500, 502))
+"""A trial that meets the same one of these again moves to the next server."""
 _SESSION_HEADER: Final = b"x-praxis-session-id"
 _NO_RETRY: Final = (b"x-should-retry", b"false")
 
@@ -55,6 +57,7 @@ class Exchange(RequestState):
         "_skip_fault",
         "amend",
         "configuration",
+        "first_refusal",
         "holds_streams",
         "on_left",
         "spending_stop",
@@ -74,6 +77,7 @@ class Exchange(RequestState):
         self.take_back: Callable[[Exchange, Reply], bool] | None = None  # grid_route: see `takes_back`
         self.holds_streams = False  # grid_route: `take_back` also judges a stream's first event
         self.amend: Callable[[Exchange, Reply], bool] | None = None  # usage: see `takes_back`
+        self.first_refusal: Response | None = None  # grid_route: see `_or_first_refusal`
         self._is_amended = False
 
     @property
@@ -118,7 +122,7 @@ class Exchange(RequestState):
         except Exception:
             log.exception("filter failed")
             outcome = refuse(self, 500, "internal_error")
-        proceed(outcome)
+        proceed(self._or_first_refusal(outcome) if isinstance(outcome, Response) else outcome)
 
     def withheld_header(self) -> bytes:
         """Keep the session's ID from a model server. A provider gateway may balance by it.
@@ -185,6 +189,7 @@ class Exchange(RequestState):
         self._checkpoint = self.next_upstream = self.upstream = self.candidate = self.credential = None
         self.trusts_unsent, self.rewriter, self.take_back = False, None, None
         self.is_external = self.is_unjudged = False
+        self.route = None
         self.holds_streams = False
         self._end_attempt()
 
@@ -252,7 +257,21 @@ class Exchange(RequestState):
         except Exception:
             log.exception("choosing another upstream failed")
             return refuse(self, 500, "internal_error")
+        if isinstance(outcome, Response):
+            return self._or_first_refusal(outcome)
         return outcome or self.on_failed(fault)
+
+    def _or_first_refusal(self, response: Response) -> Response:
+        """Replace the gateway's "no server is available" by a server's earlier error about a long prompt.
+
+        A client that shortens its prompt on that error would otherwise wait for a server in vain.
+        """
+        first = self.first_refusal
+        if first is None or response is WAIT or (response.status != 429 and response.status < 500):
+            return response
+        self.refusal = "context_length_exceeded"
+        self.unsent = False
+        return first
 
     def on_failed(self, fault: RemoteFault) -> Response:
         """Build a 502, 503 or 504 response that reveals no topology."""
@@ -260,9 +279,10 @@ class Exchange(RequestState):
         self.unsent = fault.unsent
         if fault.unsent and self.spending_stop is not None:
             # The server that was tried last was only the last resort after the paid API.
-            return self.refuse(self.spending_stop)
+            return self._or_first_refusal(self.refuse(self.spending_stop))
         retry_after = 1 if fault.status == 503 else None
-        return refuse(self, fault.status, f"upstream_{fault.cause.value}", retry_after_s=retry_after)
+        response = refuse(self, fault.status, f"upstream_{fault.cause.value}", retry_after_s=retry_after)
+        return self._or_first_refusal(response) if fault.unsent else response
 
     def says_unsent(self, reply: Reply) -> bool:
         """Return whether a trusted provider gateway reports that its backend saw no byte."""
@@ -280,6 +300,8 @@ class Exchange(RequestState):
         if status == 200:
             may_move = self.holds_streams and self.take_back is not None
             return may_move and is_event_stream(reply.get(b"content-type"))
+        if status in ERROR_STATUSES:
+            return self.is_unjudged and self.take_back is not None
         return (self.is_unjudged or self.amend is not None) and status in REFUSAL_STATUSES
 
     def takes_back(self, reply: Reply) -> bool:

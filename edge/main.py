@@ -46,6 +46,7 @@ from edge.server.build import build
 from edge.server.config_dump import dump, dump_expansion
 from edge.server.config_reload import ConfigReloader
 from edge.server.jwks_refresh import refresh_signing_keys
+from edge.server.key_report import report_key_access
 from edge.server.lifecycle import Server, reload_certificates
 from edge.server.overload import raise_descriptor_limit
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
@@ -292,6 +293,7 @@ async def _run(
                     partial(count_reload, process.metrics),
                 )
                 tasks.append(group.create_task(overlays))
+                tasks.append(group.create_task(report_key_access(file, lambda: reloader.config)))
                 await stop.wait()
                 reloading.cancel()  # a reload must not open listeners during shutdown
             else:

@@ -13,6 +13,7 @@ from edge.wire.handler import Handler, Peer
 from edge.wire.load_balancing import KeyFrom
 from edge.wire.messages import Request, Response
 from edge.wire.pool import Cluster
+from grid.contract.overlay import Candidate
 
 NextUpstream = Callable[[RemoteFault], Response | Cluster | None]
 
@@ -56,6 +57,7 @@ class RequestState(Handler):
         "identity",
         "is_directed",
         "is_external",
+        "is_probe",
         "is_unjudged",
         "key_models",
         "listed_at",
@@ -63,6 +65,7 @@ class RequestState(Handler):
         "max_clusters",
         "mcp",
         "model",
+        "names_backend",
         "next_upstream",
         "outlives_client",
         "peer",
@@ -72,6 +75,7 @@ class RequestState(Handler):
         "reply_at",
         "request",
         "request_id",
+        "route",
         "sent_at",
         "sent_bytes",
         "session",
@@ -106,7 +110,9 @@ class RequestState(Handler):
         self.model: str | None = None  # json_body_field
         self.logical_model: str | None = None  # grid_route: what the client named, once `model` is replaced
         self.candidate: str | None = None  # grid_route, provider_route: stable_id
+        self.route: Candidate | None = None  # grid_route: the current attempt's candidate
         self.is_directed = False  # grid_route: a probe's ticket named the candidate
+        self.names_backend = False  # provider_route: the edge has asked which backend answers
         self.session: bytes | None = None  # grid_route: the affinity key, never the raw id
         self.decision: str | None = None  # grid_route: the selection reason
         self.cluster: str | None = None  # router, grid_route, provider_route
@@ -120,6 +126,7 @@ class RequestState(Handler):
         self.trusts_unsent = False  # grid_route: the chosen cluster is a provider hop over mTLS
         self.listed_at = 0.0  # grid_route: since when Grid has reported the chosen cluster as up
         self.sent_at = 0.0  # grid_route: when the current attempt began
+        self.is_probe = False  # grid_route: the gateway makes this request itself, to test a server
         self.is_external = False  # grid_route: the candidate is a third party's API
         self.is_unjudged = False  # grid_route: the attempt's outcome is not on the health registry yet
         self.was_shed = False  # grid_route: the attempt's 503 came from a server that is only busy
@@ -151,6 +158,17 @@ class RequestState(Handler):
     def declared_length(self) -> int:
         """Content-Length; 0 without a body; -1 while a chunked body is incomplete."""
         return self.request.declared_length
+
+    @property
+    def cluster_names(self) -> tuple[str, ...]:
+        """The names under which per-cluster settings apply to the attempt, in order of precedence.
+
+        A paid API inherits the settings of the site's cluster, which it shared up to 0.9.0.
+        """
+        route = self.route
+        if route is not None and route.former_cluster:
+            return route.cluster_names
+        return (self.cluster or "",)
 
     @property
     def address(self) -> str:

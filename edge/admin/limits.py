@@ -47,7 +47,7 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
         unpriced = []
         unstopped = []
         for candidate in _candidates(chain):
-            tariffs = list(_tariffs_of(chain, candidate.name, candidate.cluster, candidate.external is True))
+            tariffs = list(_tariffs_of(chain, candidate))
             matched.update((tariff.cluster, candidate.name) for tariff in tariffs)
             has_tariff = any(tariff.prices.is_known for tariff in tariffs)
             has_quota_price = any(quota.prices.of(candidate.name) for quota in quotas)
@@ -59,9 +59,8 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
                 unstopped.append(_UNPRICED.format(model=candidate.name, cluster=candidate.cluster))
         for snapshot in _snapshots(chain):
             for model, cluster, is_external in snapshot.overlay.unavailable_routes:
-                matched.update(
-                    (each.cluster, model) for each in _tariffs_of(chain, model, cluster, is_external)
-                )
+                down = Candidate(INFERENCE_MODEL, model, "", cluster, "", external=is_external)
+                matched.update((each.cluster, model) for each in _tariffs_of(chain, down))
         caps.update(_caps_to_check(chain))
         has_quota_prices = any(quota.options.prices for quota in quotas)
         reports.append(
@@ -87,10 +86,10 @@ def _candidates(chain: Chain) -> Iterator[Candidate]:
                 yield from route.candidates
 
 
-def _tariffs_of(chain: Chain, model: str, cluster: str, is_external: bool) -> Iterator[Tariff]:
+def _tariffs_of(chain: Chain, candidate: Candidate) -> Iterator[Tariff]:
     for step in chain.steps:
         if isinstance(step.filter, Usage):
-            tariff = step.filter.tariff_at(cluster, model, is_external)
+            tariff = step.filter.tariff_of(candidate, candidate.name)
             if tariff is not None:
                 yield tariff
 
@@ -109,7 +108,7 @@ def _is_unpriced_api(chain: Chain, candidate: Candidate) -> bool:
         return False
     for step in chain.steps:
         if isinstance(step.filter, Usage) and read_budgets(step.filter.options).are_set:
-            return candidate.cluster not in step.filter.options.free_clusters
+            return set(step.filter.options.free_clusters).isdisjoint(candidate.cluster_names)
     return False
 
 

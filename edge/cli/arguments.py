@@ -105,7 +105,10 @@ def _add_reprice_options(reprice: argparse.ArgumentParser) -> None:
         "--usd", type=_usd, help="the day's total from the vendor's bill, shared among the keys"
     )
     reprice.add_argument(
-        "--upstream", metavar="NAME", help="whose total --usd is, if several upstreams charged that day"
+        "--upstream",
+        action="append",
+        metavar="NAME",
+        help="whose total --usd is, if several upstreams charged that day; repeat it for all on one bill",
     )
     reprice.add_argument(
         "--usage-file", type=Path, metavar="FILE", help="the usage file, in place of the configuration's"

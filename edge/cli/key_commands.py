@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from edge.cli.output import print_text
 from edge.cli.reports import key_report
+from edge.filters.api_key_auth.key_file import revocations_file
 from edge.keys.file_access import reader_at_risk
 from edge.keys.key_store import (
     KeysUnchanged,
@@ -27,6 +28,7 @@ from edge.keys.key_store import (
 )
 from edge.keys.names import read_names
 from edge.server.first_sync import awaits_first_sync
+from edge.server.key_report import gateway_cannot_read
 from edge.store.settings import StorePlan
 
 
@@ -84,7 +86,7 @@ def edit_keys(args: argparse.Namespace, config: Path) -> int:
 
 
 def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> int:
-    """Revoke here in any case, and fail unless the other gateways will learn of it."""
+    """Record the revocation, and return 1 if a gateway is known to go on accepting the key."""
     # The tenant may have keys that this file lacks.
     before = _share(file, configs, is_new=awaits_first_sync(file))
     try:
@@ -97,6 +99,12 @@ def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> 
     after = before if before.failure else _share(file, configs)
     for warning in after.warnings:
         _warn(warning)
+    is_unread = any(gateway_cannot_read(config, file) for config in configs)
+    if is_unread:
+        sys.stderr.write(
+            f"praxis-edge: the running gateway cannot read {file}, so it still accepts the key: let the "
+            f"gateway's user read that file and {revocations_file(file)}, and the revocation then applies\n"
+        )
     if after.failure:
         advice = "revoke it there too, or repeat this when the store is back"
         sys.stderr.write(f"praxis-edge: {after.failure}, so other gateways still accept the key: {advice}\n")
@@ -107,7 +115,7 @@ def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> 
         return 1
     if not after.is_shared and any(may_have_other_edges(each, os.environ) for each in configs):
         _warn("other edges keep accepting the key: revoke it there too, or set store.keys_secret_file")
-    return 0
+    return 1 if is_unread else 0
 
 
 def _share(file: Path, configs: tuple[Path, ...], *, is_new: bool = False) -> _Outcome:

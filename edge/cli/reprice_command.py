@@ -33,7 +33,11 @@ def reprice_day(args: argparse.Namespace, config: Path) -> int:
     file = _usage_file(args, config)
     if args.upstream is not None and args.usd is None:
         raise UsageFileError("nothing was changed, because --upstream needs that upstream's total in --usd")
-    rule = at_prices(_configured_prices(config)) if args.usd is None else to_total(args.usd, args.upstream)
+    rule = (
+        at_prices(_configured_prices(config))
+        if args.usd is None
+        else to_total(args.usd, *args.upstream or ())
+    )
     store = _store_of(file, args, config)
     change = None if store is None else _correct_for_all(file, store, args, rule)
     where = "" if change is None else ", at all gateways together"

@@ -1,7 +1,7 @@
 """Parse YAML into plain values with their source positions.
 
-Scalars follow YAML 1.2, by the same rules as forge.yaml. Duplicate keys are errors, and alias expansion is
-bounded.
+Scalars follow YAML 1.2, by the same rules as forge.yaml. Merge keys (`<<`) are accepted. Duplicate keys
+are errors, and alias expansion is bounded.
 """
 
 from __future__ import annotations
@@ -148,11 +148,7 @@ class _Reader:
 
     def value(self, node: yaml.Node, path: Path) -> object:
         self.document.positions.setdefault(path, (node.start_mark.line + 1, node.start_mark.column + 1))
-        self._values_left -= 1
-        if self._values_left < 0:
-            raise ConfigRejected(
-                [self.document.problem(path, f"more than {_MAX_VALUES} values after expanding aliases")]
-            )
+        self._count_values(1, path)
         match node:
             case yaml.MappingNode():
                 return self._mapping(node, path)
@@ -164,16 +160,13 @@ class _Reader:
 
     def _mapping(self, node: yaml.MappingNode, path: Path) -> dict[str, object]:
         mapping: dict[str, object] = {}
-        for key_node, value_node in node.value:
+        for key_node, value_node in self._entries(node, path):
             if not isinstance(key_node, yaml.ScalarNode):
                 self._problem(key_node, path, "a key must be text, not a list or a mapping")
                 continue
             self._count_text(key_node, path)
             key = str(key_node.value)
             here = (*path, key)
-            if key_node.tag.endswith(":merge"):
-                self._problem(key_node, here, "YAML 1.2 has no merge keys: write the values out")
-                continue
             if key in mapping:
                 line = self.document.positions[here][0]
                 self._problem(key_node, here, f"appears twice, first on line {line}")
@@ -181,6 +174,34 @@ class _Reader:
             self.document.positions[here] = (key_node.start_mark.line + 1, key_node.start_mark.column + 1)
             mapping[key] = self.value(value_node, here)
         return mapping
+
+    def _entries(self, node: yaml.MappingNode, path: Path) -> list[tuple[yaml.Node, yaml.Node]]:
+        """Return a mapping's keys and values, with those that `<<` merges in.
+
+        The mapping's own keys win over merged ones, and an earlier merged mapping wins over a later one.
+        """
+        entries = [entry for entry in node.value if not entry[0].tag.endswith(":merge")]
+        merges = [entry for entry in node.value if entry[0].tag.endswith(":merge")]
+        for key_node, _ in merges[1:]:
+            self._problem(key_node, (*path, "<<"), "appears twice: merge several mappings with <<: [*a, *b]")
+        for key_node, value_node in merges[:1]:
+            for source in value_node.value if isinstance(value_node, yaml.SequenceNode) else [value_node]:
+                if not isinstance(source, yaml.MappingNode):
+                    self._problem(key_node, (*path, "<<"), "must be a mapping or a list of mappings")
+                    continue
+                self._count_values(1 + len(source.value), path)
+                taken = {key.value for key, _ in entries if isinstance(key, yaml.ScalarNode)}
+                for key, value in self._entries(source, path):
+                    if not isinstance(key, yaml.ScalarNode) or key.value not in taken:
+                        entries.append((key, value))
+        return entries
+
+    def _count_values(self, count: int, path: Path) -> None:
+        self._values_left -= count
+        if self._values_left < 0:
+            raise ConfigRejected(
+                [self.document.problem(path, f"more than {_MAX_VALUES} values after expanding aliases")]
+            )
 
     def _count_text(self, node: yaml.Node, path: Path) -> None:
         self._bytes_left -= len(node.value.encode(errors="replace"))

@@ -72,3 +72,16 @@ class HeaderField(StrictModel):
     @property
     def pair(self) -> tuple[bytes, bytes]:
         return self.name.lower().encode(), self.value.encode()
+
+
+API_HEADERS = (
+    "accept",
+    "anthropic-beta",
+    "anthropic-version",
+    "content-type",
+    "idempotency-key",
+    "openai-beta",
+    "user-agent",
+    "x-request-id",
+)
+"""The headers of a client that a third party's API receives, unless the configuration keeps more."""

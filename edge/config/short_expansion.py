@@ -169,6 +169,8 @@ def _route(short: ShortForm, upstreams: list[Upstream], candidates: list[Plain])
         route["prefix_min_bytes"] = _PREFIX_MIN_BYTES
     if short.fallback_when_too_long:
         route["fallback_when_too_long"] = True
+    if short.route_headers:
+        route["route_headers"] = True
     if short.prefix_scopes:
         route["prefix_scopes"] = short.prefix_scopes
     if any("max_concurrency" in candidate for candidate in candidates):

@@ -175,6 +175,8 @@ class ShortForm(StrictModel):
     accounts: caps by name, each for all servers and fallbacks whose `spending` names that `account`.
     fallback_when_busy: also use a fallback while all servers are full, slow to start streams or shed load.
     fallback_when_too_long: also use a fallback for a prompt that does not fit in the servers' context.
+    route_headers: name the server that answered, in the response headers `x-praxis-site` (`local` or
+        `fallback`) and `x-praxis-server` (its host and port).
     prefix_affinity: prefer the server that has the opening of a request's prompt in its cache. If unset,
         it applies to requests of 1 KiB or more; `true` includes shorter ones.
     prefix_scopes: a scope's name for each tenant that may share cached prompts with the others of that scope.
@@ -203,6 +205,7 @@ class ShortForm(StrictModel):
     accounts: dict[Name, Caps] = Field(default_factory=dict, max_length=1024)
     fallback_when_busy: bool = False
     fallback_when_too_long: bool = False
+    route_headers: bool = False
     prefix_affinity: bool | None = None
     prefix_scopes: dict[AnyTenant, TenantName] = Field(default_factory=dict)
     timeout_secs: Annotated[int, Field(ge=1, le=3600)] = TIMEOUT_S

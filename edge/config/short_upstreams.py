@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from edge.config.base_url import parse_base_url
+from edge.config.headers import API_HEADERS
 from edge.config.problems import Path
 from edge.config.proxy_url import FROM_ENVIRONMENT
 from edge.config.short_form import Server, ShortForm
@@ -24,16 +25,6 @@ _HEALTH_CHECK = {
     "healthy_threshold": 1,
     "unhealthy_threshold": 2,
 }
-_API_HEADERS = (
-    "accept",
-    "anthropic-beta",
-    "anthropic-version",
-    "content-type",
-    "idempotency-key",
-    "openai-beta",
-    "user-agent",
-    "x-request-id",
-)
 _TRACE_HEADERS = ("traceparent", "tracestate")
 # For upstreams without prices. Other APIs may refuse `stream_options`, as Mistral and Databricks do.
 _TAKE_STREAM_OPTIONS = ("api.deepseek.com", "api.openai.com", "openrouter.ai")
@@ -179,7 +170,7 @@ def _rewrite(upstream: Upstream) -> Sourced:
     if renamed:
         rewrite["models"] = renamed
     params: dict[str, Plain] = {}
-    headers = [*_API_HEADERS] if upstream.is_fallback else [*_API_HEADERS, *_TRACE_HEADERS]
+    headers = [*API_HEADERS] if upstream.is_fallback else [*API_HEADERS, *_TRACE_HEADERS]
     for model, entry in upstream.entries.items():
         headers += entry.forward_headers
         if entry.set_params or entry.drop_params:

@@ -16,7 +16,7 @@ trustGridSites: false       # provider: admit every site that the GridNetwork's 
 trustedPeers: []            # provider: DNS names of other gateways to admit; set one of the two
 credentialSecrets: []       # Secrets that InferenceProviders name in auth.secretRef
 
-# A `usage` entry runs after routing instead. Without `persistence`, its `file` must be in /tmp, and ends with the pod.
+# `usage` and `upstream_rewrite` run after routing instead. Without `persistence`, the `file` of `usage` must be in /tmp, and ends with the pod.
 filters: []                 # run before routing, such as rate_limit or model_authorization
 routing:                    # edge, consumer: options of the grid_route filter
   spread: least_request

@@ -183,7 +183,7 @@ class ConditionalReplyFilter:
 
     def __init__(self, filter_: Filter, test: Callable[[int, Callable[[bytes], bytes | None]], bool]) -> None:
         self.traits = filter_.traits
-        for phase in ("on_head", "on_body", "on_recheck", "on_stream", "on_end"):
+        for phase in ("on_head", "on_body", "on_recheck", "on_stream", "on_end", "sent_headers"):
             if hasattr(filter_, phase):
                 setattr(self, phase, getattr(filter_, phase))
         on_reply = getattr(filter_, "on_reply", None)

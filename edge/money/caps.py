@@ -44,6 +44,7 @@ class Claim:
         reserved_usd: The most that it can cost.
         first_charge: What is booked as it leaves, and so stays if the gateway is killed then.
         arrived_at: When it applied, in Unix seconds.
+        must_fit: It leaves only if its whole reservation fits under each cap, as the gateway's probes do.
     """
 
     tariff: Tariff
@@ -52,6 +53,7 @@ class Claim:
     reserved_usd: float
     first_charge: Charge
     arrived_at: float
+    must_fit: bool = False
 
     @property
     def is_limited(self) -> bool:
@@ -208,7 +210,8 @@ def decide(
         for scope, caps in claim.caps.items():
             ahead = [each for each in held[scope] if each.since < claim.arrived_at]
             ahead_usd = sum(each.reserved_usd for each in ahead)
-            if any(each.since for each in ahead):  # it may pass one that waits only if that still fits
+            # It may pass a request that waits only if that one still fits afterwards.
+            if claim.must_fit or any(each.since for each in ahead):
                 ahead_usd += claim.reserved_usd
             if scope in awaited or ahead_usd >= spend.get(scope, Spend()).room(caps):
                 full.append(scope)
@@ -217,6 +220,9 @@ def decide(
             for reservation in claim.running(today, claim.first_charge.usd):
                 held[reservation.scope].append(reservation)
                 added.append(reservation)
+            continue
+        if claim.must_fit:  # it does not wait, so it holds back no client's request
+            verdicts[claim] = Admission.WAIT
             continue
         tenant = Payer("tenant", claim.usage_key.tenant)
         verdicts[claim] = Admission.WAIT

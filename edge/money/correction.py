@@ -120,11 +120,16 @@ def _needs_total(why: str) -> UsageFileError:
     return UsageFileError(f"nothing was changed, because {why}: give its total with --usd")
 
 
-def to_total(usd: float, upstream: str | None = None) -> Rule:
-    """Make one upstream's charges add up to *usd*. It needs no name if no other charged that day."""
+def to_total(usd: float, *upstreams: str | None) -> Rule:
+    """Make the charges of *upstreams* add up to *usd*. No name is needed if only one charged that day.
+
+    Several upstreams are on one bill if, for example, a vendor's account is declared at several sites.
+    """
 
     def fit_to_total(charges: Charges) -> Charges:
-        billed = _billed_by(upstream, charges)
+        billed: Charges = {}
+        for upstream in upstreams or (None,):
+            billed |= _billed_by(upstream, charges)
         fitted = billed | _fit(usd, billed)
         return {key: replace(charge, unpriced_requests=0) for key, charge in fitted.items()}
 
@@ -147,12 +152,15 @@ def _billed_by(upstream: str | None, charges: Charges) -> Charges:
     if upstream in by_name:
         return by_name[upstream]
     matches = [name for name in by_name if name.startswith(upstream or "")]
+    # `gateway-east` is a whole cluster name, although `gateway-east-vendor` begins with it too.
+    matches = [name for name in matches if name.partition(" ")[0] == upstream] or matches
     if len(matches) == 1:
         return by_name[matches[0]]
     why = "several upstreams charged" if matches else f"no upstream {upstream!r} charged"
     choices = [f"--upstream {name!r} ({_total(by_name[name]):.4f} USD)" for name in sorted(by_name)]
     raise UsageFileError(
-        f"nothing was changed, because {why} that day: say whose total this is, with {' or '.join(choices)}"
+        f"nothing was changed, because {why} that day: say whose total this is, with {' or '.join(choices)}. "
+        "If several are on one bill, such as one vendor at several sites, repeat --upstream for each"
     )
 
 

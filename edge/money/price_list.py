@@ -73,7 +73,7 @@ class PriceList:
 
     Attributes:
         typed: The operator's prices, under the names of `Price`. They win in every tier.
-        listing: The published prices; None if the input and output prices are both typed.
+        listing: The published prices; None if there are none, or if input and output prices are typed.
     """
 
     typed: dict[str, float]
@@ -85,6 +85,11 @@ class PriceList:
         """Whether any price is typed or published, even one of 0."""
         return self.listing is not None or bool(self.typed)
 
+    @property
+    def lacks_output_price(self) -> bool:
+        """Whether only input has a price, which is enough for an embedding model and for no other."""
+        return self.listing is None and bool(self.typed) and "output" not in self.typed
+
     def is_free(self, wall: float) -> bool:
         """Return whether every price is known to be 0 at the Unix time *wall*."""
         return self.is_known and not any(self.rates(0, wall).per_unit.values())
@@ -92,9 +97,10 @@ class PriceList:
     def cost(self, units: Units, tier: Tier, wall: float) -> Cost:
         """Return what *units* cost in *tier* at the Unix time *wall*."""
         rates = self.rates(int(units.get("input_tokens", 0)), wall, tier)
+        has_unpriced_output = self.lacks_output_price and bool(units.get("output_tokens"))
         if not any(rates.per_unit.values()):
-            return Cost(0.0, self.is_known)
-        is_complete = self._covers(units, tier, rates)
+            return Cost(0.0, self.is_known and not has_unpriced_output)
+        is_complete = self._covers(units, tier, rates) and not has_unpriced_output
         if self.listing is not None:
             # The package refuses to infer the overlap of two units, so each one that has a price is stated.
             counts = {unit: units.get(unit, 0) for unit in rates.per_unit if unit != "requests"}
@@ -236,7 +242,7 @@ def find_prices(
     if "input" in typed and "output" in typed:
         return PriceList(typed)
     listing = None if billing == "unknown" else find_listing(url, names)
-    if listing is None and (billing == "priced" or typed):
+    if listing is None and "input" not in typed and (billing == "priced" or typed):
         vendor = find_vendor(url)
         where = "" if vendor is None else f" at {vendor.id}"
         raise UnknownPrice(f"genai-prices has no price for {names[0]!r}{where}")

@@ -13,6 +13,8 @@ ANY_EXTERNAL: Final = ""
 """In place of a cluster or `billed_as`: a model's external candidates together."""
 UNPRICED: Final = "-"
 """In place of `billed_as`: an upstream without a tariff. No upstream's or account's cap counts it."""
+PROBES: Final = "(gateway probes)"
+"""In place of a tenant: the gateway's own health probes. No tenant's name has a space."""
 
 
 def upstream_name(cluster: str, model: str) -> str:

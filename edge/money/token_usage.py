@@ -56,6 +56,7 @@ class UsageReader(BodyObserver):
     unreported: the estimated output since the last report; None if the body's text could not be read.
     is_object: the body is a JSON object.
     has_begun: the body has more than whitespace and comment lines.
+    has_text: an event of the stream has had generated text. Known only with `bytes_per_token`.
     is_done: the stream's last event, `[DONE]`, has arrived. Clients often leave as soon as they have it.
     has_other_model: `tokens` includes those of a further model, such as Anthropic's advisor.
     error: what the body or an event says about its failure, despite the status; empty if none does.
@@ -78,6 +79,7 @@ class UsageReader(BodyObserver):
         self.is_running_total = False
         self.unreported: int | None = None
         self.has_begun = False
+        self.has_text = False
         self.is_done = False
         self.has_other_model = False
         self.error = b""
@@ -248,6 +250,7 @@ class UsageReader(BodyObserver):
     def _count_text(self, size: int) -> None:
         """An event with text has at least one token, however short it is."""
         if size:
+            self.has_text = True
             self._text_bytes += size
             self._text_events += 1
             if self.is_batch:

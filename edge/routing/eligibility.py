@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from edge.routing.affinity import lp
 from edge.routing.decision import Decision, Reason
-from grid.contract.overlay import FULL_PERCENT, Admission, Candidate
+from grid.contract.overlay import FULL_PERCENT, Admission, Candidate, Tier
 
 Candidates = tuple[Candidate, ...]
 Groups = tuple[Candidates, ...]
@@ -74,7 +74,9 @@ def _by_tier(candidates: Candidates, tiered: bool) -> dict[object, Candidates]:
     """Group by tier and model, in the order of each group's best rank."""
     groups: dict[object, list[Candidate]] = {}
     for each in candidates:
-        groups.setdefault((each.tier, each.name) if tiered else each.stable_id, []).append(each)
+        groups.setdefault((each.tier, each.name, is_paid_api(each)) if tiered else each.stable_id, []).append(
+            each
+        )
     return {key: tuple(group) for key, group in groups.items()}
 
 
@@ -126,6 +128,16 @@ def ramped(candidates: Candidates, draw: int) -> Candidates:
 
 def best_tier(candidates: Candidates) -> Candidates:
     """Keep the candidates with the top-ranked one's tier and, for a logical model, its model."""
+    if not candidates:
+        return ()
+    top = candidates[0]
     return tuple(
-        each for each in candidates if each.tier is candidates[0].tier and each.name == candidates[0].name
+        each
+        for each in candidates
+        if each.tier is top.tier and each.name == top.name and is_paid_api(each) == is_paid_api(top)
     )
+
+
+def is_paid_api(candidate: Candidate) -> bool:
+    """Return whether *candidate* is a third party's API. Its tier alone does not tell."""
+    return candidate.external is True and candidate.tier is Tier.UNKNOWN

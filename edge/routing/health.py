@@ -16,14 +16,14 @@ so unless the probe used to pass, they go on trying it. A request that is refuse
 
 A server that has claimed to be busy for a while, with nothing running there, is suspect as well.
 
-A server that is not serving is avoided for a while. Then a probe or one request tries it again. Times are
-monotonic seconds.
+A server that is not serving is avoided for a while. Then a probe or one request tries it again. A price
+changes these rules only where no probe is possible. Times are monotonic seconds.
 """
 
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
@@ -38,6 +38,8 @@ _ERRORS_IN_A_ROW: Final = 5
 _ABANDONED_IN_A_ROW: Final = 3
 _REFUSED_IN_A_ROW: Final = 3
 _MAX_ROUTES: Final = 64
+TO_A_PROBE: Final = " to a probe"
+"""Ends the cause of a failure that the gateway's own probe met."""
 
 
 class State(StrEnum):
@@ -76,7 +78,7 @@ class AttemptReport:
     can_probe: the gateway can test the server with a request of its own.
     retry_after_s: the wait that the server asked for; 0 if none.
     is_only_tenant: the gateway has seen no other tenant.
-    is_priced: the server is a first choice that bills, so leaving it does not begin the paying.
+    is_priced: this server already has a price, so a paid fallback is allowed even without a probe.
     is_external: the server is a third party's.
     path: the route.
     wording: that of a refusal that blames the request; empty if it cannot be about the server.
@@ -148,9 +150,10 @@ class ServerHealth:
         self._abandoned = 0
         self._run = RefusalRun()
         self._routes: dict[bytes, RouteRecord] = {}
-        # Unlike the state, these two last until it answers, however rarely clients ask.
-        self._has_failed = False
-        self._witnesses: set[str | None] = set()
+        # Unlike the state, these two last until it answers, however rarely clients ask. They hold the cause
+        # of its last confirmed failure, and the cause of the unconfirmed failure that each tenant met.
+        self._failure: str | None = None
+        self._witnesses: dict[str | None, str] = {}
 
     @property
     def is_troubled(self) -> bool:
@@ -175,7 +178,13 @@ class ServerHealth:
         """Whether a refusal only repeats what is known, so that its request was a trial."""
         if result is Result.REFUSED:
             return wording in self.refusals.values()
-        return self._has_failed or tenant in self._witnesses
+        return self._failure is not None or tenant in self._witnesses
+
+    def is_known_error(self, cause: str, tenant: str | None) -> bool:
+        """Return whether the server has already failed with this *cause*, and has not answered since."""
+        if self._failure is not None and self._failure.removesuffix(TO_A_PROBE) == cause:
+            return True
+        return self._witnesses.get(tenant) == cause
 
     def unconfirmed_failure(self, tenant: str | None, now: float) -> UnconfirmedFailure | None:
         failure = self.unconfirmed.get(tenant)
@@ -223,7 +232,8 @@ class ServerHealth:
             return
         if self.unconfirmed:
             self.drop_unconfirmed(sent_at)
-            self._witnesses.intersection_update(self.unconfirmed)
+            witnesses = self._witnesses.items()
+            self._witnesses = {tenant: cause for tenant, cause in witnesses if tenant in self.unconfirmed}
         if self.state is State.SERVING:
             return
         if self.state is not State.BUSY:
@@ -277,6 +287,17 @@ class ServerHealth:
             self._avoid(State.FAILING, failure, now, _AFTER_ERRORS_S)
             self._note_refusal(failure)
 
+    def probe_denied(self, evidence: AttemptReport | None, now: float) -> None:
+        """Fall back to the rules without a probe, because a spending cap has no room for one.
+
+        Args:
+            evidence: The last failure of a client's request.
+        """
+        was_suspect = self.suspicion is not None
+        self.suspicion = None
+        if was_suspect and evidence is not None:
+            self.observe(replace(evidence, can_probe=False), now)
+
     def drop_unconfirmed(self, until: float) -> None:
         """Forget the unconfirmed failures that arose up to the time *until*."""
         self.unconfirmed = {
@@ -323,7 +344,7 @@ class ServerHealth:
             return
         self.refusals.clear()
         self.refuses_probes = False
-        self._has_failed = False
+        self._failure = None
         self._witnesses.clear()
 
     def _end_suspicion(self) -> None:
@@ -423,10 +444,10 @@ class ServerHealth:
     def _suspect(self, report: AttemptReport, now: float, avoid_s: float) -> None:
         """Take a failure that the request itself may have caused."""
         if not report.can_probe:
-            self._witnesses.add(report.tenant)
+            self._witnesses[report.tenant] = report.cause
         is_final = (report.is_only_tenant or report.is_priced) and not report.can_probe
         is_everyone = is_final and report.tenant is None  # without keys, all clients are one tenant
-        is_confirmed = len(self._witnesses) > 1 or is_everyone or self._has_failed
+        is_confirmed = len(self._witnesses) > 1 or is_everyone or self._failure is not None
         if is_confirmed and not report.can_probe:
             self.unconfirmed.clear()
             self._avoid(State.FAILING, report, now, avoid_s)
@@ -439,7 +460,8 @@ class ServerHealth:
     def _avoid(self, state: State, report: AttemptReport, now: float, default_s: float) -> None:
         if not report.wording:  # this failure is the whole server's
             self.refusals.clear()
-        self._has_failed |= state is State.FAILING
+        if state is State.FAILING:
+            self._failure = report.cause
         self._asked_for_time = report.retry_after_s > 0
         self._avoid_s = report.retry_after_s or default_s
         self._failed_at = now

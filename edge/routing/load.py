@@ -133,16 +133,20 @@ class Load:
         """Tell other workers that the backend's queued tokens have changed."""
 
     def has_work_from_before(self, backend: Backend, moment: float) -> bool:
-        """Return whether a request that was sent before *moment* may still be open, in any worker."""
+        """Return whether a client may still wait for a request from before *moment*, in any worker."""
         if self.in_flight(backend) > backend.in_flight:
             return True
-        return bool(backend.open) and next(iter(backend.open)).sent_at <= moment
+        for attempt in backend.open:
+            if not attempt.is_abandoned:
+                return attempt.sent_at <= moment
+        return False
 
 
 class ActiveAttempt:
     """One attempt at a backend, counted from its creation until `end` or `back_off`.
 
     streams_for: the candidate's stable ID, once its stream has begun.
+    is_abandoned: its client has left, and it stays open only so that a paid answer's usage can be read.
     """
 
     __slots__ = (
@@ -152,6 +156,7 @@ class ActiveAttempt:
         "_load",
         "_model_count",
         "_prefill",
+        "is_abandoned",
         "sent_at",
         "streams_for",
     )
@@ -161,6 +166,7 @@ class ActiveAttempt:
         self._answered_at: float | None = None
         self._is_first = not backend.unanswered
         self.streams_for: str | None = None
+        self.is_abandoned = False
         self._prefill: Prefill | None = None
         self._model_count: Backend | None = None
         load.count(backend, 1)

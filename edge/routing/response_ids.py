@@ -49,7 +49,12 @@ class StoredResponse:
 
 def provider_tag(candidate: Candidate) -> bytes:
     """Identify a provider across its models, since a conversation may change the model."""
-    return sha256(lp(candidate.site.encode()) + lp(candidate.cluster.encode())).digest()[:_TAG_BYTES]
+    return cluster_tag(candidate.site, candidate.cluster_names[0])
+
+
+def cluster_tag(site: str, cluster: str) -> bytes:
+    """Return the tag that response IDs carry for the provider behind *cluster* at *site*."""
+    return sha256(lp(site.encode()) + lp(cluster.encode())).digest()[:_TAG_BYTES]
 
 
 class ResponseIdCodec:

@@ -26,7 +26,7 @@ from typing import Final
 
 from edge.routing.affinity import rendezvous, weighted_rendezvous
 from edge.routing.decision import Decision, Reason
-from edge.routing.eligibility import Choices, choices, ramped, resident, untried
+from edge.routing.eligibility import Choices, choices, is_paid_api, ramped, resident, untried
 from edge.routing.least_request import least_request
 from edge.routing.load_view import LoadView
 from edge.routing.snapshot import Route, Snapshot
@@ -58,7 +58,7 @@ class SelectionPolicy:
     """The gateway's own selection settings. `sites` restricts the serving sites unless it is None.
 
     spills_outside: load alone may send work to providers outside the grid.
-    holds_outside: a session stays with such a provider when others have recovered.
+    holds_outside: a session stays with such a provider, unless that is a paid API and an own server is open.
     """
 
     sites: frozenset[str] | None = None
@@ -129,11 +129,7 @@ def select(
     if not route.tiered:
         key = bound = None
     held = None if bound is None or asked.may_rebind else bound_decision(open_, bound)
-    if (
-        held is not None
-        and held.candidate is not None
-        and (policy.holds_outside or not held.candidate.external)
-    ):
+    if held is not None and held.candidate is not None and _keeps_session(held.candidate, open_, policy):
         is_full = asked.load is not None and asked.load.is_full(held.candidate)
         return Decision(None, Reason.FULL, 1) if is_full else held
     preferred = open_
@@ -149,6 +145,15 @@ def select(
     if preferred.first is None:
         return Decision(None, _refusal(route, asked, policy), len(route.candidates))
     return prefer(preferred, preferred.first, asked, policy.spread, key)
+
+
+def _keeps_session(bound: Candidate, open_: Choices, policy: SelectionPolicy) -> bool:
+    """Return whether a session stays on its candidate. It leaves a paid API for an open own server."""
+    if not bound.external:
+        return True
+    if not policy.holds_outside:
+        return False
+    return not (is_paid_api(bound) and open_.equals and not open_.equals[0].may_be_external)
 
 
 def has_own(route: Route, without: Collection[str], policy: SelectionPolicy) -> bool:

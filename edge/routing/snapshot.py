@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Container, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from edge.routing.decision import Reason
 from edge.routing.eligibility import Candidates, Choices, choices
@@ -89,13 +89,30 @@ def build_route(
 def _route(
     capability: Capability, offered: list[Candidate], clusters: Container[str], sites: Mapping[str, str]
 ) -> Route:
+    reachable = [_with_known_cluster(each, clusters, sites) for each in offered]
     configured = in_order(
         each
-        for each in offered
+        for each in reachable
         if each.cluster in clusters and sites.get(each.cluster, each.site) == each.site
     )
     tiered = all(candidate.tier is not None for candidate in offered)
     return build_route(*capability, configured, tiered=tiered, unconfigured=len(offered) - len(configured))
+
+
+def _with_known_cluster(
+    candidate: Candidate, clusters: Container[str], sites: Mapping[str, str]
+) -> Candidate:
+    """Send a paid API's requests through its former cluster, if this gateway's file only defines that one.
+
+    The file may list its clusters by hand, or override the address that the topology gives the site.
+    """
+    former = candidate.former_cluster
+    if not former or former not in clusters:
+        return candidate
+    is_overridden = candidate.cluster in sites and former not in sites
+    if candidate.cluster in clusters and not is_overridden:
+        return candidate
+    return replace(candidate, cluster=former, listed_cluster=candidate.cluster)
 
 
 def _sort_key(candidate: Candidate) -> tuple[int, int, str]:

@@ -29,7 +29,7 @@ from edge.wire.upstream import UpstreamConnection, UpstreamRequest
 
 _SAFE: Final = frozenset((b"GET", b"HEAD", b"OPTIONS"))
 
-_EXCERPT_BYTES: Final = 4096
+EXCERPT_BYTES: Final = 4096
 
 _MAX_ATTEMPTS: Final = 16
 """The limit across all clusters, so that a route with many candidates cannot cause a retry storm.
@@ -226,10 +226,10 @@ class Forwarder(UpstreamRequest):
         if not is_too_late and not handler.holds(reply):
             return False
         body = reader.collect()
-        is_enough = len(body) >= _EXCERPT_BYTES or (_is_good_stream(reply) and has_whole_event(body))
+        is_enough = len(body) >= EXCERPT_BYTES or (_is_good_stream(reply) and has_whole_event(body))
         if not (reader.complete or reader.faulty or is_enough):
             return True
-        handler.excerpt = body[:_EXCERPT_BYTES]
+        handler.excerpt = body[:EXCERPT_BYTES]
         if not handler.takes_back(reply):
             if is_too_late:
                 self._end_refused(reader)

@@ -20,11 +20,15 @@ OnOutcome = Callable[[int | Cause, bytes], None]
 
 
 class OwnRequest(UpstreamRequest):
-    """One attempt, which ends with one call of *on_outcome* unless it is cancelled."""
+    """One attempt, which ends with one call of *on_outcome* unless it is cancelled.
+
+    is_sent: the request has been written to a connection, so the server may have worked on it.
+    """
 
     def __init__(
         self, connector: Connector, cluster: Cluster, request: Request, on_outcome: OnOutcome
     ) -> None:
+        self.is_sent = False
         self._connector = connector
         self._cluster = cluster
         self._request = request
@@ -62,6 +66,7 @@ class OwnRequest(UpstreamRequest):
         request = self._request
         self._dial = None
         self._upstream = upstream
+        self.is_sent = True
         upstream.send(self, request.method, request_head(request, self._cluster.host_line), request.body)
         upstream.expire_in(self._cluster.timeouts.first_byte_s)
 

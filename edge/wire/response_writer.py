@@ -117,7 +117,8 @@ class ResponseWriter:
         observer = self.handler.observer
         if observer is not None:
             observer.observe(body, is_framed=False)
-        event = as_error_event(reply.status, body)
+        is_kept_event = reply.local and is_event_stream(reply.get(b"content-type"))
+        event = body if is_kept_event else as_error_event(reply.status, body)
         self._downstream.write(chunk(event) + LAST_CHUNK if self._chunked else event)
         self._finish(_COMPLETE)
 

@@ -23,6 +23,7 @@ from edge.admin.readiness import overlay_files
 from edge.overlay_reload import OverlayFile, count_reload, watch_overlays
 from edge.routing.overlay_store import ReloadOutcome
 from edge.server.config_reload import ConfigReloader, WorkersDisagree
+from edge.server.key_report import report_key_access
 from edge.server.lifecycle import connection_counts, reload_certificates, warn_of_restart
 from edge.server.runtime_config import ProcessContext, RuntimeConfig
 from edge.server.usage_saver import restore_usage
@@ -102,8 +103,10 @@ class Supervisor:
                     partial(count_reload, self.process.metrics),
                     self._offer_overlay,
                 )
+                key_report = report_key_access(Path(self.config.loaded.document.file), lambda: self.config)
                 tasks = [
-                    group.create_task(job) for job in (reloader.run(), overlays, self.pool.run_heartbeat())
+                    group.create_task(job)
+                    for job in (reloader.run(), overlays, key_report, self.pool.run_heartbeat())
                 ]
                 await asyncio.wait(workers)
                 for task in tasks:

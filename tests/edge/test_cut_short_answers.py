@@ -200,6 +200,11 @@ async def test_an_own_server_stays_free_and_counted_as_another_models_fallback(t
 @pytest.mark.parametrize(("is_external", "tokens"), [(True, 500), (False, 3)])
 @in_virtual_time
 async def test_a_quotas_prices_book_a_third_partys_stream_by_its_time(tmp_path, is_external, tokens):
+    async def answer(_, wire):
+        await wire.send(STREAM_HEAD)
+        await asyncio.sleep(2)
+        await wire.send(text(3))
+
     candidate = {"name": "llama", "site": "here", "cluster": "api", "external": is_external}
     filters = [
         {"filter": "api_key_auth", "file": "keys.json"},
@@ -208,7 +213,7 @@ async def test_a_quotas_prices_book_a_third_partys_stream_by_its_time(tmp_path, 
         {"filter": "grid_route", "local_site": "here", "candidates": [candidate]},
         {"filter": "load_balancer"},
     ]
-    async with backend(STREAM_HEAD + text(3)) as api, Office(tmp_path) as office:
+    async with backend(answer) as api, Office(tmp_path) as office:
         config = {
             "listeners": [{"name": "main", "address": "127.0.0.1:0", "filter_chains": ["main"]}],
             "filter_chains": [{"name": "main", "filters": filters}],
@@ -216,7 +221,7 @@ async def test_a_quotas_prices_book_a_third_partys_stream_by_its_time(tmp_path, 
         }
         gateway = await office.enter_async_context(edge(tmp_path, json.dumps(config), now=now))
         office.port = gateway.port()
-        await hang_up_after(2, office, stream=True)
+        await hang_up_after(3, office, stream=True)
         (row,) = gateway.process.metrics.usage.report()
     assert row["output_tokens"] == pytest.approx(tokens, rel=0.03)
 
@@ -245,7 +250,7 @@ FINISH = chunk({"choices": [{"delta": {}, "finish_reason": "stop"}]})
     [
         pytest.param(text(40) + FINISH + DONE + b"0\r\n\r\n", 4, 40, id="ends normally"),
         pytest.param(text(40) + FINISH + DONE, 4, 40, id="is left at DONE"),
-        pytest.param(text(40) + FINISH, 4, 1000, id="is left just before its report"),
+        pytest.param(text(40) + FINISH, 4, 750, id="is left just before its report"),
         pytest.param(OPENING, 60, 0, id="stalls after its opening"),
     ],
 )

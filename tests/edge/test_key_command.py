@@ -1,9 +1,11 @@
 """`praxis-edge key` edits a key file without losing or revealing a key, and `--expand` prints what loads."""
 
+import asyncio
 import hashlib
 import json
 import os
 import stat
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -12,7 +14,8 @@ import pytest
 from edge.filters.api_key_auth.options import MAX_FILE_BYTES
 from edge.keys.key_store import KeysUnchanged, create_key, expiry_time
 from edge.main import main
-from tests.edge.kit.in_process_gateway import write
+from edge.server import key_report
+from tests.edge.kit.in_process_gateway import built, write
 
 SHORT = "keys_file: keys.json\nmodels:\n  - name: m\n    servers: [{url: 'http://127.0.0.1:1', api_key_env: LATER}]\n"
 
@@ -189,3 +192,20 @@ def test_a_model_that_the_configuration_lacks_gets_a_warning(run):
     assert "warning" not in run("key", "create", "bob", "--models", "m")[2]
     Path("praxis.yaml").unlink()
     assert "warning" not in run("key", "create", "eve", "--models", "x", "--keys-file", "keys.json")[2]
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="the gateway answers at an abstract socket")
+@pytest.mark.parametrize("is_readable", [True, False])
+async def test_revoke_fails_if_the_gateway_cannot_read_the_key_file(run, tmp_path, monkeypatch, is_readable):
+    create_key(tmp_path / "keys.json", "alice")
+    config = built(tmp_path / "praxis.yaml", {"LATER": "key"})
+    if not is_readable:  # permissions stop no test that runs as root, so the gateway's check is refused here
+        monkeypatch.setattr(key_report, "_can_open", lambda _: False)
+    async with asyncio.TaskGroup() as group:
+        gateway = group.create_task(key_report.report_key_access(tmp_path / "praxis.yaml", lambda: config))
+        await asyncio.sleep(0)
+        code, _, told = await asyncio.to_thread(run, "key", "revoke", "alice")
+        gateway.cancel()
+    assert (code, "cannot read" in told) == (0 if is_readable else 1, not is_readable)
+    assert stored() == []

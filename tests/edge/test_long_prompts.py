@@ -41,7 +41,7 @@ def test_which_errors_are_about_the_context(message, is_too_long):
         pytest.param(ON, False, False, 200, 6, id="a 400"),
         pytest.param(ON, True, False, 200, 6, id="an error event"),
         pytest.param(ON, False, True, 200, 0, id="a larger server comes first"),
-        pytest.param(ON | {"usd_per_day": 0}, False, False, 429, 0, id="no budget"),
+        pytest.param(ON | {"usd_per_day": 0}, False, False, 400, 0, id="no budget"),
     ],
 )
 @EACH_PACE
@@ -64,3 +64,21 @@ async def test_only_the_long_prompts_move(
         assert (await office.ask("short")).status == 200
     assert prompts(paid) == ["long"] * paid_for
     assert "server state" not in caplog.messages
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("stream", [False, True], ids=["a 400", "an error event"])
+@pytest.mark.parametrize("trouble", ["capped", "stopped", "loading", "wrong key"])
+@in_virtual_time
+async def test_the_client_gets_the_first_error_if_the_fallback_takes_nothing(tmp_path, trouble, stream):
+    refused = STREAM_HEAD + chunk(error(400, LLAMA_CPP)) + STREAM_END if stream else refusal(400, LLAMA_CPP)
+    async with backend(lambda _, wire: wire.send(refused)) as small, Office(tmp_path) as office:
+        office.model["servers"] = [f"http://127.0.0.1:{small.port}"]
+        cap = 0 if trouble == "capped" else 10
+        paid = await office.add_fallback(spending={"input_price": 1, "output_price": 1, "usd_per_day": cap})
+        await office.start(**ON)
+        if trouble != "capped":
+            await paid.fall_ill(trouble)
+        for _ in range(3):
+            reply = await office.ask("long", stream=stream)
+            assert (reply.status, LLAMA_CPP.encode() in reply.body) == (200 if stream else 400, True)

@@ -43,7 +43,7 @@ VAGUE = refusal(400, "Invalid request.")
 BLAMES_SEED = response(400, body=b'{"error": {"message": "Not a number.", "param": "seed"}}')
 BAD = {"seed": "bad"}
 UNNAMED_ROWS = {
-    "it was the field": (VAGUE, b"stream_options", [{}, {}], [200, 200], [True, False, False]),
+    "it was the field": (VAGUE, b"stream_options", [{}, {}], [200, 200], [True, False, True, False]),
     "it was not": (VAGUE, b"bad", [BAD, {"seed": 1}], [400, 200], [True, False, True]),
     "the API has accepted it": (VAGUE, b"bad", [{}, BAD], [200, 400], [True, True]),
     "it blames another": (BLAMES_SEED, b"bad", [BAD], [400], [True]),

@@ -6,8 +6,10 @@ from collections import Counter
 import pytest
 
 from edge.keys.key_store import create_key
+from edge.wire.errors import error_body
 from tests.edge.kit.model_servers import refusal
 from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts
+from tests.edge.kit.two_hops import response
 from tests.kit.backends import OK, backend
 
 pytestmark = pytest.mark.slow
@@ -18,6 +20,7 @@ SPEECH = b"/v1/audio/speech"
 EMBEDDINGS = b"/v1/embeddings"
 UNLOADED = refusal(400, "model is not loaded")
 PRICED = {"spending": {"input_price": 1, "output_price": 1}}
+UNPROBED = PRICED | {"drop_params": ["max_tokens"]}  # a paid probe is never sent without its limit
 PACES = pytest.mark.parametrize("pause_s", [0.5, pytest.param(60, marks=pytest.mark.long)])
 
 
@@ -57,7 +60,7 @@ async def test_rare_requests_reach_the_fallback_until_the_repair(
     assert statuses[6:] == [200] * 3
     assert "repaired" not in prompts(paid)
     agents = {request.fields.get(b"user-agent") for request in server.received}
-    assert (b"praxis-edge-probe" in agents) == (not settings)
+    assert b"praxis-edge-probe" in agents
 
 
 @PACES
@@ -131,7 +134,7 @@ async def test_a_route_without_probes_leaves_if_it_worked_and_refuses_two_tenant
 async def test_a_paid_apis_unknown_words_need_two_tenants(tmp_path, pause_s, tenants, paid_for):
     async with Office(tmp_path, pause_s) as office:
         keys = [office.key, create_key(tmp_path / "keys.json", "bob")]
-        await add(office, refusal(400, "Konto gesperrt."), **PRICED)
+        await add(office, refusal(400, "Konto gesperrt."), **UNPROBED)
         paid = await office.add_fallback()
         await office.start()
         for count in range(8):
@@ -147,3 +150,31 @@ async def test_without_another_server_the_client_gets_the_refusal(tmp_path, paus
             await add(office, refusal(402, "Insufficient credits."), **PRICED)
         await office.start()
         assert [(await office.ask()).status for _ in range(5)] == [402] * 5
+
+
+LOST = response(502, body=error_body(502, "upstream_reset"))
+
+
+@pytest.mark.parametrize(
+    ("first", "then", "status"),
+    [
+        pytest.param(refusal(500, "Broken."), refusal(500, "Still broken."), 200, id="500 again"),
+        pytest.param(refusal(502, "Bad gateway."), refusal(502, "Bad gateway."), 200, id="502 again"),
+        pytest.param(refusal(500, "Broken."), refusal(502, "Bad gateway."), 502, id="another status"),
+        pytest.param(refusal(504, "Too slow."), refusal(504, "Too slow."), 504, id="504 again"),
+        pytest.param(refusal(502, "Bad gateway."), LOST, 502, id="a reset behind another gateway"),
+    ],
+)
+@in_virtual_time
+async def test_a_trial_moves_on_only_after_the_same_server_error(tmp_path, first, then, status):
+    async with Office(tmp_path) as office:
+        server = await add(office, first, **UNPROBED)
+        paid = await office.add_fallback()
+        await office.start()
+        for _ in range(5):
+            await office.ask()
+        server.answer = lambda _, wire: wire.send(then)
+        await asyncio.sleep(90)
+        assert (await office.ask("trial")).status == status
+    assert b"trial" in server.received[-1].body
+    assert ("trial" in prompts(paid)) == (status == 200)

@@ -78,9 +78,12 @@ filter_chains:
       {{- if $edge }}
       {{- $usage = dict "filter" "usage" "request_usage" (list "*") "request_external_usage" false }}
       {{- end }}
+      {{- $rewrites := list }}
       {{- range .Values.filters }}
       {{- if eq (toString .filter) "usage" }}
       {{- range $option, $value := . }}{{ $_ := set $usage $option $value }}{{ end }}
+      {{- else if eq (toString .filter) "upstream_rewrite" }}
+      {{- $rewrites = append $rewrites . }}
       {{- else }}
       - {{ toJson . }}
       {{- end }}
@@ -113,6 +116,9 @@ filter_chains:
       {{- with $usage }}
       {{- if ($.Values.persistence).enabled }}{{ $_ := merge . (dict "file" "/var/lib/praxis/usage.db") }}{{ end }}
       {{- if and $edge ($.Values.persistence).enabled (not (hasKey . "spend_path")) }}{{ $_ := set . "spend_path" "/v1/spend" }}{{ end }}
+      - {{ toJson . }}
+      {{- end }}
+      {{- range $rewrites }}
       - {{ toJson . }}
       {{- end }}
       - filter: credential_inject

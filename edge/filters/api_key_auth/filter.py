@@ -65,6 +65,7 @@ class ApiKeyAuth(_FilterMetadata):
     failures: TokenBuckets
     limits: dict[bytes, tuple[float, frozenset[str] | None]]
     wall: Callable[[], float]
+    file: str | None = None
     known: dict[bytes, tuple[str, bytes, bytes]] = field(default_factory=dict)
 
     @classmethod
@@ -89,6 +90,7 @@ class ApiKeyAuth(_FilterMetadata):
             failures=token_buckets(context, context.filter_id, limit.rate, limit.burst, _MAX_ADDRESSES),
             limits=_limits(keys),
             wall=context.wall,
+            file=options.file,
         )
 
     def revoke(self, digests: Iterable[bytes]) -> None:

@@ -18,6 +18,7 @@ from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.failure_policy import BY_CAUSE, final_result, has_begun_well
 from edge.routing.health import Result
 from edge.wire.faults import Cause
+from grid.contract.names import is_api_cluster, site_cluster
 from grid.telemetry.metrics import Counter
 
 log = logging.getLogger("edge.circuit_breaker")
@@ -87,13 +88,16 @@ class CircuitBreaker(_FilterMetadata):
             if cluster.name != "*" and not context.may_have_cluster(cluster.name):
                 raise FilterConfigError(f"no cluster {cluster.name!r}", "clusters", index, "name")
         listed = {cluster.name: cluster.settings for cluster in options.clusters}
-        rules = {
-            name: CircuitRule(
-                name, settings, context.state.get_or_create(f"{context.filter_id}/{name}", Circuit, Circuit)
-            )
-            for name in context.clusters
-            if (settings := listed.get(name, listed.get("*")))
-        }
+        sites = context.topology.sites() if context.topology else {}
+        rules = {}
+        for name in context.clusters:
+            settings = listed.get(name)
+            if settings is None and name in sites and is_api_cluster(name, sites[name]):
+                settings = listed.get(site_cluster(sites[name]))  # the API shared that cluster up to 0.9.0
+            settings = settings or listed.get("*")
+            if settings is not None:
+                circuit = context.state.get_or_create(f"{context.filter_id}/{name}", Circuit, Circuit)
+                rules[name] = CircuitRule(name, settings, circuit)
         return cls(rules, context.now, context.metrics.circuit_changes)
 
     def on_body(self, exchange: Exchange) -> Response | None:

@@ -75,6 +75,19 @@ class CredentialInject(_FilterMetadata):
             frozenset(topology.upstreams if topology else ()),
         )
 
+    def sent_headers(self, exchange: Exchange) -> list[bytes]:
+        """Return the header of the credential that lists the chosen cluster, if one does."""
+        reference = self._listed_for(exchange)
+        return [] if reference is None else [self.fields[reference][0]]
+
+    def _listed_for(self, exchange: Exchange) -> str | None:
+        if not self.listed:
+            return None
+        for name in exchange.cluster_names:
+            if name in self.listed:
+                return self.listed[name]
+        return None
+
     def on_body(self, exchange: Exchange) -> Response | None:
         fields, cluster = exchange.request.fields, exchange.cluster or ""
         fields.pop(_AUTHORIZATION, None)
@@ -83,7 +96,7 @@ class CredentialInject(_FilterMetadata):
             if pair is None:
                 exchange.skip_candidate(Cause.NO_ENDPOINT)
         else:
-            own = self.listed.get(cluster)
+            own = self._listed_for(exchange)
             reference = exchange.credential or own or (None if cluster in self.generated else self.default)
             if reference is None:
                 return None

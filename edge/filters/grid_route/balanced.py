@@ -188,6 +188,7 @@ class BalancedFailover(RequestFailover):
         routing, exchange, scheduler = self._routing, self._exchange, self._balancing.scheduler
         self._target = exchange.cluster = exchange.candidate = exchange.upstream = None
         exchange.is_external = exchange.is_unjudged = False
+        exchange.route = None
         flow = FlowKey(exchange.tenant or "", self._model, self._update_candidate_set(now))
         if self._queued_s >= 0:
             scheduler.queue.put(flow, self)

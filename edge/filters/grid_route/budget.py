@@ -49,7 +49,7 @@ def _is_free(exchange: Exchange, candidate: Candidate) -> bool:
     for step in chain.steps if isinstance(chain, Chain) else ():
         is_free_at = getattr(step.filter, "is_free_at", None)  # filters do not import each other
         if is_free_at is not None and (step.applies is None or step.applies(exchange)):
-            by_tariff: bool | None = is_free_at(candidate.cluster, candidate.name, candidate.external is True)
+            by_tariff: bool | None = is_free_at(candidate)
             if by_tariff is not None:
                 return by_tariff
     meter = exchange.usage

@@ -6,34 +6,25 @@ import json
 from typing import Final
 
 from edge.chain import Exchange, Reply, Response, refuse
-from edge.exchange import REFUSAL_STATUSES
+from edge.exchange import ERROR_STATUSES
 from edge.filters.failure_policy import BY_CAUSE
 from edge.filters.grid_route.budget import over_budget, within_budget
 from edge.filters.grid_route.in_force import move_to_current_config
 from edge.filters.grid_route.state import RoutingState
-from edge.filters.grid_route.targets import (
-    CANDIDATE,
-    CLIENT_DETAILS,
-    GRID,
-    REQUEST_ID,
-    REVISION,
-    ModelTargets,
-    RouteTarget,
-)
+from edge.filters.grid_route.targets import CLIENT_DETAILS, ModelTargets, RouteTarget
+from edge.filters.grid_route.unserved import as_response, is_too_long, is_unserved
+from edge.filters.hop_headers import KEEP, NAME_BACKEND, ROUTING_PREFIX, keep_list
 from edge.filters.model_field import replace_model
-from edge.money.token_usage import read_answer
 from edge.routing.attempts import AttemptBudget
 from edge.routing.avoidance import dead_ends
 from edge.routing.bindings import BindingOutcome
 from edge.routing.decision import Reason
-from edge.routing.error_text import says_prompt_is_too_long
 from edge.routing.health import Result
 from edge.routing.placement import Session
 from edge.routing.select import RouteQuery, select
 from edge.routing.snapshot import Snapshot
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.pool import Cluster
-from edge.wire.sse import first_event
 from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 from grid.contract.overlay import Candidate
 
@@ -195,19 +186,32 @@ class RequestFailover:
         return self._routing.clusters.get(self._target.cluster)
 
     def _take_back(self, exchange: Exchange, reply: Reply) -> bool:
-        """Return whether the request goes to another candidate, in place of getting this refusal."""
+        """Return whether this response is dropped, for another candidate's or for an earlier refusal."""
         outliers = self._routing.outliers
-        if exchange.cluster in self._routing.retried_clusters and outliers.did_no_work(exchange, reply):
+        if self._retries_when_busy() and outliers.did_no_work(exchange, reply):
             return True
         if exchange.mcp is not None or exchange.says_unsent(reply):
             return False
-        if self._moves_long_prompts() and _is_too_long(exchange, reply):
+        may_move = is_unserved(exchange, reply)
+        if self._moves_long_prompts() and is_too_long(exchange, reply):
             self._session = None  # its shorter prompts stay where they are
             self._moves_on = self._has_alternative()
-        elif reply.status in REFUSAL_STATUSES and outliers.was_trial(exchange, reply):
+            if self._moves_on and exchange.first_refusal is None:
+                exchange.first_refusal = as_response(exchange, reply)
+        elif may_move and self._was_trial(exchange, reply):
             self._circuit_open += (self.candidate.stable_id,)
             self._moves_on = self._has_alternative()
+        if not self._moves_on and may_move and exchange.first_refusal is not None:
+            self._attempts = AttemptBudget(max_attempts=0)  # the client gets the first server's error
+            return True
         return self._moves_on
+
+    def _was_trial(self, exchange: Exchange, reply: Reply) -> bool:
+        """Judge an error response, and return whether it only repeats the server's known failure."""
+        outliers = self._routing.outliers
+        if reply.status in ERROR_STATUSES:
+            return outliers.repeats_error(exchange, reply)
+        return outliers.was_trial(exchange, reply)
 
     def _moves_long_prompts(self) -> bool:
         return (
@@ -332,6 +336,7 @@ class RequestFailover:
         self._target = target
         exchange.cluster = target.cluster
         exchange.candidate = target.stable_id
+        exchange.route = target.candidate
         exchange.trusts_unsent = target.trusts_unsent
         exchange.listed_at = routing.overlays.listed_at.get(target.cluster, 0.0)
         exchange.credential = target.credential
@@ -342,21 +347,29 @@ class RequestFailover:
         exchange.probe_path = exchange.request.path
         exchange.is_external = target.candidate.external is True
         exchange.take_back = None if self._is_pinned else self._take_back
-        exchange.holds_streams = target.cluster in routing.retried_clusters or self._moves_long_prompts()
-        exchange.request.fields.pop(b"origin", None)  # Ollama and Anthropic refuse requests from web pages
-        if exchange.is_external and not target.is_hop:
-            for name in CLIENT_DETAILS:
-                exchange.request.fields.pop(name, None)
-        if target.is_hop:
-            target.address_hop(exchange.request.fields, routing.new_id())
-        elif self._is_retry:  # the previous target may have been a provider gateway
-            fields = exchange.request.fields
-            for name in (CANDIDATE, GRID, REQUEST_ID, REVISION):
-                fields.pop(name, None)
+        exchange.holds_streams = self._retries_when_busy() or self._moves_long_prompts()
+        self._set_headers(target)
         self._is_retry = True
 
+    def _set_headers(self, target: RouteTarget) -> None:
+        """Address a provider gateway, or remove the headers that a directly called server must not get."""
+        routing, exchange = self._routing, self._exchange
+        fields = exchange.request.fields
+        fields.pop(b"origin", None)  # Ollama and Anthropic refuse requests from web pages
+        if self._is_retry:  # the previous target may have been a provider gateway
+            for name in [name for name in fields if name.startswith(ROUTING_PREFIX)]:
+                del fields[name]
+        if target.is_hop:
+            target.address_hop(fields, routing.new_id())
+            if exchange.is_external and routing.filters_api_headers and exchange.mcp is None:
+                fields[KEEP] = keep_list(exchange)
+            if routing.names_routes:
+                fields[NAME_BACKEND] = b"1"
+        elif exchange.is_external:
+            for name in CLIENT_DETAILS:
+                fields.pop(name, None)
 
-def _is_too_long(exchange: Exchange, reply: Reply) -> bool:
-    """Some servers say so in the first event of a stream."""
-    error = exchange.excerpt if reply.status >= 300 else read_answer(first_event(exchange.excerpt)).error
-    return says_prompt_is_too_long(error, exchange.request.body)
+    def _retries_when_busy(self) -> bool:
+        """Return whether the current candidate's refusals for load may go to another."""
+        retried = self._routing.retried_clusters
+        return bool(retried) and not retried.isdisjoint(self._exchange.cluster_names)

@@ -28,6 +28,7 @@ from edge.filters.grid_route.options import AffinityOptions, Options, StoredResp
 from edge.filters.grid_route.outlier_detector import OutlierDetector, ProbeMemory
 from edge.filters.grid_route.queue_scheduler import QueueScheduler
 from edge.filters.grid_route.refusals import refusal
+from edge.filters.grid_route.route_headers import name_route
 from edge.filters.grid_route.shared_bindings import BindingBacklog, SharedBindings
 from edge.filters.grid_route.sources import overlay_file, read_secrets, server_ceilings, static_snapshot
 from edge.filters.grid_route.state import Balancing, RoutingState
@@ -221,6 +222,8 @@ class GridRoute(_FilterMetadata):
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
         """Judge the server. If no provider was reached, ask the client to retry."""
         self.routing.outliers.on_reply(exchange, reply)
+        if self.options.route_headers:
+            name_route(exchange, reply)
         if reply.status in (429, 503) and not reply.local:
             discourage_long_retry(reply, self.routing.wall())
         if exchange.unsent and reply.local and exchange.spending_stop is None:
@@ -302,7 +305,7 @@ def _build_state(
     """Build the routing state, keeping bindings and health across reloads. Raises FilterConfigError."""
     affinity = options.enabled_affinity
     sites = None if options.sites is None else frozenset(options.sites)
-    # Grid can drain an API to bring its sessions back. Nothing does that for static candidates.
+    # Grid can drain a provider to move its sessions. Nothing does that for static candidates.
     holds_outside = options.overlay_file is not None
     policy = SelectionPolicy(sites, Spread(options.spread), options.spill_to_external, holds_outside)
     limits = affinity.limits if affinity else BindingLimits()
@@ -337,6 +340,8 @@ def _build_state(
         options.model_header.lower().encode(),
         frozenset(options.retry_when_busy),
         options.fallback_when_too_long,
+        filters_api_headers=context.topology is not None,
+        names_routes=options.route_headers,
         overlays=overlays,
     )
 

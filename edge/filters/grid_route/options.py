@@ -243,6 +243,7 @@ class Options(StrictModel):
     spread: how requests without a session are distributed among equal candidates.
     fallback_when_too_long: a prompt that does not fit in a server's context goes on to the next candidate,
         including an `external` one.
+    route_headers: name the site and the server that answered, in `x-praxis-site` and `x-praxis-server`.
     spill_to_external: let load alone send requests to providers outside the grid.
     prefix_affinity: prefer the provider that has the opening of a request's prompt in its cache.
     prefix_min_bytes: route a request with a smaller body by load alone.
@@ -277,6 +278,7 @@ class Options(StrictModel):
     sites: list[Text] | None = None
     spread: Literal["deterministic", "round_robin", "rendezvous", "least_request"] = "deterministic"
     fallback_when_too_long: bool = False
+    route_headers: bool = False
     spill_to_external: bool = False
     prefix_affinity: bool = False
     prefix_min_bytes: Annotated[int, Field(ge=0)] = 0

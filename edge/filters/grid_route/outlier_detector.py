@@ -9,6 +9,7 @@ from edge.chain import Chain, Exchange, Reply
 from edge.filters.failure_policy import BY_CAUSE, final_result, has_begun_well, parse_retry_after
 from edge.filters.grid_route.probe_request import ProbeTarget, api_of
 from edge.filters.grid_route.prober import Prober
+from edge.filters.metering.meter import TokenMeter
 from edge.money.token_usage import read_answer
 from edge.routing.avoidance import is_own
 from edge.routing.error_text import (
@@ -153,6 +154,8 @@ class OutlierDetector:
     def on_left(self, exchange: Exchange) -> None:
         """Judge a hang-up at once, although the gateway goes on waiting for the answer's usage."""
         if exchange.status is None:
+            if exchange.active_attempt is not None:
+                exchange.active_attempt.is_abandoned = True
             self._record(exchange, Result.ABANDONED, "no answer")
 
     def on_end(self, exchange: Exchange) -> None:
@@ -188,6 +191,13 @@ class OutlierDetector:
         self._record_refusal(exchange, reply, result)
         return is_known
 
+    def repeats_error(self, exchange: Exchange, reply: Reply) -> bool:
+        """Judge a 500 or 502, and return whether its server was already known to fail with that status."""
+        server = self.registry.server(exchange.candidate or "", exchange.cluster or "", exchange.model or "")
+        is_known = server.is_known_error(f"status {reply.status}", exchange.tenant)
+        self._record_refusal(exchange, reply, self._result_of(exchange, reply))
+        return is_known
+
     def _result_of(self, exchange: Exchange, reply: Reply) -> Result:
         text, body = exchange.excerpt, exchange.request.body
         if reply.status < 300:
@@ -196,7 +206,9 @@ class OutlierDetector:
         if reply.status == 404 and exchange.mcp is not None:  # it is about a session
             return Result.REFUSED
         # Where no probe can go, only the server's words can show that it is at fault.
-        has_no_probe = not api_of(exchange.probe_path) or _is_priced(exchange) or exchange.is_external
+        has_no_probe = not api_of(exchange.probe_path) or exchange.is_external
+        if _is_priced(exchange) and (self._was_denied(exchange) or not self._may_probe(exchange)):
+            has_no_probe = True
         is_believed = has_no_probe and runs_model(exchange.request, exchange.model)
         if reply.status == 400 and is_believed and says_model_is_gone(text, body):
             return Result.ERROR
@@ -230,6 +242,8 @@ class OutlierDetector:
             self.registry.publish(key, server)
         if is_complete:
             self._memory.outcomes.note_answer(key, self._wall())
+            if key in self._memory.probers:
+                self._memory.probers[key].was_denied = False
 
     def _record(
         self,
@@ -251,13 +265,17 @@ class OutlierDetector:
             key, model, path = cluster, "", b""
         self.registry.note_tenant(exchange.tenant)
         server = self.registry.server(key, cluster, model)
+        is_left_to_clients = server.refuses_probes and result is not Result.REFUSED
+        # Clients that leave show nothing without a probe, so they ask for one again after a denial.
+        if self._was_denied(exchange) and result is not Result.ABANDONED:
+            is_left_to_clients = True
         report = AttemptReport(
             result,
             cause,
             exchange.sent_at,
             exchange.tenant,
             has_other_requests=result is Result.UNAVAILABLE and self._has_other_requests(exchange),
-            can_probe=bool(path) and (result is Result.REFUSED or not server.refuses_probes),
+            can_probe=bool(path) and not is_left_to_clients,
             retry_after_s=retry_after_s,
             is_only_tenant=len(self.registry.tenants) == 1,
             may_be_working=self._may_be_working(exchange, result),
@@ -279,7 +297,7 @@ class OutlierDetector:
         self.registry.publish(key, server)
         chain = exchange.configuration
         if path and isinstance(chain, Chain):
-            self._probe(key, ProbeTarget(chain, key, cluster, model, path))
+            self._probe(key, ProbeTarget(chain, key, cluster, model, path), report)
 
     def _note_no_answer(self, stable_id: str, result: Result, cause: str, *, is_doubted: bool) -> None:
         listed_at = self._overlays.listed_at.get(stable_id, 0.0)
@@ -314,10 +332,12 @@ class OutlierDetector:
         return path if api_of(path) else b""
 
     def _may_probe(self, exchange: Exchange) -> bool:
-        """Only a free server of our own is probed, and only if the request has an alternative to it."""
+        """Return whether the attempt's server is one of our own, and the request has an alternative to it."""
         snapshot = self._view.snapshot
-        if snapshot is None or exchange.mcp is not None or _is_priced(exchange):
+        if snapshot is None or exchange.mcp is not None:
             return False
+        if _is_priced(exchange) and isinstance(exchange.usage, TokenMeter) and exchange.usage.drops_limit:
+            return False  # nothing would bound the probe's cost
         route = snapshot.routes.get((INFERENCE_MODEL, exchange.model or ""))
         if route is None:
             return False
@@ -325,7 +345,12 @@ class OutlierDetector:
             return False
         return any(each.stable_id == exchange.candidate and is_own(each, route) for each in route.candidates)
 
-    def _probe(self, key: str, target: ProbeTarget) -> None:
+    def _was_denied(self, exchange: Exchange) -> bool:
+        """Return whether a spending cap had no room for the last probe of the attempt's server."""
+        prober = self._memory.probers.get(exchange.candidate or "")
+        return prober is not None and prober.was_denied
+
+    def _probe(self, key: str, target: ProbeTarget, evidence: AttemptReport) -> None:
         memory = self._memory
         prober = memory.probers.get(key)
         if prober is None:
@@ -333,6 +358,7 @@ class OutlierDetector:
             prober = Prober(target, self.registry, memory.streams.values(), self._outbound, self._now)
             memory.probers[key] = prober
         prober.target = target
+        prober.evidence = evidence
         prober.load = self.load
         prober.wake()
 

@@ -9,14 +9,14 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final, Protocol, runtime_checkable
 
-from edge.chain import Chain, Exchange, Request
+from edge.chain import Chain, Exchange, Request, Step
+from edge.config.params import OUTPUT_LIMITS
 from edge.filters.grid_route.targets import RouteTarget
 from edge.wire.handler import Peer
-from edge.wire.pool import Cluster
 from grid.contract.inference import INFERENCE_PATHS
+from grid.contract.overlay import Candidate
 
 NO_SUCH_PATH: Final = (404, 405, 501)
-_LIMITS: Final = ("max_tokens", "max_output_tokens")
 _ONE_TOKEN: Final = {"messages": [{"role": "user", "content": "hi"}], "max_tokens": 1}
 _BODIES: Final[dict[bytes, dict[str, object]]] = {
     b"/chat/completions": _ONE_TOKEN,
@@ -34,7 +34,7 @@ class Input(Enum):
 
     NONE = auto()
     SMALLEST = auto()
-    WITHOUT_LIMIT = auto()  # some models refuse `max_tokens`
+    WITHOUT_LIMIT = auto()  # some models refuse `max_tokens`; a paid one gets the limit's other name
 
 
 @runtime_checkable
@@ -80,30 +80,69 @@ def api_of(path: bytes) -> bytes:
     return b""
 
 
-def build_probe(
-    target: ProbeTarget, path: bytes, now: Callable[[], float], given: Input
-) -> tuple[Cluster, Request] | None:
-    """Return the probe with the server's credential, path and model name; None if there is no such probe."""
+def build_probe(target: ProbeTarget, path: bytes, now: Callable[[], float], given: Input) -> Exchange | None:
+    """Return the probe, with the filters that have yet to book it and address it to the server.
+
+    Returns None if there is no such probe.
+    """
     route_target = target.find()
     if route_target is None or (given is not Input.NONE and not api_of(path)):
+        return None
+    billers = _billers(target.chain, route_target.candidate)
+    if billers and not api_of(path):  # no field is known to limit what this route costs
         return None
     request = Request(path)
     request.method = b"POST"
     request.fields = {b"content-type": b"application/json", b"user-agent": b"praxis-edge-probe"}
     if target.path.endswith(b"/messages"):
         request.fields[b"anthropic-version"] = b"2023-06-01"
-    members = {} if given is Input.NONE else _BODIES[api_of(path)]
-    if given is Input.WITHOUT_LIMIT:
-        members = {name: value for name, value in members.items() if name not in _LIMITS}
+    members = _members(api_of(path), given, is_paid=bool(billers))
     request.body = json.dumps({"model": target.model, **members}).encode()
     if route_target.is_hop:
         route_target.address_hop(request.fields, str(uuid.uuid4()))
-    exchange = Exchange(target.chain, request, Peer(""), now)
+    steps = []
+    for step in target.chain.steps:
+        if any(step is biller for biller in billers):
+            steps.append(Step(step.name, step.filter))  # its conditions describe clients' requests
+        elif step.name in _FORWARDING_FILTERS:
+            steps.append(step)
+    exchange = Exchange(Chain(steps), request, Peer(""), now)
+    exchange.configuration = target.chain
+    exchange.is_probe = True
+    exchange.route = route_target.candidate
     exchange.cluster = target.cluster
     exchange.model = target.model
     exchange.credential = route_target.credential
-    forwarding = Chain(step for step in target.chain.steps if step.name in _FORWARDING_FILTERS)
-    for hook in (*forwarding.head, *forwarding.body):
-        if hook(exchange) is not None:
-            return None
-    return None if exchange.upstream is None else (exchange.upstream, request)
+    return exchange
+
+
+def lacks_limit(exchange: Exchange, path: bytes) -> bool:
+    """Return whether the configuration has removed the token limit from a paid probe to *path*."""
+    if exchange.usage is None or not any(name in _BODIES.get(api_of(path), {}) for name in OUTPUT_LIMITS):
+        return False
+    members = json.loads(exchange.request.body)
+    return not any(type(members.get(name)) is int and members[name] > 0 for name in OUTPUT_LIMITS)
+
+
+def _billers(chain: Chain, candidate: Candidate) -> list[Step]:
+    """Return the `usage` filters that charge for requests to *candidate*."""
+    found = []
+    for step in chain.steps:
+        bills = getattr(step.filter, "bills", None)  # filters do not import each other
+        if bills is not None and bills(candidate):
+            found.append(step)
+    return found
+
+
+def _members(api: bytes, given: Input, *, is_paid: bool) -> dict[str, object]:
+    """Return the fields of a probe's body beside the model. Every variant of a paid probe has a limit."""
+    smallest = _BODIES.get(api, {})
+    limit = {name: value for name, value in smallest.items() if name in OUTPUT_LIMITS}
+    if given is Input.SMALLEST:
+        return smallest
+    if given is Input.NONE:
+        return limit if is_paid else {}
+    unlimited = {name: value for name, value in smallest.items() if name not in limit}
+    if not is_paid:
+        return unlimited
+    return {**unlimited, "max_completion_tokens": 1} if api == b"/chat/completions" else smallest

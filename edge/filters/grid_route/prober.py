@@ -1,7 +1,7 @@
 """Probe a suspect server, and keep probing a failing one, so that no client's request has to find out.
 
 A sound server may refuse the probe. If its words are those that clients get, variants follow: without input,
-and without a limit on tokens. A sound server answers one of them, or at least objects in other words.
+and without `max_tokens`. A sound server answers one of them, or at least objects in other words.
 """
 
 from __future__ import annotations
@@ -14,15 +14,16 @@ from typing import Final
 
 from edge.chain import Chain
 from edge.filters.failure_policy import BY_CAUSE
+from edge.filters.grid_route.probe_attempt import ProbeAttempt
 from edge.filters.grid_route.probe_request import NO_SUCH_PATH, Input, ProbeTarget, all_routes, build_probe
 from edge.money.token_usage import read_answer
 from edge.routing.error_text import event_result, status_result
-from edge.routing.health import BRIEFLY_S, AttemptReport, Result, ServerHealth, State
+from edge.routing.health import BRIEFLY_S, TO_A_PROBE, AttemptReport, Result, ServerHealth, State
 from edge.routing.health_registry import HealthRegistry
 from edge.routing.load import Load
 from edge.routing.refusals import wording
 from edge.wire.faults import Cause
-from edge.wire.own_request import Outbound, OwnRequest
+from edge.wire.own_request import Outbound
 
 _PATIENCE_S: Final = 10.0
 _PATIENCE_AFTER_ABANDONED_S: Final = 30.0  # no request has waited for its whole timeout
@@ -35,6 +36,8 @@ class Prober:
 
     load: None unless the filter routes by least-request.
     streams: otherwise, a live view of the open streams' stable IDs.
+    evidence: the last failure of a client's request, which decides if a cap has no room for the probe.
+    was_denied: a cap had no room for the last probe, and the server has not answered since.
     """
 
     def __init__(
@@ -47,18 +50,21 @@ class Prober:
     ) -> None:
         self.target = target
         self.load: Load | None = None
+        self.evidence: AttemptReport | None = None
+        self.was_denied = False
         self._key = target.stable_id
         self._registry = registry
         self._streams = streams
         self._outbound = outbound
         self._now = now
         self._timer: asyncio.TimerHandle | None = None
-        self._current: OwnRequest | None = None
+        self._current: ProbeAttempt | None = None
         # A late probe stays open, because Ollama stops loading a model when its client leaves.
-        self._late: OwnRequest | None = None
+        self._late: ProbeAttempt | None = None
         self._refused: AttemptReport | None = None
-        self._variants: dict[bytes, OwnRequest] = {}
+        self._variants: dict[bytes, ProbeAttempt] = {}
         self._sent_at = 0.0
+        self._avoided_until = 0.0
         self._count = 0
         self._pause_s = BRIEFLY_S
 
@@ -101,6 +107,7 @@ class Prober:
         patience_s = _PATIENCE_AFTER_ABANDONED_S if server.suspicion is Result.ABANDONED else _PATIENCE_S
         self._sent_at = self._now()
         self._count += 1
+        self._avoided_until = server.avoid_until
         if server.state is State.FAILING and not server.refuses_probes:
             server.avoid_until = max(server.avoid_until, self._sent_at + patience_s + BRIEFLY_S)
         self._timer = asyncio.get_running_loop().call_later(patience_s, self._on_late)
@@ -113,12 +120,12 @@ class Prober:
 
     def _request(
         self, path: bytes, given: Input, then: Callable[[int | Cause, bytes], None]
-    ) -> OwnRequest | None:
+    ) -> ProbeAttempt | None:
         connector = self._outbound.connector
         built = build_probe(self.target, path, self._now, given)
         if connector is None or built is None:
             return None
-        return OwnRequest(connector, built[0], built[1], then)
+        return ProbeAttempt(connector, built, then)
 
     def _on_outcome(self, count: int, path: bytes, outcome: int | Cause, body: bytes) -> None:
         if isinstance(outcome, int):  # it can be reached, so it is no longer down for any of its models
@@ -132,6 +139,7 @@ class Prober:
                 self._pass(path)
             return
         self._current = None
+        self.was_denied = False
         if is_answered:
             self._pass(path)
         elif isinstance(outcome, Cause):
@@ -193,7 +201,9 @@ class Prober:
 
     def _on_fault(self, cause: Cause) -> None:
         result = BY_CAUSE[cause].result
-        if result is Result.SILENCE:
+        if cause is Cause.SPENDING_CAP:
+            self._conclude_denied()
+        elif result is Result.SILENCE:
             self._conclude_silence()
         elif result is Result.ERROR or (result is Result.UNREACHABLE and self._server.is_circuit_open):
             self._conclude(self._failure(result, cause.value))
@@ -204,9 +214,21 @@ class Prober:
         if self._refused is not None:
             self._conclude(self._refused)
             return
+        if self._current is not None and self._current.awaits_reservation:
+            self._conclude_denied()
+            return
         if self._late is None:
             self._late, self._current = self._current, None
         self._conclude_silence()
+
+    def _conclude_denied(self) -> None:
+        """Leave the judgement to clients' requests, which no longer need to keep away for this probe."""
+        server = self._server
+        if server.state is State.FAILING:
+            server.avoid_until = self._avoided_until
+        self.was_denied = True
+        server.probe_denied(self.evidence, self._now())
+        self._end(keeps_late=True)
 
     def _conclude_silence(self) -> None:
         """An unanswered probe proves nothing while it may be queued behind work that goes on."""
@@ -229,7 +251,7 @@ class Prober:
 
     def _failure(self, result: Result, cause: str) -> AttemptReport:
         may_be_working = result is Result.SHED and self._has_work()
-        return AttemptReport(result, f"{cause} to a probe", self._sent_at, may_be_working=may_be_working)
+        return AttemptReport(result, f"{cause}{TO_A_PROBE}", self._sent_at, may_be_working=may_be_working)
 
     def _has_work(self) -> bool:
         """Return whether requests may be running at the server. Other edges share one behind a gateway."""

@@ -64,6 +64,8 @@ class RoutingState:
     turns: the round-robin counter per model.
     retried_clusters: those after whose refusal a request may go elsewhere.
     moves_long_prompts: so may a prompt that is too long for one of our servers.
+    filters_api_headers: provider gateways are asked to keep a client's headers from a paid API.
+    names_routes: provider gateways are asked to name the backend that answers.
     """
 
     rules: PlacementRules
@@ -86,6 +88,8 @@ class RoutingState:
     model_header: bytes = b"x-model"
     retried_clusters: frozenset[str] = frozenset()
     moves_long_prompts: bool = False
+    filters_api_headers: bool = False
+    names_routes: bool = False
     shared: SharedBindings | None = None
     balancing: Balancing | None = None
     overlays: OverlayStore = field(default_factory=OverlayStore)

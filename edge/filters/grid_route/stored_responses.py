@@ -21,7 +21,14 @@ from edge.filters.json_object import encoded, read_members, read_value
 from edge.routing.decision import Reason
 from edge.routing.eligibility import open_to_existing, resident
 from edge.routing.placement import Session
-from edge.routing.response_ids import PREFIX, ResponseIdCodec, StoredResponse, match_path, provider_tag
+from edge.routing.response_ids import (
+    PREFIX,
+    ResponseIdCodec,
+    StoredResponse,
+    cluster_tag,
+    match_path,
+    provider_tag,
+)
 from edge.routing.snapshot import Snapshot
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.overlay import Candidate
@@ -158,6 +165,15 @@ class StoredResponses:
     def _holder(self, snapshot: Snapshot, stored: StoredResponse, model: str) -> Candidate | None:
         route = snapshot.routes.get((INFERENCE_MODEL, model))
         allowed = resident(route.candidates if route else (), self.routing.rules.policy.sites)
-        return next(
-            (each for each in open_to_existing(allowed) if provider_tag(each) == stored.provider), None
-        )
+        candidates = open_to_existing(allowed)
+        for each in candidates:
+            if provider_tag(each) == stored.provider:
+                return each
+        # An ID from before a paid API got its own cluster names the site's cluster. So do the IDs of the
+        # site's own server, which must not go to the API while that server is down.
+        for each in candidates:
+            former = each.former_cluster
+            has_own_server = (model, former, False) in snapshot.overlay.unavailable_routes
+            if former and not has_own_server and cluster_tag(each.site, former) == stored.provider:
+                return each
+        return None

@@ -7,11 +7,13 @@ from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import quote
 
+from edge.filters.hop_headers import FORMER_CANDIDATE, OWN_SERVER
 from edge.routing.bindings import BindingOutcome
 from edge.routing.snapshot import Snapshot
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.messages import check_field
 from edge.wire.pool import Cluster
+from grid.contract.digest import stable_id
 from grid.contract.overlay import Candidate
 from grid.telemetry.metrics import Cell
 
@@ -41,6 +43,7 @@ class RouteTarget:
     trusts_unsent: its `x-ai-provider-unsent` header is trusted.
     credential: the credential to inject; None for a provider gateway.
     selected: the selection counter; None until the model and site are registered as labels.
+    hop_fields: further headers for a provider gateway at which a paid API has left the site's cluster.
     log_fields: cached access log fields per binding outcome.
     """
 
@@ -54,6 +57,7 @@ class RouteTarget:
     grid: bytes
     revision: bytes
     selected: Cell | None
+    hop_fields: dict[bytes, bytes] = field(default_factory=dict)
     log_fields: dict[BindingOutcome, str] = field(default_factory=dict)
 
     def address_hop(self, fields: dict[bytes, bytes], request_id: str) -> None:
@@ -62,6 +66,8 @@ class RouteTarget:
         fields[GRID] = self.grid
         fields[REQUEST_ID] = request_id.encode()
         fields[REVISION] = self.revision
+        if self.hop_fields:
+            fields.update(self.hop_fields)
 
 
 @dataclass(slots=True, eq=False)
@@ -109,7 +115,15 @@ def build_target(
         quote(snapshot.overlay.grid_id).encode(),
         snapshot.overlay.label.encode(),
         metrics.selections.cell(candidate.name, candidate.site) if is_counted else None,
+        _hop_fields(candidate),
     )
+
+
+def _hop_fields(candidate: Candidate) -> dict[bytes, bytes]:
+    if candidate.former_cluster:
+        former_id = stable_id(candidate.kind, candidate.name, candidate.site, candidate.former_cluster)
+        return {FORMER_CANDIDATE: former_id.encode()}
+    return {OWN_SERVER: b"1"} if candidate.api_clusters else {}
 
 
 def _reference(candidate: Candidate) -> str | None:

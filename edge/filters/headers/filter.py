@@ -61,6 +61,10 @@ class Headers(_FilterMetadata):
             fields[name] = value if before is None else before + b", " + value
         return None
 
+    def sent_headers(self, _: Exchange) -> list[bytes]:
+        """Return the request headers that this filter sets, which a paid API receives too."""
+        return [name for name, _value in (*self.request_set, *self.request_add)]
+
     def on_reply(self, _: Exchange, reply: Reply) -> None:
         for name in self.response_remove:
             reply.remove(name)

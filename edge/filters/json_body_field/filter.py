@@ -194,6 +194,10 @@ class JsonBodyField(_FilterMetadata):
             {path.encode(): model for path, model in options.default_models.items()},
         )
 
+    def sent_headers(self, _: Exchange) -> list[bytes]:
+        """Return the headers that a paid API receives too. The model's is only for routing."""
+        return [reader.header for reader in self.readers if reader.name != "model"]
+
     def on_body(self, exchange: Exchange) -> Response | None:
         request = exchange.request
         for reader in self.readers:

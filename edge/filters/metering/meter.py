@@ -7,6 +7,7 @@ breaks off is charged only for what arrived.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from edge.chain import Exchange, Request
@@ -46,6 +47,7 @@ class TokenMeter(UsageReader):
         decoded: With *keeps_decoded*, the request for `begin_paid`. Clear it soon, since it may be large.
         request_cost: Set by `begin_paid`. What the request may be billed for.
         prompt_blocks: Set by the `usage` filter. The checksums by which `RecentPrompts` knows the prompt.
+        drops_limit: Set by `begin_paid`. The configuration removes the request's output limit.
         is_cost_partial: Set by `settle`. A cost that the API reported does not cover the estimate.
         is_unanswered: Set by `settle`. The API failed, or no answer began in time, so the bill is unknown.
     """
@@ -62,6 +64,9 @@ class TokenMeter(UsageReader):
         self.prompt_blocks: tuple[int, ...] = ()
         self.is_unanswered = False
         self.is_cost_partial = False
+        self.drops_limit = False
+        self._clock: Callable[[], float] | None = None
+        self._last_event_at: float | None = None
         self._is_limit_binding = False
         self._is_background = False
         self._is_billed_whole = False
@@ -81,6 +86,23 @@ class TokenMeter(UsageReader):
         self._is_known_api = path.endswith(MODEL_APIS + NO_TEXT_OUTPUT)
         self.reserved = prompt + self._output
         self.can_ask = streams and path.endswith(b"/completions")
+
+    @property
+    def has_output(self) -> bool:
+        """Whether the request is for generated text."""
+        return self._answers > 0
+
+    def time_events(self, clock: Callable[[], float]) -> None:
+        """Note when each event of a stream arrives, in case its cost has to be estimated."""
+        if self.streams:
+            self._clock = clock
+
+    def observe(self, data: bytes, is_framed: bool) -> None:
+        clock = self._clock
+        # Comments and Anthropic's pings keep a stalled stream open, and are no sign of work.
+        if clock is not None and data.count(b"data:") > data.count(b"event: ping"):
+            self._last_event_at = clock()
+        super().observe(data, is_framed)
 
     def begin_paid(self, request: Request, tariff: Tariff) -> dict[str, object]:
         """Note that the attempt is billed, and return its JSON members as the upstream will get them."""
@@ -102,6 +124,7 @@ class TokenMeter(UsageReader):
         limits = [count_of(members.get(name)) for name in output_limit_names(self.path)] or [0]
         asked, ceiling = max(limits), tariff.output_limit
         self._paid_limit = asked if ceiling is None else min(asked or ceiling, ceiling)
+        self.drops_limit = ceiling == 0
         # Some APIs, such as DeepSeek's, silently ignore the newer of Chat's two names.
         has_first_name = ceiling is None and limits[0] > 0
         self._is_limit_binding = has_first_name or bool(ceiling)
@@ -118,14 +141,23 @@ class TokenMeter(UsageReader):
         self.catch_up()
         if self._is_billed_whole and not self.has_final_report:
             return self._with_output(self._whole_answer())
-        return self._unreported_answer(exchange, exchange.clock() + _UNSAVED_S)
+        return self._unreported_answer(exchange, self._worked_until(exchange.clock()) + _UNSAVED_S)
+
+    def _worked_until(self, now: float) -> float:
+        """Return until when the API is assumed to have generated tokens.
+
+        Silence before the first text may be hidden reasoning, so it counts. Silence after it is a stall.
+        """
+        if self.has_text and self._last_event_at is not None:
+            return self._last_event_at
+        return now
 
     def _unreported_answer(self, exchange: Exchange, until: float) -> Tokens:
         """Estimate a paid answer that has no final report, including any reasoning that it hides.
 
-        A stream whose client left is charged for the time since its headers: at least its visible text, and
-        at most its limit. One that ends normally is charged its text, since no client has kept a report back.
-        Any other answer is finished once its body begins, so that is charged its limit.
+        A stream whose client left is charged for the time from its headers to *until*: at least its visible
+        text, and at most its limit. One that ends normally is charged its text, since no client has kept a
+        report back. Any other answer is finished once its body begins, so that is charged its limit.
         """
         has_ended = self.is_done or (exchange.end is End.COMPLETE and bool(self.unreported))
         is_left = exchange.fault is None and exchange.end not in (None, End.COMPLETE)
@@ -173,7 +205,8 @@ class TokenMeter(UsageReader):
             has_api_failed = exchange.fault is not None or self.has_failed
             self.is_unanswered = exchange.observer is None or has_api_failed
             if not has_api_failed:
-                used = self._unreported_answer(exchange, exchange.ended_at or exchange.clock())
+                until = self._worked_until(exchange.ended_at or exchange.clock())
+                used = self._unreported_answer(exchange, until)
             elif output or (output is None and self.has_begun):
                 used = self._with_output(self._within_limit(self._visible_output()))
             else:

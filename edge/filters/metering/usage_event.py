@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
+
+import msgspec
 
 from edge.chain import Reply
 from edge.money.token_usage import USAGE_HINT
 from edge.money.usage_fields import read_event
 from edge.wire.sse import is_event_stream
 
+_TIMINGS: Final = b'"timings"'
 _MAX_LINE: Final = 32 * 1024 * 1024
 
 
@@ -38,8 +41,17 @@ class UsageEventRemover:
         if self._partial_bytes > _MAX_LINE:
             return None
         if self._dropped_line or USAGE_HINT in lines:
-            return b"".join([line for line in lines.splitlines(keepends=True) if self._keeps(line)])
+            return self._without_usage(lines)
         return lines
+
+    def _without_usage(self, lines: bytes) -> bytes:
+        kept: list[bytes] = []
+        for line in lines.splitlines(keepends=True):
+            if self._keeps(line):
+                kept.append(line)
+            elif _TIMINGS in line:
+                _keep_timings(line, kept)
+        return b"".join(kept)
 
     def _keeps(self, line: bytes) -> bool:
         if self._dropped_line and line.isspace():  # the end of the dropped event
@@ -49,3 +61,41 @@ class UsageEventRemover:
             event = read_event(line[5:])
             self._dropped_line = event.usage is not None and not event.choices
         return not self._dropped_line
+
+
+def _keep_timings(usage_line: bytes, kept: list[bytes]) -> None:
+    """Add llama.cpp's `timings` from the removed usage event to the *kept* lines.
+
+    A client that does not ask for usage gets them in the event with the finish reason. llama.cpp writes both
+    events together, so that one is normally still at hand. Otherwise they go in an event without text, which
+    has a choice because clients read the first choice of every event.
+    """
+    removed = _members(usage_line)
+    if "timings" not in removed:
+        return
+    for at in range(len(kept) - 1, -1, -1):
+        if kept[at].startswith(b"data:"):
+            previous = _members(kept[at])
+            if not previous:
+                break
+            previous["timings"] = removed["timings"]
+            ending = kept[at][len(kept[at].rstrip()) :]
+            kept[at] = b"data: " + msgspec.json.encode(previous) + ending
+            return
+    removed.pop("usage", None)
+    choice: dict[str, Any] = {"index": 0, "finish_reason": None}
+    if removed.get("object") == "text_completion":
+        choice["text"] = ""
+    else:
+        choice["delta"] = {}
+    removed["choices"] = [choice]
+    kept.append(b"data: " + msgspec.json.encode(removed) + b"\n\n")
+
+
+def _members(line: bytes) -> dict[str, Any]:
+    """Return the JSON object of a `data:` line, or an empty one if the line has none."""
+    try:
+        value = msgspec.json.decode(line[5:])
+    except (ValueError, msgspec.MsgspecError, RecursionError):
+        return {}
+    return value if isinstance(value, dict) else {}

@@ -3,6 +3,7 @@
 An unknown candidate gets 403, as does a site that the provider's access policy does not select. An unknown
 model or path gets 404. Routing headers and the caller's credential are stripped. The backend sees the
 provider's attribution headers and the token from `credential_inject`.
+A paid API gets only the headers that `edge.filters.hop_headers` allows.
 A request may state a ceiling, and is refused if the backend already has that many from all edges together.
 """
 
@@ -16,6 +17,14 @@ from urllib.parse import quote
 
 from edge.chain import Exchange, Reply, Request, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext, GeneratedRouting
+from edge.filters.hop_headers import (
+    BACKEND,
+    FORMER_CANDIDATE,
+    KEEP,
+    NAME_BACKEND,
+    OWN_SERVER,
+    drop_client_headers,
+)
 from edge.filters.provider_route.access import AllowedCallers, restricted_backends
 from edge.filters.provider_route.options import CredentialRef, Options
 from edge.filters.provider_route.tool_list import ToolListFilter
@@ -23,6 +32,7 @@ from edge.filters.shared_load import load_of
 from edge.routing.load import ActiveAttempt, Load
 from edge.routing.response_ids import match_path
 from grid.contract.names import MCP_TOOL
+from grid.contract.topology import SHARED_ROUTE
 
 _STRIPPED: Final = (b"x-ai-routing-", b"x-ai-provider-", b"x-grid-peer-")
 _CANDIDATE, _REQUEST_ID = b"x-ai-routing-candidate", b"x-ai-routing-request-id"
@@ -69,32 +79,46 @@ class _FilterMetadata:
 
 @dataclass(frozen=True, slots=True)
 class ProviderRoute(_FilterMetadata):
-    """The provider route filter."""
+    """The provider route filter.
+
+    generated: the routes of the topology alone. `routes` adds those that are written by hand.
+    """
 
     provider_id: bytes
     routes: Routes
     emits_attribution: bool
     load: Load
     restricted: dict[str, AllowedCallers]
+    generated: Routes
 
     @classmethod
     def build(cls, options: Options, context: FilterContext) -> ProviderRoute:
         """Build the filter. Raises FilterConfigError for an undefined cluster."""
         if not options.routes and context.topology is None:
             raise FilterConfigError("is required unless the gateway has a topology", "routes")
-        routes = _generated_routes(options, context.topology) if context.topology else {}
+        generated = _generated_routes(options, context.topology) if context.topology else {}
+        routes = dict(generated)
+        for written_id in {given.stable_id for given in options.routes}:
+            routes[written_id] = {
+                grid: dict(served) for grid, served in generated.get(written_id, {}).items()
+            }
         for at, given in enumerate(options.routes):
             if not context.may_have_cluster(given.cluster):
                 raise FilterConfigError(f"no cluster {given.cluster!r}", "routes", at, "cluster")
             paths = frozenset(path.encode() for path in given.paths)
             route = BackendRoute(paths, given.cluster, _reference(given.credential))
-            by_grid = routes.setdefault(given.stable_id, {})
+            by_grid = routes[given.stable_id]
             by_grid.setdefault(None, {})
             for served in by_grid.values():
                 served[given.model] = route
         restricted = restricted_backends(context.topology) if context.topology else {}
         return cls(
-            options.provider_id.encode(), routes, options.emit_demo_attribution, load_of(context), restricted
+            options.provider_id.encode(),
+            routes,
+            options.emit_demo_attribution,
+            load_of(context),
+            restricted,
+            generated,
         )
 
     def on_body(self, exchange: Exchange) -> Response | None:
@@ -104,13 +128,15 @@ class ProviderRoute(_FilterMetadata):
         candidate, grid, request_id, revision, ceiling = (
             fields.get(name, b"") for name in (_CANDIDATE, _GRID, _REQUEST_ID, _REVISION, _CEILING)
         )
+        kept_by_edge = fields.get(KEEP)
+        exchange.names_backend = NAME_BACKEND in fields
+        route_id = self._route_id(candidate.decode("latin-1"), grid, fields)
         for name in [name for name in fields if name.startswith(_STRIPPED)]:
             del fields[name]
         fields.pop(b"authorization", None)
         if not _IS_REQUEST_ID(request_id) or not _IS_REVISION(revision):
             return refuse(exchange, 403, "routing_context_required")
-        by_grid = self.routes.get(candidate.decode("latin-1"), {})
-        served = by_grid.get(grid) or by_grid.get(None)
+        served = _served(self.routes, route_id, grid)
         if served is None:
             return refuse(exchange, 403, "candidate_not_served")
         wanted = exchange.model if exchange.mcp is None else exchange.mcp.tool
@@ -139,7 +165,28 @@ class ProviderRoute(_FilterMetadata):
         fields[b"x-ai-provider-request-id"] = request_id
         fields[b"x-ai-provider-attribution"] = self.provider_id
         fields[b"x-ai-provider-routing-revision"] = revision
+        if kept_by_edge is not None and route_id in self.generated:
+            drop_client_headers(exchange, kept_by_edge.split(b","))
         return None
+
+    def _route_id(self, candidate: str, grid: bytes, fields: dict[bytes, bytes]) -> str:
+        """Return the ID under which a request's route is listed, which is usually its candidate's.
+
+        Up to 0.9.0 a paid API had the ID of its site's cluster. Older edges and hand-written routes still
+        use that ID.
+        """
+        former = fields.get(FORMER_CANDIDATE)
+        if former is not None:
+            former_id = former.decode("latin-1")
+            written = _served(self.routes, former_id, grid)
+            replaced = _served(self.generated, former_id, grid)
+            current = _served(self.routes, candidate, grid)
+            # If the site's own server has the former ID now, a hand-written route is that server's.
+            return former_id if written != replaced and current in (None, replaced) else candidate
+        shared_id = SHARED_ROUTE + candidate
+        if OWN_SERVER not in fields and _served(self.routes, shared_id, grid) is not None:
+            return shared_id
+        return candidate
 
     def _discovery_route(
         self, exchange: Exchange, served: dict[str, BackendRoute], grid: bytes, method: str
@@ -168,8 +215,16 @@ class ProviderRoute(_FilterMetadata):
             reply.set(b"retry-after", b"1")
         elif reply.local and exchange.fault is None and reply.status in (403, 429, 500):
             reply.set(_UNSENT, b"1")
+        if exchange.names_backend and exchange.cluster is not None:
+            reply.set(BACKEND, quote(exchange.cluster.removeprefix("backend-")).encode())
         if self.emits_attribution:
             reply.set(b"x-ai-demo-provider-gateway", self.provider_id)
+
+
+def _served(routes: Routes, route_id: str, grid: bytes) -> dict[str, BackendRoute] | None:
+    """Return the routes by model that an edge of the network *grid* has under *route_id*."""
+    by_grid = routes.get(route_id)
+    return None if by_grid is None else by_grid.get(grid) or by_grid.get(None)
 
 
 def _generated_routes(options: Options, generated: GeneratedRouting) -> Routes:

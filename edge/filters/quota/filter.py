@@ -254,6 +254,8 @@ class Quota(_FilterMetadata):
         if isinstance(meter, TokenMeter):
             return meter
         meter = exchange.usage = TokenMeter(request, options.bytes_per_token, options.reserve_output_tokens)
+        if options.prices:
+            meter.time_events(exchange.clock)
         request.fields.pop(b"accept-encoding", None)
         body = with_usage(request.body) if options.request_usage and meter.can_ask else None
         if body is not None:

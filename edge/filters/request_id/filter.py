@@ -45,6 +45,10 @@ class RequestId(_FilterMetadata):
             exchange.request_id = given.decode()
         return None
 
+    def sent_headers(self, _: Exchange) -> list[bytes]:
+        """Return the header of the request ID, which a paid API receives too."""
+        return [self.header]
+
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
         request_id, header = exchange.request_id, self.header
         if request_id is None:

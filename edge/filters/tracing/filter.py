@@ -84,6 +84,10 @@ class Tracing(_FilterMetadata):
             {},
         )
 
+    def sent_headers(self, _: Exchange) -> list[bytes]:
+        """Return the header that this filter sets, which a paid API receives too."""
+        return [_TRACEPARENT]
+
     def on_head(self, exchange: Exchange) -> Response | None:
         fields = exchange.request.fields
         parent = _PARENT.fullmatch(fields.get(_TRACEPARENT, b""))

@@ -8,9 +8,10 @@ from edge.chain import Exchange, Response, Traits, refuse
 from edge.config.conditions import has_path_prefix
 from edge.config.paths import normalise
 from edge.filters.context import FilterConfigError, FilterContext
+from edge.filters.hop_headers import ROUTING_PREFIX
 from edge.filters.model_field import replace_model_or_refuse
 from edge.filters.multipart import is_multipart
-from edge.filters.upstream_rewrite.options import Options
+from edge.filters.upstream_rewrite.options import ClusterRewrite, Options
 from edge.filters.upstream_rewrite.params import asks_for_background, with_params
 
 
@@ -39,8 +40,19 @@ class UpstreamRewrite:
                 raise FilterConfigError(f"{name!r} appears twice", "clusters", index, "name")
         return cls(options)
 
+    def sent_headers(self, exchange: Exchange) -> list[bytes]:
+        """Return the chosen cluster's `keep_headers`, which a paid API receives too."""
+        rule = self._rule_for(exchange)
+        return [] if rule is None else list(self._kept_headers.get(rule.name, ()))
+
+    def _rule_for(self, exchange: Exchange) -> ClusterRewrite | None:
+        for name in exchange.cluster_names:
+            if name in self._rules:
+                return self._rules[name]
+        return None
+
     def on_body(self, exchange: Exchange) -> Response | None:
-        rule, request = self._rules.get(exchange.cluster or ""), exchange.request
+        rule, request = self._rule_for(exchange), exchange.request
         if rule is None:
             return None
         if rule.strip_prefix or rule.add_prefix:
@@ -54,7 +66,13 @@ class UpstreamRewrite:
             request.set_target(request.path + b"?" + rule.query.encode())
         kept = self._kept_headers.get(rule.name)
         if kept is not None:
-            request.fields = {name: value for name, value in request.fields.items() if name in kept}
+            # A provider gateway needs the routing headers, and never passes them on.
+            is_hop = exchange.trusts_unsent
+            request.fields = {
+                name: value
+                for name, value in request.fields.items()
+                if name in kept or (is_hop and name.startswith(ROUTING_PREFIX))
+            }
         params = rule.params.get(exchange.model or "") or rule.params.get("*")
         if params is not None and request.body and not is_multipart(request.fields.get(b"content-type", b"")):
             try:

@@ -31,6 +31,13 @@ PASSING_REFUSALS: Final = {
     ),
     Admission.UNSAVED: LocalFault(503, _UNSAVED, MESSAGES[_UNSAVED], None, _RETRY_S),
 }
+NO_OUTPUT_PRICE: Final = LocalFault(
+    503,
+    _CAP,
+    "This model has only an input price, so a spending limit cannot count the text that it generates. "
+    "Ask the operator to set its output_price.",
+    may_retry=False,
+)
 
 
 def refusal_at_cap(claim: Claim, spend: Mapping[Scope, Spend], wall: float, request: Request) -> LocalFault:

@@ -22,7 +22,7 @@ from edge.chain import WAIT, Chain, Exchange, Reply, Response, Traits, recheck, 
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.metering.meter import TokenMeter
 from edge.filters.metering.pricing import add_to_spend, final_charges, most_usd, running_charge, total_usd
-from edge.filters.usage.answers import PASSING_REFUSALS, refusal_at_cap, spend_response
+from edge.filters.usage.answers import NO_OUTPUT_PRICE, PASSING_REFUSALS, refusal_at_cap, spend_response
 from edge.filters.usage.journal import Journal
 from edge.filters.usage.options import Options, read_budgets, read_tariffs
 from edge.filters.usage.recent_prompts import prompt_blocks
@@ -34,18 +34,20 @@ from edge.money.free_routes import is_free_by_tariff
 from edge.money.model_prices import last_prices
 from edge.money.periods import day_of, first_of_month
 from edge.money.price_list import PriceList
-from edge.money.tariffs import ANY_EXTERNAL, UNPRICED, Tariff, upstream_name
+from edge.money.tariffs import ANY_EXTERNAL, PROBES, UNPRICED, Tariff, upstream_name
 from edge.money.tenant_spend import SpendCounter
 from edge.money.transaction import CommitResult
 from edge.money.usage_file import Amounts, UsageFileError, UsageKey, is_writable, read_spent
 from edge.routing.decision import Reason
 from edge.telemetry.model_calls import runs_model
 from edge.wire.faults import Cause
+from grid.contract.overlay import Candidate
 
 log = logging.getLogger("edge.usage")
 
 _BYTES_PER_TOKEN: Final = 4
 _LIKELY_OUTPUT_TOKENS: Final = 256
+_CHAT_TEMPLATE_TOKENS: Final = 64  # a server wraps the prompt in these, which is most of a probe's cost
 _KEY_ID_BYTES: Final = 4
 _NO_PRICES: Final = PriceList({})
 _ALL_THAT_IS_LEFT_USD: Final = 1e9
@@ -130,7 +132,7 @@ class Usage(_FilterMetadata):
             meter = TokenMeter(exchange.request, _BYTES_PER_TOKEN, _LIKELY_OUTPUT_TOKENS, keeps_decoded=True)
             exchange.usage = meter
         meter.is_priced_upstream = False
-        meter.is_free_upstream = exchange.cluster in self._free
+        meter.is_free_upstream = bool(self._free) and not self._free.isdisjoint(exchange.cluster_names)
         exchange.outlives_client = False
         tariff = self.tariff_for(exchange)
         self._ask_for_usage(exchange, meter, tariff)
@@ -146,7 +148,23 @@ class Usage(_FilterMetadata):
         """Return the price and the caps of the attempt's upstream; None if it has no price."""
         if not self.tariffs:
             return None
+        if exchange.route is not None:
+            return self.tariff_of(exchange.route, exchange.model or "")
         return self.tariff_at(exchange.cluster or "", exchange.model or "", exchange.is_external)
+
+    def tariff_of(self, candidate: Candidate, model: str) -> Tariff | None:
+        """Return the tariff of *model* at *candidate*.
+
+        Up to 0.9.0, a paid API shared its site's cluster, so a price or cap under that name was meant for the
+        API. It follows the API and keeps its spend, unless the API has an entry under its new name.
+        """
+        if any((api, model) not in self.tariffs for api in candidate.api_clusters):
+            return self.tariff_at("", model, candidate.external is True)
+        for cluster in candidate.cluster_names:
+            tariff = self.tariffs.get((cluster, model))
+            if tariff is not None:
+                return tariff
+        return self.tariff_at("", model, candidate.external is True)
 
     def tariff_at(self, cluster: str, model: str, is_external: bool) -> Tariff | None:
         """Return the tariff of *model* at *cluster*, or else that of its external candidates."""
@@ -155,9 +173,19 @@ class Usage(_FilterMetadata):
             return self.tariffs.get((ANY_EXTERNAL, model))
         return tariff
 
-    def is_free_at(self, cluster: str, model: str, is_external: bool) -> bool | None:
+    def bills(self, candidate: Candidate) -> bool:
+        """Tell `grid_route` whether a probe of *candidate* costs money, and so has to pass this filter."""
+        tariff = self.tariff_of(candidate, candidate.name)
+        return tariff is not None and self._may_bill(tariff) and not self.is_free_at(candidate)
+
+    def _may_bill(self, tariff: Tariff) -> bool:
+        """Return False for a server that may be the operator's own, and has never reported a cost."""
+        reports_cost = tariff.payee in self.journal.cost_reporters
+        return tariff.is_known_to_bill or reports_cost or tariff.spending.has_cap or bool(tariff.account)
+
+    def is_free_at(self, candidate: Candidate) -> bool | None:
         """Tell `grid_route` whether an upstream costs nothing; None if it has no prices of its own."""
-        tariff = self.tariff_at(cluster, model, is_external)
+        tariff = self.tariff_of(candidate, candidate.name)
         return is_free_by_tariff(tariff, self.journal.cost_reporters, self._wall())
 
     def _ask_for_usage(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff | None) -> None:
@@ -175,15 +203,16 @@ class Usage(_FilterMetadata):
             return tariff.request_usage
         if exchange.is_external and not self.options.request_external_usage:
             return False
-        return "*" in self._asked or exchange.cluster in self._asked
+        return "*" in self._asked or not self._asked.isdisjoint(exchange.cluster_names)
 
     def _begin_paid(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Response | None:
         """Refuse the attempt at a cap. Below one, it waits until its reservation is in the file."""
-        reports_cost = tariff.payee in self.journal.cost_reporters
-        if not (tariff.is_known_to_bill or reports_cost or tariff.spending.has_cap or tariff.account):
+        if not self._may_bill(tariff):
             self.journal.begin(exchange, tariff)
             return None
-        claim = self._claim(exchange, meter, tariff, reports_cost=reports_cost)
+        claim = self._claim(exchange, meter, tariff)
+        if claim.is_limited and meter.has_output and tariff.prices.lacks_output_price:
+            return exchange.skip_paid_api(Cause.SPENDING_CAP, NO_OUTPUT_PRICE)
         if self.journal.is_capped(claim):
             return self._refuse_at_cap(exchange, claim)
         self.journal.begin(exchange, tariff)
@@ -191,15 +220,19 @@ class Usage(_FilterMetadata):
             self._send(exchange, meter, claim)
             return None
         # A request that only spilled here can wait for our own servers instead.
-        wait_s = 0 if exchange.decision is Reason.SPILL else self.options.wait_secs
+        wait_s = 0 if exchange.decision is Reason.SPILL or exchange.is_probe else self.options.wait_secs
         self.journal.wait(exchange, claim, wait_s, partial(self._resume, exchange, meter, claim))
         return WAIT
 
-    def _claim(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff, *, reports_cost: bool) -> Claim:
+    def _claim(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Claim:
         """Return the attempt's reservation."""
         wall = self._wall()
         members = meter.begin_paid(exchange.request, tariff)
+        meter.time_events(exchange.clock)
         meter.prompt_blocks = prompt_blocks(members, len(exchange.request.body))
+        if exchange.is_probe:
+            meter.request_cost.most_prompt_tokens += _CHAT_TEMPLATE_TOKENS
+        reports_cost = tariff.payee in self.journal.cost_reporters
         is_free = is_free_by_tariff(tariff, self.journal.cost_reporters, wall) is True
         meter.is_free_upstream = is_free
         reserved_usd = most_usd(meter, tariff.prices, wall)
@@ -208,10 +241,11 @@ class Usage(_FilterMetadata):
         return Claim(
             tariff,
             self._usage_key(exchange, is_paid=not is_free),
-            tariff.shared_caps() if is_free else tariff.caps_for(exchange.tenant or ""),
+            tariff.shared_caps() if is_free or exchange.is_probe else tariff.caps_for(exchange.tenant or ""),
             reserved_usd,
             self._running_charge(exchange, meter, tariff),
             wall,
+            must_fit=exchange.is_probe,
         )
 
     def _send(self, exchange: Exchange, meter: TokenMeter, claim: Claim) -> None:
@@ -284,7 +318,7 @@ class Usage(_FilterMetadata):
         awaits_price = prices is _NO_PRICES and meter.reported_usd is None
         billed_as = _billed_as(exchange, tariff, awaits_price=awaits_price)
         self.journal.add(usage_key, amounts, tariff, charges, billed_as)
-        if self.spend is not None:
+        if self.spend is not None and not exchange.is_probe:
             add_to_spend(meter, usage_key.tenant, self.spend)
 
     def _note_prompt(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> float:
@@ -301,20 +335,22 @@ class Usage(_FilterMetadata):
 
     def _usage_key(self, exchange: Exchange, *, is_paid: bool) -> UsageKey:
         key_id = "" if exchange.api_key is None else exchange.api_key[:_KEY_ID_BYTES].hex()
-        return UsageKey(day_of(self._wall()), exchange.tenant or "", key_id, exchange.model or "", is_paid)
+        tenant = PROBES if exchange.is_probe else exchange.tenant or ""
+        return UsageKey(day_of(self._wall()), tenant, key_id, exchange.model or "", is_paid)
 
     def _tariff_in_force(self, exchange: Exchange) -> Tariff | Response:
         """Return the attempt's tariff in the configuration that holds now, or the refusal by that."""
         chain = exchange.configuration.in_force()
         if isinstance(chain, Chain):
-            refusal = recheck(exchange, chain)
+            refusal = None if exchange.is_probe else recheck(exchange, chain)
             if refusal is not None:
                 return refusal
             for step in chain.steps:
                 usage = step.filter
                 if isinstance(usage, Usage) and usage.journal is self.journal:
                     tariff = usage.tariff_for(exchange)
-                    if tariff is not None and (step.applies is None or step.applies(exchange)):
+                    applies = exchange.is_probe or step.applies is None or step.applies(exchange)
+                    if tariff is not None and applies:
                         return tariff
         return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
 
@@ -325,7 +361,7 @@ def _billed_as(exchange: Exchange, tariff: Tariff | None, *, awaits_price: bool)
         return UNPRICED
     if tariff is not None and tariff.cluster != ANY_EXTERNAL:
         return tariff.payee.billed_as
-    return upstream_name(exchange.cluster or "", exchange.model or "")
+    return upstream_name(exchange.cluster_names[0], exchange.model or "")
 
 
 def _is_openais(tariff: Tariff | None) -> bool:

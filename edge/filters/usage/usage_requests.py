@@ -1,17 +1,18 @@
 """Ask an upstream for the usage of a stream, and do without it where the upstream refuses that.
 
 An API need not say what it objects to. So until a priced one has accepted the field, any refusal that blames
-nothing else may be about it.
+nothing else may be about it, and that request is sent again without the field.
 
-A refusal is remembered only once the same request has passed without `stream_options`, and only for requests
-with the same fields. Azure, for one, refuses it just beside `data_sources`, and one client's choice of fields
-must not turn everybody's charges into estimates.
+A refusal is remembered only if it names the field. A vague one may have been a transient error, and such a
+coincidence must not turn everybody's charges into estimates. The request must also have passed without
+`stream_options`, and only requests with the same fields are affected. Azure, for one, refuses it just beside
+`data_sources`.
 """
 
 from __future__ import annotations
 
 import logging
-from typing import Final
+from typing import Final, NamedTuple
 
 from edge.chain import Exchange, Reply
 from edge.filters.metering.fields import member_names, with_usage, without_usage
@@ -33,6 +34,18 @@ class AttemptsRemover:
         self.rewrite = remover.rewrite
 
 
+class _Refusal(NamedTuple):
+    """An upstream's refusal of a request with `stream_options`.
+
+    Attributes:
+        kind: Identifies the upstream and the request's fields.
+        names_field: The error names `stream_options`, so it was no coincidence.
+    """
+
+    kind: int
+    names_field: bool
+
+
 class UsageRequests:
     """The upstreams that refuse `stream_options`. It outlives a reload."""
 
@@ -40,7 +53,8 @@ class UsageRequests:
         self._refused_at: dict[int, float] = {}
         self._accepting: set[tuple[str | None, str | None]] = set()
         self._asked: dict[Exchange, bytes | bytearray] = {}
-        self._resent: dict[Exchange, int] = {}
+        self._resent: dict[Exchange, _Refusal] = {}
+        self._warned_at: dict[int, float] = {}
 
     def prepare(self, exchange: Exchange, *, should_ask: bool) -> None:
         """Change the attempt's body. A quota may have asked already, before the upstream was known."""
@@ -58,17 +72,23 @@ class UsageRequests:
         exchange.amend = self._amend
 
     def end_attempt(self, exchange: Exchange, *, is_answered: bool = False) -> None:
-        """Release the attempt, and remember the refusal if it was answered only without the field."""
+        """Release the attempt, and remember a refusal that named the field if the repeat was answered."""
         exchange.amend = None
         was_asked = self._asked.pop(exchange, None) is not None
         if was_asked and is_answered and _is_priced(exchange) and len(self._accepting) < _MAX_REMEMBERED:
             self._accepting.add((exchange.cluster, exchange.model))
-        kind = self._resent.pop(exchange, None)
-        if kind is None or not is_answered:
+        refusal = self._resent.pop(exchange, None)
+        if refusal is None or not is_answered:
             return
-        if len(self._refused_at) >= _MAX_REMEMBERED:
+        now = exchange.clock()
+        if len(self._warned_at) >= _MAX_REMEMBERED:
             self._refused_at.clear()
-        self._refused_at[kind] = exchange.clock()
+            self._warned_at.clear()
+        if refusal.names_field:
+            self._refused_at[refusal.kind] = now
+        if refusal.kind in self._warned_at and now - self._warned_at[refusal.kind] < _REMEMBER_S:
+            return
+        self._warned_at[refusal.kind] = now
         where = {"cluster": exchange.cluster, "model": exchange.model}
         log.warning("stream_options refused, so usage is estimated", extra=where)
 
@@ -80,17 +100,22 @@ class UsageRequests:
         """Remove the field from the request if *reply* may object to it, and return whether it may."""
         if reply.status not in (400, 422) or not self._may_object(exchange):
             return False
-        self._resent[exchange] = _kind_of(exchange, self._asked.pop(exchange))
+        kind = _kind_of(exchange, self._asked.pop(exchange))
+        self._resent[exchange] = _Refusal(kind, _names_field(exchange.excerpt))
         exchange.request.body = without_usage(exchange.request.body)
         return True
 
     def _may_object(self, exchange: Exchange) -> bool:
         error = exchange.excerpt
-        if b"stream_options" in error or b"include_usage" in error:
+        if _names_field(error):
             return True
         if not _is_priced(exchange) or (exchange.cluster, exchange.model) in self._accepting:
             return False
         return not blames_a_field(error) and not says_prompt_is_too_long(error, exchange.request.body)
+
+
+def _names_field(error: bytes) -> bool:
+    return b"stream_options" in error or b"include_usage" in error
 
 
 def _is_priced(exchange: Exchange) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 import pytest
+import yaml
 
 from edge.config import document
 from edge.config.problems import ConfigProblem, ConfigRejected
@@ -55,9 +56,9 @@ def test_positions_point_at_keys_and_items() -> None:
         pytest.param("", "f.yaml: the file is empty", id="nothing at all"),
         pytest.param("a: 1\nb: 2\na: 3\n", "f.yaml:3:1: a: appears twice, first on line 1", id="a key twice"),
         pytest.param(
-            "a: &x {b: 1}\nc:\n  <<: *x\n",
-            "f.yaml:3:3: c.<<: YAML 1.2 has no merge keys: write the values out",
-            id="a merge key",
+            "a: &x 1\nc:\n  <<: *x\n",
+            "f.yaml:3:3: c.<<: must be a mapping or a list of mappings",
+            id="a merged number",
         ),
         pytest.param(
             "a: {b: 1, b: 2}", "f.yaml:1:11: a.b: appears twice, first on line 1", id="nested twice"
@@ -93,3 +94,17 @@ def test_aliases_cannot_blow_up() -> None:
 def test_a_huge_file_is_not_parsed() -> None:
     with pytest.raises(ConfigRejected, match="larger than"):
         document.read("f.yaml", "a: " + "x" * (4 * 1024 * 1024))
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "a: &a {x: 1, y: 1}\nb: {y: 2, <<: *a}",
+        "a: &a {x: 1}\nb: &b {x: 2, y: 2}\nc: {<<: [*a, *b], z: 3}",
+        "a: &a {x: {deep: 1}}\nb: &b {<<: *a, y: 2}\nc: {<<: *b, x: {other: 2}}",
+        "a: {'<<': 1}",
+    ],
+)
+def test_merge_keys_mean_what_they_do_in_pyyaml(text):
+    parsed = document.read("f.yaml", text)
+    assert (parsed.value, parsed.problems) == (yaml.safe_load(text), [])

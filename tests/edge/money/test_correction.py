@@ -303,3 +303,14 @@ def test_a_total_leaves_other_upstreams_alone(upstream):
 def test_a_sites_unpriced_api_gets_its_models_price_but_no_other_upstreams(billed_as, priced, usd):
     corrected = at_prices({priced: TYPED})({key(billed_as=billed_as): UNPRICED_TEXT})
     assert [charge.usd for charge in corrected.values()] == usd
+
+
+def test_upstreams_on_one_bill_take_one_total():
+    east, west, other = (
+        key(billed_as=f"{name} m") for name in ("gateway-east", "gateway-west", "gateway-east-b")
+    )
+    charges = {east: Charge(usd=1.0), west: Charge(usd=3.0), other: Charge(usd=5.0)}
+    assert to_total(8, "gateway-east", "gateway-west")(charges) == {
+        east: Charge(usd=2.0),
+        west: Charge(usd=6.0),
+    }

@@ -83,7 +83,7 @@ def test_whose_prices_are_looked_up(model, billing, is_known):
     assert find_prices(Spending(), None, [model], billing).is_known is is_known
 
 
-@pytest.mark.parametrize(("typed", "billing"), [({}, "priced"), ({"input_price": 1}, "if_listed")])
+@pytest.mark.parametrize(("typed", "billing"), [({}, "priced"), ({"output_price": 1}, "if_listed")])
 def test_a_price_that_is_needed_must_exist(typed, billing):
     with pytest.raises(UnknownPrice, match="no price for 'own' at anthropic"):
         find_prices(Spending(**typed), ANTHROPIC, ["own", "alias"], billing)

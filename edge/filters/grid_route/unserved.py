@@ -1,0 +1,42 @@
+"""Recognise the responses by which a server turns a request away without answering it."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from edge.chain import Exchange, Reply, Response
+from edge.exchange import ERROR_STATUSES, REFUSAL_STATUSES
+from edge.money.token_usage import read_answer
+from edge.routing.error_text import says_prompt_is_too_long
+from edge.wire.errors import error_response
+from edge.wire.forwarder import EXCERPT_BYTES
+from edge.wire.key_mask import KeyMask
+from edge.wire.sse import first_event
+
+_LOST_ANSWER: Final = re.compile(rb'"code":"upstream_(?:reset|protocol|response_too_large)"')
+
+
+def is_unserved(exchange: Exchange, reply: Reply) -> bool:
+    """Return whether the server responded with an error status, in place of any output."""
+    if reply.status in ERROR_STATUSES:
+        # A gateway in front of the server reports a reset as 502. The server may have done the work then.
+        return _LOST_ANSWER.search(exchange.excerpt) is None
+    return reply.status in REFUSAL_STATUSES
+
+
+def is_too_long(exchange: Exchange, reply: Reply) -> bool:
+    """Return whether the response says that the prompt does not fit. A stream's first event may say so."""
+    error = exchange.excerpt if reply.status >= 300 else read_answer(first_event(exchange.excerpt)).error
+    return says_prompt_is_too_long(error, exchange.request.body)
+
+
+def as_response(exchange: Exchange, reply: Reply) -> Response:
+    """Keep a server's error about a long prompt, so that the client can still get it later."""
+    text = KeyMask(exchange.upstream_key or b"").hide(exchange.excerpt)
+    if len(text) >= EXCERPT_BYTES:  # only its start was read, which is no longer valid JSON
+        is_anthropic = exchange.probe_path.endswith(b"/messages")
+        message = text.decode(errors="replace")
+        return error_response(400, "context_length_exceeded", message, is_anthropic=is_anthropic)
+    content_type = reply.get(b"content-type") or b"application/json"
+    return Response(reply.status, text, ((b"content-type", content_type),))
