@@ -31,6 +31,13 @@ def last_errors(logs: Mapping[str, Sequence[str]], down: Collection[str]) -> lis
         chosen = [*errors, *lines[-1:]] if down else errors
         if down and not errors:
             chosen = lines
-        newest_first = list(dict.fromkeys(reversed(chosen)))[:_LINES_SHOWN]
-        found += [f"{service} | {line.strip()[:_LONGEST_LINE]}" for line in reversed(newest_first)]
+        found += [f"{service} | {line.strip()[:_LONGEST_LINE]}" for line in _last_distinct(chosen)]
     return found
+
+
+def _last_distinct(lines: Sequence[str]) -> list[str]:
+    """Return the last few lines. A server logs one error for each request, with only its numbers changed."""
+    newest_first: dict[str, str] = {}
+    for line in reversed(lines):
+        newest_first.setdefault(re.sub(r"\d+", "", line), line)
+    return list(reversed(newest_first.values()))[-_LINES_SHOWN:]

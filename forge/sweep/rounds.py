@@ -128,7 +128,9 @@ class Rounds:
         for service in self.facts.services:
             if service.name in self.facts.running & live.keys():
                 started_at = live[service.name].started_at or math.inf
-                found += newer_files(self.located.root, service, started_at, self.facts)
+                found += newer_files(
+                    self.located.root, service, started_at, self.facts, may_restart=self._may_restart
+                )
         return found
 
     def ports(self) -> dict[str, set[int] | None]:

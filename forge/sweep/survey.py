@@ -165,12 +165,22 @@ class NewerFiles:
     are_edits: bool
 
 
-def newer_files(root: Path, service: Service, started_at: float, facts: LabFacts) -> Iterator[NewerFiles]:
-    """Yield the files of each of a service's mounts that changed after a Unix time, except a database's."""
+def newer_files(
+    root: Path, service: Service, started_at: float, facts: LabFacts, *, may_restart: bool
+) -> Iterator[NewerFiles]:
+    """Yield the files of each of a service's mounts that changed after a Unix time, except a database's.
+
+    Args:
+        may_restart: The user allows restarts, so a process need not be spared for want of proof. Any newer
+            file in the lab's folder then counts, whether or not git tracks it.
+    """
     written: set[Path] = set()
     for one in facts.services:
         written.update(path for path in user_folders(one, root).values() if path.is_dir())
     mounts = {(root / mount.source).resolve(): mount.target for mount in service.volumes if mount.source}
+    is_process = not service.image and service.name not in facts.jobs
+    if may_restart and is_process and service.restart_on_change is None:
+        mounts.setdefault(root, "")
     if service.restart_on_change == ():  # it reloads itself
         return
     for path, target in mounts.items():

@@ -15,6 +15,7 @@ SERVED = ['"GET /" 500', '"GET /" 500']
         ({"web": [*TRACEBACK, *SERVED] * 9, "db": ["ready"]}, (), ["web | ConnectionError: closed"]),
         ({"worker": ["a", "b", "", "c", "bye"]}, {"worker"}, ["worker | b", "worker | c", "worker | bye"]),
         ({"worker": ["error: old", "bye"]}, {"worker"}, ["worker | error: old", "worker | bye"]),
+        ({"web": ["09:59 error", "10:00 error"]}, (), ["web | 10:00 error"]),
         ({"worker": [""]}, {"worker"}, []),
     ],
     ids=[
@@ -22,6 +23,7 @@ SERVED = ['"GET /" 500', '"GET /" 500']
         "a running service's repeated error is quoted once",
         "without an error the last lines are quoted",
         "the last line follows an earlier error",
+        "lines that differ only in their times count as one",
         "a silent service has no lines",
     ],
 )
