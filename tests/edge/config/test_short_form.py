@@ -97,7 +97,7 @@ SERVER = "models[0].servers[0]"
         ("        proxy: http://p:3128", 4, f"{SERVER}: proxy needs an https:// URL"),
         ("        proxy: http://me:canary@p", 5, f"{SERVER}.proxy: must have no user or password"),
         ("        drop_params: [model]", 5, f"{SERVER}.drop_params[0]: model cannot be set or dropped"),
-        ("    fallback: {url: 'https://a.test', spending: {input_price: 1, usd_per_day: 5}}", 5, "models[0].fallback.spending"),
+        ("    fallback: {url: 'https://a.test', spending: {output_price: 1, usd_per_day: 5}}", 5, "models[0].fallback.spending"),
         ("    fallback: {url: 'https://a.test', spending: {input_price: 1, output_price: 1}}\nusage_file:", 6, "usage_file: is needed"),
         ("      - gpu-2:8000", 5, "models[0].servers[1]: must be a URL"),
         ("      - http://127.0.0.1:1/v1", 5, "models[0].servers[1]: appears twice"),
