@@ -42,6 +42,7 @@ nav:
   - Forge:
       - Guides:
           - guides/forge/tutorial.md
+          - guides/forge/attach.md
           - guides/forge/compose.md
           - guides/forge/services.md
           - guides/forge/clusters.md

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
+from forge.app.attach.lookup import refresh
 from forge.app.lab import Lab, open_host
 from forge.app.service_ports import published_ports
 from forge.errors import UsageError
@@ -43,6 +44,7 @@ class Addresses:
     def find(self, name: str, port: int | str | None) -> Address:
         """A service wins over a forward of the same name. Raises UsageError FG0408."""
         lab = self._lab
+        refresh(lab)  # in an attachment, an automatic host port changes with each start
         spec = lab.load().environment.spec
         service = next((service for service in spec.services if service.name == name), None)
         forward = next((forward for forward in spec.forwards if forward.name == name), None)
@@ -95,6 +97,8 @@ def _say_which(name: str) -> str:
 
 def _main_port(lab: Lab, service: Service, ports: tuple[PortBinding, ...]) -> PortBinding:
     published = [port.target for port in port_bindings(service, lab.state().allocation.ports)]
+    if lab.is_attached:  # the engine does not keep the order of the Compose file, so no port is the first
+        published = published if len(set(published)) == 1 else []
     found = main_port(ports, [*published, service.env.get("PORT", "")])
     if found is None:
         name = service.name

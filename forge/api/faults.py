@@ -271,7 +271,7 @@ class Faults:
         with self._timeline.span(RESTORE, f"restore {', '.join(targets) or 'all'}"):
             self._runner.apply(
                 lambda listener, cancel, options: use_case.restore(
-                    lab, targets, listener, cancel, request=options
+                    lab, targets, replace(listener, note=self._note_of_restore), cancel, request=options
                 ),
                 on_event,
             )
@@ -293,6 +293,14 @@ class Faults:
         self._runner.note(text)
         if text.startswith("warning"):
             self._timeline.events.append(TimelineEvent(time.time(), NOTE, text))
+
+    def _note_of_restore(self, text: str) -> None:
+        """Report a restore's notes. In an attachment, a new address may explain a failure, so it is kept."""
+        if self._runner.lab.is_attached and text.startswith("warning: "):
+            self._timeline.events.append(TimelineEvent(time.time(), NOTE, text.removeprefix("warning: ")))
+            self._runner.note(text.removeprefix("warning: "))
+        else:
+            self._runner.note(text)
 
     def _injection(self, how: str, targets: Sequence[str], inject: UseCase[tuple[Fault, ...]]) -> Injection:
         """Run any use case that returns the faults that it injected."""

@@ -147,6 +147,11 @@ class Lab:
         return self._lab.store.read() is not None
 
     @property
+    def is_attached(self) -> bool:
+        """Whether `attach` chose the user's own project or cluster, so that `up` and `down` refuse."""
+        return self._lab.is_attached
+
+    @property
     def runtime(self) -> str:
         """The runtime that the lab is up on: `docker`, `podman` or `embedded`."""
         return self._lab.state().runtime
@@ -170,6 +175,7 @@ class Lab:
 
         *keep_data* refuses edits that may delete data, and repeats no unchanged job.
         """
+        self._lab.refuse_attachment("bring a lab up")
         use_case = stop.start if keep_data and self.is_up else up.up
         with self._fault._repairing():
             self._runner.apply(
@@ -181,6 +187,7 @@ class Lab:
 
     def down(self, *, on_event: OnEvent | None = None) -> None:
         """Remove the lab, if it is up."""
+        self._lab.refuse_attachment("remove a lab")
         self.close()
         self._runner.apply(
             lambda listener, cancel, options: down.down(
@@ -197,6 +204,7 @@ class Lab:
 
     def start(self, *names: str) -> None:
         """Start services and wait until they are ready. Dependencies start too, unless they have a fault."""
+        self._lab.refuse_attachment("start services")
         with self._fault._repairing():
             self._runner.apply(lambda *run: services.start(self._lab, names, *run))
 
@@ -205,6 +213,7 @@ class Lab:
 
         Dependents end first. *grace* replaces each service's `stopGracePeriod`.
         """
+        self._lab.refuse_attachment("stop services without a fault")
         grace_s = None if grace is None else seconds(grace, "grace")
         self._timeline.find_crashes()
         self._runner.change(

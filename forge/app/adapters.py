@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 
-from forge.app.lab import Lab
+from forge.app.lab import Lab, open_attached_host
 from forge.errors import ForgeError
 from forge.host.files import LabFiles
 from forge.plan.resources import Driver
@@ -106,8 +106,12 @@ class Adapters:
             return EmbeddedLinks(self._state_dir)
         with IMPORT_LOCK:
             from forge.host.engine import Engine
+            from forge.host.links.attached import AttachedLinks
             from forge.host.links.containers import ContainerLinks
 
+        if self._lab.is_attached:
+            host = open_attached_host(self._runtime, self._state_dir)
+            return AttachedLinks(self._state_dir, Engine(self._runtime), host.containers)
         return ContainerLinks(self._state_dir, Engine(self._runtime), self._tool_images)
 
     def _tool_images(self) -> tuple[str, ...]:

@@ -198,6 +198,15 @@ class Journal:
         self._write(lambda state: replace(state, faults=with_fault(state.faults, fault)))
         return next(f for f in self.state.faults if f.name == fault.name)
 
+    def replace_fault(self, changed: Fault) -> None:
+        """Update the record of an active fault, which goes on."""
+
+        def update(state: State) -> State:
+            faults = tuple(changed if fault.name == changed.name else fault for fault in state.faults)
+            return replace(state, faults=faults)
+
+        self._write(update)
+
     def remove_fault(self, fault: Fault) -> None:
         self._write(lambda state: replace(state, faults=without_fault(state.faults, fault.name)))
 

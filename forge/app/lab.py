@@ -17,13 +17,14 @@ from typing import TYPE_CHECKING, TypeAlias
 from forge.app.own_file import require_own_file
 from forge.errors import ToolMissing, UsageError
 from forge.host.files import LabFiles
+from forge.plan.attachment import Attachment
 from forge.plan.interfaces.host import Host
-from forge.plan.values import Key
+from forge.plan.values import Allocation, Key
 from forge.spec.compose.choice import NO_FLAGS, ComposeChoice, as_arguments
 from forge.spec.compose.project import ComposeRequest, Project
 from forge.spec.files import FolderFiles
 from forge.spec.suggestions import did_you_mean
-from forge.state import location
+from forge.state import attachments, location
 from forge.state.lock import locked
 from forge.state.model import State
 from forge.state.overrides import OVERRIDES_FILE, Overrides, read_overrides
@@ -32,6 +33,7 @@ from forge.state.store import StateStore
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
+    from forge.host.engine.attached_host import AttachedHost
     from forge.spec.load import Loaded
 
 FILE = "forge.yaml"
@@ -81,14 +83,42 @@ class Lab:
         return self.config.parent
 
     @property
+    def is_attached(self) -> bool:
+        """Whether this is the user's own Compose project or kind cluster, which `attach` has recorded."""
+        return attachments.exists(self.state_dir)
+
+    @property
+    def attachment(self) -> Attachment | None:
+        """The record of an attachment as it is now, or None for a lab."""
+        return attachments.read(self.state_dir)
+
+    def required_attachment(self) -> Attachment:
+        """Return the record of an attachment. Raises UsageError FG0401 if `detach` has removed it."""
+        return _required_attachment(self.state_dir)
+
+    def refuse_attachment(self, what: str) -> None:
+        """Raise UsageError FG0971 for an attachment. *what* is an action that only a lab allows."""
+        attachment = self.attachment
+        if attachment is not None:
+            raise attachment.refusal(what)
+
+    @property
     def selecting_flags(self) -> tuple[str, ...]:
         """The flags that select this lab from any directory."""
+        if self.is_attached:
+            return ("--config", str(self.config))
         name = self.options.name
         state = () if self.state_dir == _state_dir(self.root, name) else ("--state-dir", str(self.state_dir))
         return ("--config", str(self.config), *state, *(("--name", name) if name else ()))
 
     def load(self) -> Loaded:
         """Load forge.yaml with the overrides. Raises ConfigErrors, or UsageError for an unknown input."""
+        attachment = self.attachment
+        if attachment is not None:
+            with IMPORT_LOCK:
+                from forge.plan.attached_lab import loaded_spec
+
+            return loaded_spec(attachment)
         with IMPORT_LOCK:
             from forge.spec.load import load
 
@@ -167,6 +197,9 @@ class Lab:
 
     def _accept(self, state: State) -> State:
         """Every command reads the state through here, and so refuses a moved folder or another file."""
+        attachment = self.attachment
+        if attachment is not None:
+            return _with_attached_resources(state, attachment, self.state_dir)
         location.require_home(state, self.state_dir, for_down=self.is_going_down)
         if state.resources:
             self._require_own_file(state)
@@ -205,11 +238,15 @@ class Lab:
         is_cancelled: Callable[[], bool] = lambda: False,
         *,
         if_suspended: bool = False,
+        if_attached: bool = False,
     ) -> Iterator[None]:
         """Hold the lab's locks for the duration of a change.
 
-        Raises UsageError FG0870 for a suspended lab, unless the caller handles one and says so.
+        Raises UsageError FG0870 for a suspended lab and FG0971 for an attachment, unless the caller handles
+        one and says so.
         """
+        if not if_attached:
+            self.refuse_attachment(f"run `{command.removeprefix('praxis-forge ')}`")
         if self.state_dir.parent == self.root / DIRECTORY / NAMED_LABS:
             with suppress(OSError):  # the unnamed lab's directory must stay private
                 (self.root / DIRECTORY).mkdir(mode=0o700)
@@ -224,6 +261,25 @@ class Lab:
             if not if_suspended and (state := self.store.read()) is not None:
                 require_awake(state)
             yield
+
+
+def _required_attachment(state_dir: Path) -> Attachment:
+    attachment = attachments.read(state_dir)
+    if attachment is None:
+        raise UsageError("FG0401", "this folder is no longer attached", hint="run `praxis-forge attach`")
+    return attachment
+
+
+def _with_attached_resources(state: State, attachment: Attachment, state_dir: Path) -> State:
+    """Complete the state of an attachment. Only its faults are its own; the rest comes from the record."""
+    with IMPORT_LOCK:
+        from forge.plan.attached_lab import records
+
+    resources = {record.key: record for record in records(attachment, {fault.key for fault in state.faults})}
+    addresses = {one.name: one.address for one in attachment.containers if one.address}
+    return replace(
+        state, resources=resources, allocation=Allocation(addresses=addresses), home=str(state_dir)
+    )
 
 
 def require_awake(state: State) -> None:
@@ -266,6 +322,9 @@ def _find(options: LabOptions, cwd: Path | None) -> Lab:
         if _holds_a_lab(project):
             config = project / FILE
     config = config.parent.resolve() / config.name
+    attached = attachments.state_dir_of(config.parent)
+    if attachments.exists(attached):
+        return Lab(config, attached, options)
     state_dir = options.state_dir.resolve() if options.state_dir else _state_dir(config.parent, options.name)
     if options.compose == NO_FLAGS:
         options = replace(options, compose=_flags_of_test(state_dir))
@@ -289,6 +348,7 @@ def _holds_a_lab(folder: Path) -> bool:
         (folder / FILE).is_file()
         or (folder / DIRECTORY / STATE_FILE).is_file()
         or (folder / DIRECTORY / NAMED_LABS).is_dir()
+        or attachments.exists(attachments.state_dir_of(folder))
     )
 
 
@@ -302,6 +362,8 @@ def _nearest_config(cwd: Path) -> Path:
 
 def open_host(runtime: str, state_dir: Path) -> Host:
     """Create a runtime's host adapter. Raises ToolMissing FG0404 for an unknown runtime."""
+    if attachments.exists(state_dir):
+        return open_attached_host(runtime, state_dir)
     if runtime == "embedded":
         with IMPORT_LOCK:
             from forge.host.embedded.host import EmbeddedHost
@@ -319,6 +381,15 @@ def open_host(runtime: str, state_dir: Path) -> Host:
         hint="use `docker`, `podman` or `embedded`",
         changed=False,
     )
+
+
+def open_attached_host(runtime: str, state_dir: Path) -> AttachedHost:
+    """Create the host adapter of an attachment, which can create and remove nothing."""
+    with IMPORT_LOCK:
+        from forge.host.engine import Engine
+        from forge.host.engine.attached_host import AttachedHost
+
+    return AttachedHost(state_dir, Engine(runtime), lambda: _required_attachment(state_dir))
 
 
 HostFactory: TypeAlias = "Callable[[str, Path], Host]"

@@ -5,19 +5,22 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterable, Mapping
 from contextlib import closing
+from itertools import pairwise
 
 from forge.app.adapters import Adapters, namespaces
 from forge.app.lab import Lab
 from forge.errors import ForgeError
+from forge.plan.attachment import Attachment
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Desired, Key, Owner
 from forge.spec.load import Loaded
-from forge.spec.redaction.origins import KnownValues, known_values
+from forge.spec.redaction.origins import KnownValues, is_harmless_setting, known_values
 from forge.stack.service_env import read_env_file, secret_path
 from forge.state.model import State
+from forge.threads import IMPORT_LOCK
 
 _PUBLIC_ENTRIES = {"ca.crt", "tls.crt", "namespace"}
 
@@ -45,6 +48,40 @@ def local_secrets(loaded: Loaded, state: State | None, adapters: LabAdapters) ->
     return known
 
 
+def lab_secrets(lab: Lab, loaded: Loaded, state: State | None, adapters: LabAdapters) -> KnownValues:
+    """Return `local_secrets`, and for an attachment the secrets in its containers' settings."""
+    known = local_secrets(loaded, state, adapters)
+    attachment = lab.attachment
+    if attachment is not None and attachment.containers:
+        _add_container_values(known, attachment)
+    return known
+
+
+def _add_container_values(known: KnownValues, attachment: Attachment) -> None:
+    """Classify the variables that the project sets as a lab's are. Of all else, take only credentials."""
+    with IMPORT_LOCK:
+        from forge.host.engine import Engine, compose_containers
+
+    container_ids = [container.id for container in attachment.containers]
+    variables, words = compose_containers.read_settings(Engine(attachment.runtime), container_ids)
+    known.names.update(container.service for container in attachment.containers)
+    for variable in variables:
+        if variable.is_from_image or is_harmless_setting(variable.name, variable.value):
+            known.add_credentials(variable.name, variable.value)
+        else:
+            known.add(variable.name, variable.value)
+    for previous, word in pairwise(["", *words]):
+        is_flag_value = previous.startswith("--") and not word.startswith("-")  # as in `--requirepass VALUE`
+        known.add_credentials(_flag_as_variable(previous) if is_flag_value else "", word)
+        flag, has_value, value = word.partition("=")
+        if flag.startswith("--") and has_value:
+            known.add_credentials(_flag_as_variable(flag), value)
+
+
+def _flag_as_variable(flag: str) -> str:
+    return flag.removeprefix("--").replace("-", "_")
+
+
 def captured_secrets(state: State) -> KnownValues:
     """Return those that are known without forge.yaml."""
     return KnownValues({value.encode() for value in state.secret_captures})
@@ -54,7 +91,7 @@ def all_secrets(lab: Lab, *, skip_unreachable: bool = False) -> KnownValues:
     """Return the local secrets and those in the lab's clusters. Raises ForgeError."""
     state = lab.store.read() or State(Owner("", ""))
     with closing(Adapters(lab, state.runtime, state.owner)) as adapters:
-        known = local_secrets(lab.load(), state, adapters)
+        known = lab_secrets(lab, lab.load(), state, adapters)
         for cluster in (key for key in state.resources if key.traits.is_cluster):
             if skip_unreachable and state.resources[cluster].stopped:
                 continue

@@ -8,13 +8,14 @@ from dataclasses import replace
 
 from forge.app.lab import Lab, now
 from forge.app.live_services import with_replicas
-from forge.app.observed import ObservedState, begin_observing, observe_lab
+from forge.app.observed import EarlyObservation, ObservedState, begin_observing, observe_lab
 from forge.app.readiness.services import service_health
 from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
 from forge.app.restarts.tracker import RestartTracker
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import ForgeError, UsageError
+from forge.plan.attachment import Attachment
 from forge.plan.faults import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.resource_kind import LabAdapters
@@ -22,7 +23,7 @@ from forge.plan.readiness import Verdict, not_judged
 from forge.plan.reports.status import HealthReport, LabStatus, ResourceStatus, WorkloadStatus, resource_status
 from forge.plan.resources import ForwardResource
 from forge.plan.restarts import RestartTrigger
-from forge.plan.values import Desired, Key, Observed, Owner, Phase
+from forge.plan.values import Allocation, Desired, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK, parallel_map
@@ -32,6 +33,11 @@ _WORKERS = 32
 
 def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS) -> LabStatus:
     """Observe the lab, probe services and check rollouts. Takes no lock and changes nothing."""
+    if lab.is_attached:
+        with IMPORT_LOCK:
+            from forge.app.attach.lookup import refresh
+
+        refresh(lab)
     state = lab.store.read()
     factories = request.factories(lab, state.owner if state is not None else Owner("", ""))
     asked_at = now()
@@ -60,7 +66,10 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
         state.key,
         state.faults,
     )
-    observed = observe_lab(live_state, desired, clusters, early=early)
+    if lab.is_attached:
+        observed = _observe_attached(live_state, desired, early)
+    else:
+        observed = observe_lab(live_state, desired, clusters, early=early)
     live = {k: o for k, o in observed.items() if o.owner in (state.owner, None) or k in desired}
     look = Look(asked_at, faults_ended_at(state))
     probes = _judge_services(host, desired, live, look)
@@ -79,8 +88,9 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
         )
         for key in keys
     )
-    triggers = RestartTracker(lab.state_dir, live_state, desired, clusters, observed).triggers()
-    rows = tuple(_with_changed_inputs(one, triggers) for one in rows)
+    if not lab.is_attached:
+        triggers = RestartTracker(lab.state_dir, live_state, desired, clusters, observed).triggers()
+        rows = tuple(_with_changed_inputs(one, triggers) for one in rows)
     last = state.last_operation
     operation = f"{last.command} {last.outcome}" if last is not None else ""
     name = state.owner.environment
@@ -95,7 +105,7 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
     return LabStatus(
         name,
         state.runtime,
-        bool(state.resources),
+        bool(state.resources) or lab.is_attached,
         operation,
         rows,
         config_error,
@@ -104,6 +114,7 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
         overdue,
         _lapses(lab, request) if state.faults else (),
         is_suspended,
+        str(lab.attachment or ""),
     )
 
 
@@ -118,6 +129,9 @@ def _try_load(
     lab: Lab, state: State | None, note: Callable[[str], None], factories: RuntimeFactories
 ) -> tuple[DesiredState | None, Host | None, ForgeError | None]:
     """Load the desired state. If forge.yaml is invalid, return the recorded runtime's host and the error."""
+    attachment = lab.attachment
+    if attachment is not None:
+        return _attached_state(lab, attachment), factories.host(attachment.runtime), None
     try:
         desired_state, host = load_desired_state(lab, state, factories, note)
     except ForgeError as error:
@@ -125,6 +139,33 @@ def _try_load(
             raise
         return None, factories.host(state.runtime), error
     return desired_state, host, None
+
+
+def _observe_attached(
+    live_state: ObservedState, desired: Mapping[Key, Desired], early: EarlyObservation | None
+) -> dict[Key, Observed]:
+    """Observe an attachment. Forge applied none of its workloads, so no change to them is drift."""
+    outside = {key: record for key, record in live_state.recorded.items() if key.cluster is None}
+    wanted = {key: one for key, one in desired.items() if key in outside}
+    observed = observe_lab(replace(live_state, recorded=outside), wanted, {}, early=early)
+    for key, record in live_state.recorded.items():
+        if key not in outside:
+            observed[key] = Observed(key, live_state.owner, record.fingerprint, Phase.PRESENT)
+        elif record.stopped and key in observed and not observed[key].is_active:
+            observed[key] = replace(observed[key], phase=Phase.STOPPED)  # no label marks it as Forge's stop
+    return observed
+
+
+def _attached_state(lab: Lab, attachment: Attachment) -> DesiredState:
+    """Describe an attachment by its record, since there is no file to compare it with."""
+    with IMPORT_LOCK:
+        from forge.plan.attached_lab import desired_resources
+
+    loaded = lab.load()
+    resources = desired_resources(attachment)
+    return DesiredState(
+        attachment.name, attachment.runtime, Allocation(), resources, {}, loaded.environment, loaded
+    )
 
 
 def _with_changed_inputs(resource: ResourceStatus, triggers: list[RestartTrigger]) -> ResourceStatus:

@@ -18,6 +18,8 @@ _MODULES = {
     "plan": "forge.cli.commands.environment",
     "up": "forge.cli.commands.environment",
     "apply": "forge.cli.commands.environment",
+    "attach": "forge.cli.commands.attach",
+    "detach": "forge.cli.commands.attach",
     "stop": "forge.cli.commands.halting",
     "start": "forge.cli.commands.halting",
     "suspend": "forge.cli.commands.halting",

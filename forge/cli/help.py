@@ -12,6 +12,7 @@ from forge.cli.command_table import CommandTable
 
 SECTIONS = {
     "Set up a lab": ("config", "doctor", "plan", "build", "pull", "up", "apply", "down"),
+    "Or use what already runs": ("attach", "detach"),
     "Look at it": ("status", "ps", "logs", "ui", "graph", "export"),
     "Test it": ("test", "run", "exec", "fault", "evidence"),
     "Halt it for a while": ("stop", "start", "restart", "suspend", "resume"),
@@ -38,7 +39,7 @@ _FOR_COMPOSE = {
     "convert": "Use `praxis-forge config show`.",
     "push": "Use `docker push IMAGE`.",
     **{verb: f"Use `docker compose {verb}`, which needs no lab." for verb in ("bridge", "publish")},
-    **{verb: _WITH_DOCKER.format(verb=verb) for verb in ("attach", "commit", "cp", "stats", "top")},
+    **{verb: _WITH_DOCKER.format(verb=verb) for verb in ("commit", "cp", "stats", "top")},
 }
 """What to type in place of Compose's other commands."""
 _FOR_COMPOSE_FLAGS = {

@@ -14,7 +14,9 @@ from typer import Exit
 
 from forge import api
 from forge.app import one_offs
+from forge.app.attach.lookup import refresh
 from forge.app.compose_project import refuse_project_variable
+from forge.app.faults.checks import lapses
 from forge.app.lab import Lab
 from forge.app.logs.bundle import export_logs
 from forge.app.outsiders import refuse_held_ports
@@ -25,7 +27,7 @@ from forge.cli.progress import Detail
 from forge.cli.runner import run_plan
 from forge.cli.session import exit_code
 from forge.cli.signals import SignalCancel, cancel_on_signal
-from forge.errors import ForgeError
+from forge.errors import ForgeError, Unhealthy
 from forge.host import foreground
 from forge.plan.deletion_policy import TEST, UP
 from forge.plan.one_offs import OneOff
@@ -59,6 +61,8 @@ class LabTest:
 
     def run(self) -> int:
         """Return the command's exit code, or Forge's own if the lab did not come up or cannot be removed."""
+        if isinstance(self.command, OneOff):
+            self.lab.refuse_attachment("run a service once")
         refuse_project_variable(self.lab)  # before joining a lab whose logs a failure would save
         with api.Lab(self.lab, self.options) as opened:
             shared = SharedLab.join(opened, self.console.note)
@@ -119,7 +123,19 @@ class LabTest:
                 return _NOT_FOUND if isinstance(error, FileNotFoundError) else _CANNOT_RUN
         if code == 0:
             refuse_held_ports(self.lab)  # a slow server may have asked for its port only meanwhile
+            self._refuse_lapsed_faults()
         return code
+
+    def _refuse_lapsed_faults(self) -> None:
+        """Raise Unhealthy FG0974 if Compose has ended a fault of an attachment while the command ran."""
+        if not self.lab.is_attached:
+            return
+        refresh(self.lab)
+        lapsed = lapses(self.lab, self.options)
+        if lapsed:
+            why = "\n".join(f"{name}: {reason}" for name, reason in lapsed.items())
+            hint = "run `praxis-forge fault restore --all`, inject the fault again, and repeat the test"
+            raise Unhealthy("FG0974", "a fault ended early, so the test has no verdict", why=why, hint=hint)
 
     def _save_logs(self) -> None:
         try:

@@ -154,10 +154,12 @@ class GlobalFlags:
     non_interactive: Annotated[bool, Option("--non-interactive", hidden=True, help=_NEVER_PROMPTS)] = False
     is_read_only: bool = False
     """Whether the command changes nothing. The command declares this, and it is not a flag."""
+    command: str = ""
+    """The command that got the flags, such as `fault kill`."""
 
 
 GLOBAL_FLAGS = get_type_hints(GlobalFlags, include_extras=True)
-del GLOBAL_FLAGS["is_read_only"]
+del GLOBAL_FLAGS["command"], GLOBAL_FLAGS["is_read_only"]
 LAB = ("config", "state_dir", "lab_name", "inputs")
 """The flags that select a lab."""
 COMPOSE = ("compose_files", "profiles", "env_files")
@@ -241,4 +243,8 @@ def read_flags(context: typer.Context) -> GlobalFlags:
     # Older versions of typer leave paths as text in the context.
     config = None if flags.config is None else Path(flags.config)
     state_dir = None if flags.state_dir is None else Path(flags.state_dir)
-    return replace(flags, config=config, state_dir=state_dir)
+    words: list[str] = []
+    while context.parent is not None:
+        words.insert(0, context.info_name or "")
+        context = context.parent  # type: ignore[assignment]  # typer's base class
+    return replace(flags, config=config, state_dir=state_dir, command=" ".join(words))

@@ -21,6 +21,7 @@ from forge.render.object_diff import diff_json, diff_lines
 from forge.render.plan import changed_lines, loss_lines, plan_json, plan_lines
 from forge.render.run import address_lines, not_ready_line, outcome_json, summary_lines
 
+_IF_ATTACHED = "`praxis-forge status` shows which faults are still active"
 RunCall = Callable[[RunListener, SignalCancel], tuple[Plan, RunOutcome] | None]
 
 
@@ -121,7 +122,8 @@ def _print_outcome(
             if error.changed or outcome.done or len(outcome.failed) > 1:
                 error.changed = None  # the last line says what the run as a whole has changed
             console.text_error(error)
-        console.progress(console.hint(_resume_hint(verb, outcome)))
+        is_attached = console.lab is not None and console.lab.is_attached
+        console.progress(console.hint(_IF_ATTACHED if is_attached else _resume_hint(verb, outcome)))
     raise Exit(_exit_code(outcome, signal_number))
 
 

@@ -46,6 +46,7 @@ def session(flags: GlobalFlags, *, search: Collection[str] | None = None) -> Ite
     """
     from forge.app.compose_project import has_other_flags, require_same_project
     from forge.app.discovery import discover
+    from forge.cli.attached import admit
     from forge.cli.console import Console
 
     console = Console(flags)
@@ -54,7 +55,9 @@ def session(flags: GlobalFlags, *, search: Collection[str] | None = None) -> Ite
         console.lab = selected if search is None else discover(selected, search)
         if console.lab is not selected:
             console.note(f"using the running lab {console.lab.config}")
-        if has_other_flags(console.lab):
+        if console.lab.is_attached:
+            admit(console.lab, flags.command)
+        elif has_other_flags(console.lab):
             require_same_project(console.lab)
         _check_project_variable(flags, console.lab, console)
         yield console.lab, console
@@ -67,6 +70,8 @@ def _check_project_variable(flags: GlobalFlags, lab: Lab, console: Console) -> N
     """Refuse to change a lab if COMPOSE_PROJECT_NAME names another project. Looking at it only warns."""
     from forge.app.compose_project import refuse_project_variable
 
+    if lab.is_attached:
+        return
     try:
         refuse_project_variable(lab)
     except ForgeError as error:
@@ -80,7 +85,9 @@ def read_ahead(flags: GlobalFlags) -> None:
     from forge.app.read_ahead import read_compose_ahead
 
     with suppress(ForgeError):  # `session` reports it
-        read_compose_ahead(find_lab(flags))
+        lab = find_lab(flags)
+        if not lab.is_attached:
+            read_compose_ahead(lab)
 
 
 def exit_code(error: ForgeError) -> int:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+import shlex
 import shutil
 import tempfile
 import time
@@ -34,9 +35,10 @@ from forge.sweep.page import opening_html
 from forge.sweep.renewal import Renewal
 from forge.sweep.rounds import Rounds
 from forge.sweep.run import Sweep, Timing, require_an_answer
-from forge.sweep.selection import Experiment, select
+from forge.sweep.selection import Experiment, requests_for_more, select
 from forge.sweep.stale_lab import edited_code_error
 from forge.sweep.targets import entrance_of, foresee_experiments, list_experiments, writable_folders
+from forge.testing.sharing import SharedLab
 
 _JSON = "sweep.json"
 
@@ -59,6 +61,31 @@ class SweepOptions:
 
 def sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
     """Run the command. Raises Exit unless the sweep passes."""
+    with _restored_after_a_kill(rounds.lab, console):
+        _sweep(rounds, console, options)
+
+
+@contextmanager
+def _restored_after_a_kill(lab: Lab, console: Console) -> Iterator[None]:
+    """In an attachment, let the tests' watchdog end the sweep's fault if this process is killed.
+
+    No later `up` would do that, and a paused container makes `docker compose up` fail.
+    """
+    if not lab.is_attached:
+        yield
+        return
+    if earlier := lab.fault.active():
+        console.note(f"ending {', '.join(map(str, earlier))} first")
+        lab.fault.restore()
+    shared = SharedLab.join(lab, console.note)
+    try:
+        with shared.turn():
+            yield
+    finally:
+        shared.leave()
+
+
+def _sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
     lab = rounds.lab
     landing = probes.Landing()
     open_probe = _probe_opener(lab, options, landing)
@@ -67,7 +94,7 @@ def sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
     foreseen = foresee_experiments(lab)
     if foreseen is not None:  # a mistyped target must start nothing
         select(foreseen, options.only, options.skipped, options.expected)
-    result = SweepResult()
+    result = SweepResult(attachment=rounds.located.attachment)
     try:
         with raise_on_signal(console.note_from_signal), _warnings_shown(console):
             _bring_up(rounds, console, options)
@@ -123,7 +150,7 @@ def _read_edits(
     if rounds.survey.renewal is Renewal.RESTART:
         outdated = {one.service for one in newer} | code.files.keys()
         restarted = outdated - rounds.facts.tmpfs.keys() - rounds.facts.jobs
-    elif edited:
+    elif edited and not rounds.lab.is_attached:
         chosen = select(list_experiments(rounds.lab), options.only, options.skipped, options.expected)
         killed = {one.target for one in chosen if one.fault == "kill" and not one.skip_reason}
         restarted = {name for name in edited if f"service/{name}" in killed}
@@ -189,7 +216,7 @@ def _run_rounds(
             ports = rounds.ports()
             undeclared = [name for name, one in lab.spec().lifetimes.items() if one is Lifetime.UNKNOWN]
             result.possible_jobs = [name for name in undeclared if ports.get(name) == set()]
-            experiments = _choose_experiments(lab, console, options)
+            experiments = _choose_experiments(rounds, console, options, result)
             result.rows = [
                 Row(one, Outcome.NOT_JUDGED, ("the sweep was interrupted",)) for one in experiments
             ]
@@ -218,13 +245,30 @@ def _run_rounds(
         result.intervals = run.intervals()
 
 
-def _choose_experiments(lab: Lab, console: Console, options: SweepOptions) -> list[Experiment]:
-    experiments = select(list_experiments(lab), options.only, options.skipped, options.expected)
-    for folder, targets in writable_folders(lab, experiments).items():
+def _choose_experiments(
+    rounds: Rounds, console: Console, options: SweepOptions, result: SweepResult
+) -> list[Experiment]:
+    lab = rounds.lab
+    possible = list_experiments(lab, rounds.has_nodes)
+    experiments = select(possible, options.only, options.skipped, options.expected)
+    if requests := requests_for_more(possible, options.only, options.skipped):
+        result.command_for_more = lab.masker()(_command_line(options, requests))
+    with_kills = [one for one in experiments if one.fault == "kill" or not lab.is_attached]
+    for folder, targets in writable_folders(lab, with_kills).items():
         console.note(
             f"warning: {', '.join(targets)} can write {folder}, so a kill may cut a write there short"
         )
     return experiments
+
+
+def _command_line(options: SweepOptions, more: Sequence[str]) -> str:
+    """Return the sweep's command with further arguments, and without headers, which may be secret."""
+    request = ("--url", options.url) if options.url else ("--command", options.command or "")
+    words = ["praxis-forge", "fault", "sweep", *(options.only or ["*"]), *more, *request]
+    for flag, patterns in (("--skip", options.skipped), ("--expect", options.expected)):
+        for pattern in patterns:
+            words += [flag, pattern]
+    return shlex.join(words) + ("" if options.shape == PLAIN_GET else " (and your flags for the request)")
 
 
 class _StatusLine:
@@ -301,6 +345,8 @@ def _write_report(
 def _print_result(console: Console, result: SweepResult, data: dict[str, Any]) -> None:
     if result.final_problem:
         console.line(console.hint("See what is wrong with `praxis-forge status`."))
+    elif result.attachment is not None:
+        console.line(console.hint("No fault is left. `praxis-forge detach` ends the attachment."))
     else:
         console.line(console.hint("The lab is still up. Remove it with `praxis-forge down`."))
     if result.passes:

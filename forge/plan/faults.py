@@ -148,6 +148,14 @@ def _kind(word: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
+class ContainerRun:
+    """One run of a container: its id, and its start in Unix seconds on the engine's clock."""
+
+    id: str
+    started_at: float
+
+
+@dataclass(frozen=True, slots=True)
 class Fault:
     """An active fault.
 
@@ -160,6 +168,7 @@ class Fault:
 
     pod: the only pod of the workload that it hits. had_no_pods: none of them was running.
     unused_volumes: the volumes that it hits, if the service had written to none of them since its start.
+    container: in an attached Compose project, the run of the target's container that the fault hit.
     """
 
     name: str
@@ -174,6 +183,7 @@ class Fault:
     pod: str = ""
     had_no_pods: bool = False
     unused_volumes: tuple[Key, ...] = ()
+    container: ContainerRun | None = None
 
     @property
     def _is_named_by_mode(self) -> bool:
@@ -219,7 +229,7 @@ def with_fault(faults: Iterable[Fault], new: Fault) -> tuple[Fault, ...]:
     """Add a fault. A workload that is faulted twice keeps its original replica count."""
     kept = {fault.name: fault for fault in faults}
     old = kept.get(new.name)
-    if old is not None and old.uid == new.uid:
+    if old is not None and old.uid == new.uid and old.container == new.container:
         volumes = tuple(dict.fromkeys((*old.volumes, *new.volumes)))
         new = replace(old, mode=new.mode, until=new.until, traffic=new.traffic, volumes=volumes)
     return (*(f for f in kept.values() if f.name != new.name), new)

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import astuple, dataclass, replace
+from dataclasses import astuple, dataclass, field, replace
 from typing import Final
 
 from forge.errors import ToolMissing
-from forge.plan.faults import Fault
+from forge.plan.faults import Direction, Fault
 from forge.plan.impairment import CLEAR, Impairment, LinkResource
 from forge.plan.values import Change, Desired, Key, Recorded, RecordPhase
 
@@ -35,10 +35,13 @@ class Topology:
 
     Attributes:
         names: What the engine calls its network, clusters and services.
+        to_all_others: What the faults that name no peer do to the packets that each target sends. In an
+            attachment, they also cover containers that Forge does not know.
     """
 
     paths: Paths
     names: Mapping[Key, str]
+    to_all_others: Mapping[Key, Impairment] = field(default_factory=dict)
 
     @property
     def ends(self) -> set[Key]:
@@ -46,12 +49,19 @@ class Topology:
 
 
 def topology(records: Mapping[Key, Recorded], faults: Iterable[Fault]) -> Topology:
+    faults = tuple(faults)
     links = (r for r in records.values() if r.key.kind == KIND and r.phase is not RecordPhase.REMOVING)
     layers = [*(paths_of(decode(r.settings)) for r in links), *(f.traffic.paths for f in faults if f.traffic)]
     paths: dict[tuple[Key, Key], Impairment] = {}
     for layer in layers:
         paths |= {pair: paths.get(pair, CLEAR).then(how) for pair, how in layer.items()}
-    return Topology(paths, {k: r.name for k, r in records.items() if k.kind in (*END_KINDS, "network")})
+    to_all_others: dict[Key, Impairment] = {}
+    for fault in faults:
+        traffic = fault.traffic
+        if traffic and not fault.has_named_peers and traffic.direction is not Direction.IN:
+            to_all_others[traffic.target] = to_all_others.get(traffic.target, CLEAR).then(traffic.impairment)
+    names = {key: record.name for key, record in records.items() if key.kind in (*END_KINDS, "network")}
+    return Topology(paths, names, to_all_others)
 
 
 def ends_of(link: LinkResource) -> tuple[Key, Key]:

@@ -10,7 +10,9 @@ from forge.render.style import Style
 from forge.render.style import seconds as duration
 
 
-def faults_lines(faults: Sequence[Fault], now: float, style: Style) -> tuple[str, ...]:
+def faults_lines(
+    faults: Sequence[Fault], now: float, style: Style, *, is_attached: bool = False
+) -> tuple[str, ...]:
     """Format each fault's type, target and age. *now* is in Unix seconds."""
     if not faults:
         return ("No active faults.",)
@@ -19,7 +21,10 @@ def faults_lines(faults: Sequence[Fault], now: float, style: Style) -> tuple[str
         f"{style.paint(fault.mode.value, 'yellow')}  {fault.name:<{width}}  {_details(fault, now)}"
         for fault in faults
     ]
-    return (*lines, "End them with `praxis-forge fault restore --all` or `up`.")
+    return (
+        *lines,
+        f"End them with `praxis-forge fault restore --all` or `{'detach' if is_attached else 'up'}`.",
+    )
 
 
 def injected_lines(faults: Sequence[Fault], now: float) -> list[str]:

@@ -35,7 +35,7 @@ class _Row:
 
 def overview_lines(status: LabStatus, now: float, style: Style, width: int | None) -> list[str]:
     """Format a lab. *now* is in Unix seconds, and *width* is None where nothing wraps, as in a pipe."""
-    if not status.rows:
+    if not status.rows and not status.attached_to:
         return [_headline(status, [], style), "The lab is not up, and forge.yaml defines no resources."]
     rows = list(_rows(status))
     problems = []
@@ -50,7 +50,7 @@ def overview_lines(status: LabStatus, now: float, style: Style, width: int | Non
 
 def _headline(status: LabStatus, rows: Sequence[_Row], style: Style) -> str:
     problems = sum(bool(row.problems) for row in rows) + len(status.overdue) + len(status.lapsed)
-    problems += status.config_error is not None
+    problems += status.config_error is not None or bool(status.attached_to and not status.rows)
     states = {"not up": not status.is_up, "stopped": status.is_stopped, "suspended": status.is_suspended}
     parts = [style.paint(state, "yellow") for state, holds in states.items() if holds]
     if problems:
@@ -58,7 +58,8 @@ def _headline(status: LabStatus, rows: Sequence[_Row], style: Style) -> str:
     if status.faults:
         parts.append(style.paint(_count(len(status.faults), "fault"), "yellow"))
     summary = ", ".join(parts) or style.paint("no problems", "green")
-    return f"{style.paint(status.environment, 'bold')} ({status.runtime or 'no runtime yet'}): {summary}"
+    runtime = f"{status.runtime}, attached" if status.attached_to else status.runtime or "no runtime yet"
+    return f"{style.paint(status.environment, 'bold')} ({runtime}): {summary}"
 
 
 def _count(number: int, noun: str) -> str:

@@ -83,10 +83,11 @@ def note_lines(status: LabStatus, problems: Sequence[str], now: float, style: St
         if row.key not in {fault.key for fault in status.faults}
         and not (status.is_stopped or status.is_suspended)
     ]
+    restoring_command = "`praxis-forge fault restore --all`" if status.attached_to else "`up`"
     drift += [
         f"{style.paint('!', 'red') if fault in status.overdue else style.paint('~', 'yellow')} {fault.name}: "
         + ", ".join(filter(None, (f"{fault.mode.outcome} by `fault {fault.mode}`", ending(fault, now))))
-        + "; `up` restores it"
+        + f"; {restoring_command} restores it"
         for fault in status.faults
     ]
     for row in status.rows:
@@ -94,13 +95,15 @@ def note_lines(status: LabStatus, problems: Sequence[str], now: float, style: St
             drift.append(f"{style.paint('?', 'yellow')} {row.key}: {EXITED}")
     for name, why in status.lapsed:
         drift.append(f"{style.paint('!', 'red')} {name}: the fault has lost its effect, because {why}")
+    if status.attached_to and not status.rows:
+        drift.append(f"{style.paint('!', 'red')} {status.attached_to} has no containers")
     if status.is_stopped:
         drift.append(style.paint("The lab is stopped; `praxis-forge start` resumes it.", "yellow"))
     if status.is_suspended:
         drift.append(style.paint("The lab is suspended; `praxis-forge resume` lets it run again.", "yellow"))
     verdict = (
         style.paint("The lab matches forge.yaml.", "green")
-        if status.is_up and status.ok and not drift
+        if status.is_up and status.ok and not drift and not status.attached_to
         else ""
     )
     remarks = []
@@ -174,6 +177,7 @@ def status_json(status: LabStatus) -> dict[str, Any]:
         "up": status.is_up,
         "stopped": status.is_stopped,
         "suspended": status.is_suspended,
+        **({"attached": True} if status.attached_to else {}),
         "ok": status.ok,
         "configError": None if status.config_error is None else status.config_error.what,
         "lastOperation": status.last_operation or None,

@@ -13,7 +13,7 @@ from ipaddress import ip_address, ip_network
 from typing import Any
 
 from forge.plan import links
-from forge.plan.faults import Direction, Fault, FaultMode, Traffic, parse
+from forge.plan.faults import ContainerRun, Direction, Fault, FaultMode, Traffic, parse
 from forge.plan.fingerprint import keyed
 from forge.plan.objects import CommandEdit, HelmRelease, ObjectRef, StepOutput
 from forge.plan.values import Allocation, Key, Owner, Phase, Recorded, RecordPhase
@@ -275,6 +275,7 @@ def _fault_json(fault: Fault) -> dict[str, Any]:
         **({"pod": fault.pod} if fault.pod else {}),
         **({"hadNoPods": True} if fault.had_no_pods else {}),
         **({"unusedVolumes": [key.name for key in fault.unused_volumes]} if fault.unused_volumes else {}),
+        **({"container": list(astuple(fault.container))} if fault.container else {}),
     }
 
 
@@ -311,7 +312,12 @@ def _fault(value: Mapping[str, Any]) -> Fault:
         str(value.get("pod", "")),
         bool(value.get("hadNoPods")),
         tuple(Key("volume", str(volume)) for volume in value.get("unusedVolumes", ())),
+        _container_run(*value["container"]) if "container" in value else None,
     )
+
+
+def _container_run(container_id: str, started_at: float) -> ContainerRun:
+    return ContainerRun(str(container_id), float(started_at))
 
 
 def _object_json(ref: ObjectRef) -> list[object]:

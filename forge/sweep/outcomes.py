@@ -11,6 +11,7 @@ from enum import StrEnum
 from forge.api import verdicts
 from forge.api.evidence import Recording, missed_rate, missing_evidence
 from forge.api.observations import FaultSpan, Request
+from forge.plan.attachment import Attachment
 from forge.sweep.intervals import Interval
 from forge.sweep.renewal import LabSurvey, Renewal
 from forge.sweep.selection import Experiment
@@ -89,6 +90,8 @@ class SweepResult:
         unread_edits: The services that were not restarted, each with the mounted files that are newer.
         edited_code: The files that the user chose to ignore with `--ignore-edits`, by service.
         not_started: The jobs and other exited services that the sweep did not start again.
+        command_for_more: The command that also runs the opt-in faults that this sweep left out.
+        attachment: The user's own project or cluster, if the sweep did not run on a lab.
     """
 
     rows: list[Row] = field(default_factory=list)
@@ -100,6 +103,8 @@ class SweepResult:
     unread_edits: Sequence[tuple[str, Sequence[str]]] = ()
     edited_code: Mapping[str, Sequence[str]] = field(default_factory=dict)
     not_started: Sequence[str] = ()
+    command_for_more: str = ""
+    attachment: Attachment | None = None
 
     @property
     def late_failures(self) -> list[Interval]:

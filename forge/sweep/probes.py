@@ -7,7 +7,6 @@ import posixpath
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
 from pathlib import PurePosixPath
 
 import httpx
@@ -96,7 +95,29 @@ def url_probe(
     # A transport of its own also keeps the client from using a proxy.
     limits = httpx.Limits(max_connections=None, max_keepalive_connections=0)
     with httpx.HTTPTransport(limits=limits, verify=shape.is_verified) as transport:
-        yield partial(_send, transport, url, timeout_s, shape, landing or Landing())
+        current_url = _following_port(lab, url) if lab.is_attached else lambda: url
+        where = landing or Landing()
+        yield lambda: _send(transport, current_url(), timeout_s, shape, where)
+
+
+def _following_port(lab: Lab, url: httpx.URL) -> Callable[[], httpx.URL]:
+    """Return a function that gives the URL with the present host port of the container that it leads to.
+
+    The engine picks a new automatic host port each time that a container starts.
+    """
+
+    def host_ports() -> dict[tuple[str, int], int]:
+        ports = {}
+        for service in lab.spec().services:
+            for port in reversed(service.ports):
+                ports[service.name, port.container] = port.host
+        return ports
+
+    is_local = url.host in ("127.0.0.1", "localhost", "::1")
+    target = next((target for target, port in host_ports().items() if is_local and port == url.port), None)
+    if target is None:
+        return lambda: url
+    return lambda: url.copy_with(port=host_ports().get(target) or url.port)
 
 
 def _send(

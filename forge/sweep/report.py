@@ -8,7 +8,7 @@ from typing import Any
 
 from forge import api
 from forge.plan.lifetimes import command_to_run
-from forge.render.edited_code import edit_warning
+from forge.render.edited_code import edit_warning, restart_command
 from forge.render.style import Style
 from forge.sweep.outcomes import Outcome, Row, SweepResult
 from forge.sweep.renewal import LabSurvey, Renewal
@@ -46,7 +46,8 @@ class Table:
         result = self._style.paint(result_text(row).ljust(_RESULT_WIDTH), _colour(row))
         figures = (failed_text(row), latency_text(row.median_s), latency_text(row.slowest_s))
         yield self._line(str(row.experiment), result, *figures)
-        is_repeat = row.outcome is Outcome.NOT_JUDGED and not row.requests and row.notes == self._last_notes
+        is_untried = row.outcome is Outcome.NOT_JUDGED or row.experiment.opt_in is not None
+        is_repeat = is_untried and not row.requests and row.notes == self._last_notes
         self._last_notes = row.notes
         for note in () if is_repeat else row.notes:
             yield self._style.paint(f"  {_printable(note)}", "dim")
@@ -124,15 +125,19 @@ def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
 
 
 def _differences_from_a_fresh_lab(result: SweepResult) -> Iterator[str]:
-    if result.not_started:
+    attachment = result.attachment
+    if result.not_started and attachment is None:  # an attachment has only completed jobs there
         yield (
             f"These had exited, and did not run again: {', '.join(result.not_started)}. "
             f"If the lab lacks their work, run {command_to_run(result.not_started)}."
         )
     for service, files in result.unread_edits:
+        restart = (
+            attachment.compose_command("restart", [service]) if attachment else restart_command([service])
+        )
         yield (
             f"{first_few(files)} had changed since {service} started. "
-            f"If that is an edit that it must read, run `praxis-forge service restart {service}`."
+            f"If that is an edit that it must read, run {restart}."
         )
     if result.edited_code:
         yield f"Warning: {edit_warning(result.edited_code)}."
@@ -145,6 +150,8 @@ def summary_lines(result: SweepResult, hold_s: float) -> Iterator[str]:
     if unexpected:
         flags = [f"--expect {label}" for label in single_points_of_failure(unexpected)]
         yield f"To accept these outages, add: {' '.join(flags)}"
+    if result.command_for_more:
+        yield f"Some faults run only on request. To include them: {result.command_for_more}"
 
 
 def sweep_json(result: SweepResult) -> dict[str, Any]:

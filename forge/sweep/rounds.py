@@ -6,7 +6,7 @@ import math
 import re
 import time
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -16,6 +16,7 @@ from forge.api.runner import OnEvent, Runner
 from forge.api.timeline import Timeline
 from forge.app import lab as labs
 from forge.app import services, stop, up
+from forge.app.adapters import Adapters
 from forge.app.live_services import observe_services
 from forge.app.logs.bundle import workload_logs
 from forge.app.logs.follow import LabLogs, LogRequest
@@ -132,6 +133,12 @@ class Rounds:
                     self.located.root, service, started_at, self.facts, may_restart=self._may_restart
                 )
         return found
+
+    def has_nodes(self, cluster: str) -> bool:
+        """Return True if Forge can act on the nodes of one of the lab's existing clusters."""
+        state = self.located.state()
+        with closing(Adapters(self.located, state.runtime, state.owner)) as adapters:
+            return not adapters.clusters.why_no_nodes(cluster)
 
     def ports(self) -> dict[str, set[int] | None]:
         """Return the ports on which each running service listens, or None if they cannot be seen."""

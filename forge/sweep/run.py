@@ -267,8 +267,10 @@ class Sweep:
         row = judge(experiment, recording, self._timing.hold_s, damage, self._mask)
         if row.outcome is Outcome.BROKEN:
             row = row.with_notes(*self._rounds.last_errors(period.began))
-        if lapse and not damage:
-            return replace(row, outcome=Outcome.NOT_JUDGED, notes=(lapse,), recovered_after_s=None)
+        # In an attachment, the damage after a lapse may be the work of `docker compose down`.
+        if lapse and (not damage or self._lab.is_attached):
+            notes = (lapse, damage) if damage else (lapse,)
+            return replace(row, outcome=Outcome.NOT_JUDGED, notes=notes, recovered_after_s=None)
         remarks = [one.text for one in recording.events if one.lane == NOTE and one.at >= period.began]
         return row.with_notes(*dict.fromkeys(text.removesuffix(" without a fault") for text in remarks))
 
@@ -329,7 +331,9 @@ class Sweep:
             if row.key.kind != "service" or row.live is None or row.key.name in self._rounds.facts.exited:
                 continue
             if ServiceRun(row.live).is_dead:
-                may_be_a_job = row.live.exit_code == 0 and not self._has_met_a_fault
+                may_be_a_job = row.live.exit_code == 0 and not (
+                    self._has_met_a_fault or self._lab.is_attached
+                )
                 advice = f": it exited with 0; {IF_A_JOB}" if may_be_a_job else ""
                 return f"{row.key} is not running{advice}"
             if row.live.restarts:
@@ -362,7 +366,7 @@ def _no_baseline(problem: str, rounds: Rounds) -> Unhealthy:
     ended = rounds.facts.exited or rounds.services_in(Phase.COMPLETED)
     if "CERTIFICATE_VERIFY_FAILED" in problem:
         hint = "to accept a certificate that this machine does not trust, pass -k"
-    elif ended:
+    elif ended and not rounds.lab.is_attached:
         hint += f". If it needs what has exited, run {command_to_run(ended)}"
     what = "the lab does not work without faults, so the sweep did not begin"
     return Unhealthy("FG0940", what, why=problem, hint=hint)

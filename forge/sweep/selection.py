@@ -12,6 +12,19 @@ from forge.plan.faults import TargetType
 
 
 @dataclass(frozen=True, slots=True)
+class OptIn:
+    """Why a fault runs only on request.
+
+    Attributes:
+        has_row: The table lists it as skipped until then. A fault that a released lab's sweep never had gets
+            no row, so that the table and the reports of that sweep stay the same.
+    """
+
+    reason: str
+    has_row: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Experiment:
     """One fault on one target.
 
@@ -24,6 +37,7 @@ class Experiment:
         pod: The one of the workload's `pods` that it hits, or `any`.
         has_twin: Another pod, or a service with the same image or likewise without one, might take over.
         program: The same for workloads that run the same, and for all clusters.
+        opt_in: Set if it runs only when an argument names its fault, as `kill:*` does.
     """
 
     fault: str
@@ -36,6 +50,7 @@ class Experiment:
     pods: int = 0
     has_twin: bool = False
     program: str = field(default="", repr=False)
+    opt_in: OptIn | None = None
 
     def __str__(self) -> str:
         return f"{self.fault}:{self.label}"
@@ -53,6 +68,11 @@ class Experiment:
     def is_named_exactly(self, arguments: Sequence[str]) -> bool:
         """Whether an argument is the name of its row, or for one pod, that of its workload's fault."""
         return str(self) in arguments or (bool(self.pod) and f"{self.fault}:{self.target}" in arguments)
+
+    def awaits_request(self, arguments: Sequence[str]) -> bool:
+        """Whether it is opt-in, and no argument selects it by the name of its fault."""
+        requests = [argument for argument in arguments if argument.startswith(f"{self.fault}:")]
+        return self.opt_in is not None and not any(map(self.matches, requests))
 
     def matches(self, pattern: str) -> bool:
         """Whether `[FAULT:]TARGET` selects it. Both parts may have wildcards."""
@@ -74,9 +94,14 @@ def select(
     for experiment in sorted(possible, key=lambda one: order.index(one.fault)):
         if only and not any(map(experiment.matches, only)):
             continue
+        opt_in = experiment.opt_in if experiment.awaits_request(only) else None
+        if opt_in is not None and not opt_in.has_row:
+            continue
         reason = experiment.skip_reason
         if any(map(experiment.matches, skipped)):
             reason = "--skip names it"
+        elif opt_in is not None:
+            reason = opt_in.reason
         elif experiment.is_named_exactly(only):
             reason = ""
         elif reason:
@@ -84,6 +109,19 @@ def select(
         is_expected = any(map(experiment.matches, expected))
         selected.append(replace(experiment, skip_reason=reason, is_outage_expected=is_expected))
     return selected
+
+
+def requests_for_more(
+    possible: Sequence[Experiment], only: Sequence[str], skipped: Sequence[str]
+) -> list[str]:
+    """Return the arguments that would add the opt-in faults of the selected targets, such as `kill:*`."""
+    arguments = []
+    for experiment in possible:
+        if not experiment.awaits_request(only) or any(map(experiment.matches, skipped)):
+            continue
+        for pattern in filter(experiment.matches, only or ["*"]):
+            arguments.append(f"{experiment.fault}:{pattern.rpartition(':')[2]}")
+    return list(dict.fromkeys(arguments))
 
 
 def _order() -> list[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from forge.api import Lab, fault_kinds
@@ -15,7 +15,7 @@ from forge.plan.values import Phase
 from forge.spec.lifetime import Lifetime
 from forge.spec.model import Cluster
 from forge.spec.services import NamedVolume, Service
-from forge.sweep.selection import Experiment
+from forge.sweep.selection import Experiment, OptIn
 from forge.sweep.survey import data_in_memory
 from forge.sweep.workloads import (
     Workload,
@@ -27,10 +27,19 @@ from forge.sweep.workloads import (
 )
 
 _SHARED_CLUSTER = "Forge did not create its cluster, which others may use"
+_KILLS_CONTAINER = OptIn(
+    "a kill runs its entrypoint again on your data, so it must be asked for", has_row=True
+)
+_KILLS_PODS = OptIn("a kill replaces your pods, so it must be asked for", has_row=True)
+_PAUSES_FOREIGN_PODS = OptIn(_SHARED_CLUSTER, has_row=False)
 
 
-def list_experiments(lab: Lab) -> list[Experiment]:
-    """Return the faults of what runs now, except jobs, Forge's own services and the parts of Kubernetes."""
+def list_experiments(lab: Lab, has_nodes: Callable[[str], bool] = lambda _: False) -> list[Experiment]:
+    """Return the faults of what runs now, except jobs, Forge's own services and the parts of Kubernetes.
+
+    Args:
+        has_nodes: Tells whether Forge can reach the nodes of an existing cluster, given its name.
+    """
     spec = lab.spec()
     services = {one.name: one for one in spec.services if spec.lifetimes[one.name] is not Lifetime.JOB}
     ambiguous = {service.name for service in spec.services} & {cluster.name for cluster in spec.clusters}
@@ -48,7 +57,7 @@ def list_experiments(lab: Lab) -> list[Experiment]:
         label = f"service/{service.name}" if service.name in ambiguous else service.name
         experiments += _of_service(service, spec.volumes, label, has_twin=images[service.image] > 1)
     if not spec.clusters:
-        return experiments
+        return _with_kills_opt_in(experiments, _KILLS_CONTAINER) if lab.is_attached else experiments
 
     items = list_items(lab)
     workloads = running_workloads(lab, items)
@@ -56,13 +65,20 @@ def list_experiments(lab: Lab) -> list[Experiment]:
         if cluster.kind != "cluster":
             continue
         own = [workload for workload in workloads if workload.target.cluster == cluster.name]
+        is_reachable = cluster.attached or has_nodes(cluster.name)
         for workload in own:
-            experiments += _of_workload(workload)
+            experiments += _of_workload(workload, has_nodes=is_reachable, is_attached=lab.is_attached)
         if cluster.attached:
             experiments += _of_cluster(
                 cluster.id, cluster.id if cluster.name in ambiguous else cluster.name, own
             )
-    return experiments
+    return _with_kills_opt_in(experiments, _KILLS_PODS) if lab.is_attached else experiments
+
+
+def _with_kills_opt_in(experiments: Sequence[Experiment], opt_in: OptIn) -> list[Experiment]:
+    """Mark the faults that end processes. In an attachment, they act on the user's real data."""
+    kills = {kind.mode.value for kind in fault_kinds() if kind.ends_processes}
+    return [replace(one, opt_in=opt_in) if one.fault in kills else one for one in experiments]
 
 
 def foresee_experiments(lab: Lab) -> list[Experiment] | None:
@@ -106,7 +122,9 @@ def _of_service(
         )
 
 
-def _of_workload(workload: Workload) -> Iterator[Experiment]:
+def _of_workload(
+    workload: Workload, *, has_nodes: bool = False, is_attached: bool = False
+) -> Iterator[Experiment]:
     if workload.target.kind not in KINDS:
         return
     target = str(workload.target)
@@ -116,13 +134,17 @@ def _of_workload(workload: Workload) -> Iterator[Experiment]:
     for kind in _kinds(TargetType.WORKLOAD):
         hits_one_pod = count > 1 and "pod" in kind.settings
         skip_reason = ""
-        if not workload.is_in_own_cluster:
-            if not kind.ends_processes:  # it would need the cluster's nodes
+        opt_in = None
+        if not (workload.is_in_own_cluster or is_attached):
+            if kind.ends_processes:
+                skip_reason = _SHARED_CLUSTER
+            elif has_nodes:
+                opt_in = _PAUSES_FOREIGN_PODS
+            else:
                 continue
-            skip_reason = _SHARED_CLUSTER
         elif kind.ends_processes:
             skip_reason = (loss_with_pod if hits_one_pod else loss_when_scaled_down)(workload.manifest)
-        whole = Experiment(kind.mode.value, target, target, skip_reason, program=program)
+        whole = Experiment(kind.mode.value, target, target, skip_reason, program=program, opt_in=opt_in)
         if not hits_one_pod:
             yield whole
         elif workload.target.kind != "StatefulSet":

@@ -95,7 +95,7 @@ class Run:
     def _revive(self, lab: Lab) -> None:
         """Start the services that crashed in an earlier test, so that this one is not blamed for it."""
         dead = [name for name, run in service_runs(_located(lab)).items() if run.is_dead]
-        if dead:
+        if dead and not lab.is_attached:
             self._say(f"starting {', '.join(dead)} again after a crash")
             lab.start(*dead)
 
@@ -134,12 +134,14 @@ class Run:
 
     def _open(self, test_file: Path) -> Lab:
         option, here = self._config.option, self._config.invocation_params.dir
-        nearest = (find(LabOptions(), folder).config for folder in (test_file.parent, here))
-        config = (
-            option.forge_config or os.environ.get("FORGE_CONFIG") or next(filter(Path.exists, nearest), "")
-        )
+        nearest = (find(LabOptions(), folder) for folder in (test_file.parent, here))
+        usable = (one.config for one in nearest if one.is_attached or one.config.exists())
+        config = option.forge_config or os.environ.get("FORGE_CONFIG") or next(usable, "")
         if not config:
-            raise invalid(f"there is no forge.yaml in or above {test_file.parent}", "pass --forge-config")
+            raise invalid(
+                f"there is no forge.yaml in or above {test_file.parent}",
+                "pass --forge-config, or run `praxis-forge attach`",
+            )
         if not all("=" in setting for setting in option.forge_set):
             raise invalid("--forge-set has no `=`", "write INPUT=VALUE")
         worker = getattr(self._config, "workerinput", {}).get("workerid", "main")

@@ -31,6 +31,7 @@ from forge.api.faults import identities, restore_only
 from forge.api.runner import Runner
 from forge.app import down
 from forge.app import lab as labs
+from forge.app.attach.checks import require_working
 from forge.app.compose_volumes import require_recorded_names
 from forge.app.retention import Retention, existing_volumes
 from forge.app.run_options import DEFAULTS
@@ -115,7 +116,11 @@ class SharedLab:
         """
         lab = self._lab
         up = up or lab.up
-        if not lab.is_up:
+        if lab.is_attached:
+            require_working(self._located)  # before each test, since Forge starts nothing that has crashed
+            if not self._is_ready and (faults := lab.fault.active()):
+                self._say(f"using the attachment as it is, with {', '.join(map(str, faults))}")
+        elif not lab.is_up:
             self._say(f"starting {lab.config}")
             if not keep:
                 older = json.dumps(sorted(existing_volumes(self._located))) if with_volumes else ""

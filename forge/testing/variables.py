@@ -87,8 +87,13 @@ def _kubeconfig(lab: Lab, spec: EnvironmentSpec, folder: Path) -> Path:
 def _addresses(lab: Lab) -> Iterator[tuple[str, Address]]:
     """Yield each address under NAME-PORT, and the first of each resource also under NAME."""
     allocated = lab.state().allocation.ports
-    named = set()
-    for key, binding in host_ports(lab.load().environment, allocated):
+    named: set[str] = set()
+    environment = lab.load().environment
+    if lab.is_attached:  # the engine does not keep the order of the Compose file, so no port is the first
+        named.update(
+            one.name for one in environment.spec.services if len({p.container for p in one.ports}) > 1
+        )
+    for key, binding in host_ports(environment, allocated):
         if not binding.host:
             continue
         address = address_of(binding)

@@ -60,6 +60,8 @@ def main() -> None:
         box_image(home.engine, IMAGE)
         with tempfile.TemporaryDirectory() as folder:
             times = measure(Path(folder), home.engine.environ())
+        with tempfile.TemporaryDirectory() as folder:
+            measure_attach(Path(folder), home.engine.environ())
         for megabytes in (20, 200):
             with tempfile.TemporaryDirectory() as folder:
                 measure_logs(Path(folder), home.engine.environ(), megabytes)
@@ -97,6 +99,35 @@ def measure(folder: Path, engine_env: dict[str, str]) -> dict[tuple[str, str], l
             for command, (of_forge, of_compose) in COMMANDS.items():
                 times[command, program].append(timed(program, of_forge if program in trees else of_compose))
     return times
+
+
+def measure_attach(folder: Path, engine_env: dict[str, str]) -> None:
+    """Print the time of `attach` to the six services, relative to `status` on a lab of the same file."""
+    env = os.environ | engine_env | compose_environ(folder)
+    env |= {"XDG_STATE_HOME": str(folder / "state"), "FORGE_RUNTIME": "docker"}
+    forge = [sys.executable, "-m", "forge"]
+    lab, project = folder / "lab", folder / "project"
+
+    def timed(where: Path, *argv: str) -> float:
+        began = time.perf_counter()
+        subprocess.run(argv, cwd=where, env=env, check=True, capture_output=True)
+        return time.perf_counter() - began
+
+    for where in (lab, project):
+        where.mkdir()
+        (where / "compose.yaml").write_text(json.dumps({"services": services()}))
+    timed(lab, *forge, "config", "init")
+    timed(lab, *forge, "up")
+    timed(project, "docker", "compose", "up", "-d", "--wait")
+    attach, status = [], []
+    for _ in range(ROUNDS):
+        attach.append(timed(project, *forge, "attach"))
+        timed(project, *forge, "detach")
+        status.append(timed(lab, *forge, "status"))
+    ratio = median_ratio(attach, status)
+    print(f"attach: {statistics.median(attach):.2f} s, {ratio:.2f}x status (goal: at most 2x)")
+    timed(lab, *forge, "down")
+    timed(project, "docker", "compose", "down")
 
 
 def measure_logs(folder: Path, engine_env: dict[str, str], megabytes: int) -> None:

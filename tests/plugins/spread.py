@@ -12,6 +12,7 @@ import pytest
 
 SLOWEST_FIRST: Final = (
     "tests/real/one_node/",
+    "tests/real/plain_kind/",
     "tests/real/test_forge_",
     "tests/e2e/test_grid_fleet.py",
     "tests/e2e/test_grid_edge.py",
@@ -69,6 +70,7 @@ ON_ONE_WORKER: Final = (
     ("tests/e2e/test_grid_edge.py", "tests/e2e/test_sabotage.py"),
     ("tests/e2e/test_grid_fleet.py", "tests/e2e/bench/test_command.py", "tests/test_install.py"),
     # Each worker would import the KIND node's image into its own engine.
+    ("tests/real/plain_kind/",),
     ("tests/real/one_node/", "tests/forge/host/clusters/kind/test_driver.py"),
     # Each worker would start its own API server.
     (

@@ -5,8 +5,9 @@ from __future__ import annotations
 from forge.app.faults.entrances import OwnConnections
 from forge.app.faults.kinds import KINDS
 from forge.app.faults.view import LabView
-from forge.app.lab import Lab
+from forge.app.lab import Lab, open_attached_host
 from forge.app.run_options import DEFAULTS, RunOptions
+from forge.threads import IMPORT_LOCK
 
 
 def lapses(lab: Lab, request: RunOptions = DEFAULTS) -> dict[str, str]:
@@ -15,6 +16,13 @@ def lapses(lab: Lab, request: RunOptions = DEFAULTS) -> dict[str, str]:
     if view is None:
         return {}
     found = {fault.name: KINDS[fault.mode].lapse(fault, view) for fault in view.state.faults}
+    if lab.is_attached and view.state.faults:
+        with IMPORT_LOCK:
+            from forge.app.faults import attached
+
+        containers = open_attached_host(view.state.runtime, lab.state_dir).containers()
+        for fault in view.state.faults:
+            found[fault.name] = attached.lapse(fault, containers) or found[fault.name]
     return {name: lapse for name, lapse in found.items() if lapse}
 
 

@@ -8,14 +8,15 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 
 from forge.app.adapters import tool_images
-from forge.app.faults import timer, workloads
-from forge.app.faults.kind import FaultKind, FaultRequest
+from forge.app.attach.lookup import refresh
+from forge.app.faults import timer
+from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
 from forge.app.faults.kinds import KINDS
 from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, refused
 from forge.app.faults.restore import end_faults
 from forge.app.faults.targets import FaultContext, parse_target, refusal, target_type
 from forge.app.journal import Journal
-from forge.app.lab import Lab, now, require_running
+from forge.app.lab import Lab, now, open_attached_host, require_running
 from forge.app.reconcile.link_sync import LinkSync
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
@@ -28,6 +29,7 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Observed, Plan
 from forge.retry import Deadline
+from forge.threads import IMPORT_LOCK
 
 
 def active_faults(lab: Lab) -> tuple[Fault, ...]:
@@ -72,7 +74,12 @@ def inject(  # noqa: PLR0913 - the options of every fault command
     with locked_context(lab, command, listener, limit, grace_s, request) as context:
         for name in asked.names:
             _require_supported_target_type(kind, context, name)
+        if context.attachment is not None and kind.acts_on_volumes:
+            hint = "use a lab, whose volumes Forge creates"
+            raise refused(how, "an attachment has no disk faults, which would damage your real data", hint)
         injections = kind.injections(context, asked)
+        if context.attachment is not None:
+            injections = _with_containers(lab, injections)
 
         def record(fault: Fault) -> Fault:
             return context.journal.add_fault(replace(fault, until=duration_s and now() + duration_s))
@@ -84,6 +91,15 @@ def inject(  # noqa: PLR0913 - the options of every fault command
                 act(injected[-1])
             context.journal.activity.injected(injected)
             return tuple(map(record, injected) if duration_s else injected)
+
+
+def _with_containers(lab: Lab, injections: Sequence[Injection]) -> list[Injection]:
+    """Record in each fault of an attachment which container it hits."""
+    with IMPORT_LOCK:
+        from forge.app.faults.attached import with_container
+
+    containers = open_attached_host(lab.state().runtime, lab.state_dir).containers()
+    return [(with_container(fault, containers), act) for fault, act in injections]
 
 
 def _check_settings(kind: FaultKind, request: FaultRequest, duration_s: float | None) -> None:
@@ -150,24 +166,28 @@ def restore(
 
 
 def restore_foreign_workloads(context: FaultContext, observed: Mapping[Key, Observed]) -> None:
-    """Before `down`, scale other owners' workloads in existing clusters back up.
+    """Before `down`, end the faults in existing clusters, which outlive the lab.
 
-    A failure is reported with the replica count, because its record is about to be deleted.
+    A stopped or killed workload of the lab's own is about to be deleted, so it is not scaled up first. A
+    failure is reported with the replica count, because the record is about to be deleted.
     """
     state = context.state
     ours = {ref.uid for record in state.resources.values() for ref in record.objects}
+    links = LinkSync(context.journal, context.adapters)
     for fault in state.faults:
+        kind = KINDS[fault.mode]
         cluster = observed.get(Key("cluster", fault.target.cluster))
-        if not fault.uid or fault.uid in ours or cluster is None or not cluster.kept:
+        if cluster is None or not cluster.kept or (fault.uid in ours and kind.ends_processes):
             continue
         try:
-            workloads.scale_up(fault, context.apply_context(fault.name))
+            applying = context.apply_context(fault.name)
+            kind.restore(fault, RestoreContext(context.journal, links, applying, len(state.faults) > 1))
         except ForgeError as error:
-            context.note(
-                f"cannot scale {fault.name} back to {fault.replicas} replicas: {error.why or error.what}"
+            is_scaled_down = kind.ends_processes and not fault.pod
+            what = (
+                f"scale {fault.name} back to {fault.replicas} replicas" if is_scaled_down else f"end {fault}"
             )
-        else:
-            context.journal.remove_fault(fault)
+            context.note(f"cannot {what}: {error.why or error.what}")
 
 
 def _find_faults(held: tuple[Fault, ...], name: str) -> tuple[Fault, ...]:
@@ -188,10 +208,11 @@ def locked_context(
     lab: Lab, command: str, listener: RunListener, cancel: Cancel, grace_s: float, request: RunOptions
 ) -> Iterator[FaultContext]:
     environment = lab.state().owner.environment
-    with lab.locked(environment, command, listener.note, cancel.is_set):
+    with lab.locked(environment, command, listener.note, cancel.is_set, if_attached=True):
+        refresh(lab)
         state = lab.state()
         require_running(state)
         factories = request.factories(lab, state.owner)
         journal = Journal(lab.store, state, now)
         host, adapters = factories.host(state.runtime), factories.adapters(state.runtime)
-        yield FaultContext(journal, host, adapters, listener.note, cancel, grace_s)
+        yield FaultContext(journal, host, adapters, listener.note, cancel, grace_s, lab.attachment)

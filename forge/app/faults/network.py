@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from forge.errors import UsageError
+from forge.plan.attachment import Attachment, share_a_network, why_no_own_network
 from forge.plan.faults import Direction, Fault, FaultMode, Traffic
 from forge.plan.links import short_name
 from forge.plan.values import Key
@@ -55,6 +56,21 @@ def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], at: flo
     parts = (mode, short_name(target, ends), ",".join(short_name(peer, ends) for peer in peers))
     complete = Traffic(target, peers or possible, traffic.direction, traffic.impairment)
     return Fault(":".join(filter(None, parts)), how, at, traffic=complete)
+
+
+def require_shared_networks(
+    how: FaultMode, attachment: Attachment, target: Key, peers: Sequence[Key]
+) -> None:
+    """Raise UsageError FG0783 unless a network fault between these attached containers can have an effect."""
+    if attachment.is_cluster:
+        raise refused(how, f"{target} is a whole cluster, which Forge did not create")
+    containers = {one.name: one for one in attachment.containers}
+    for end in (target, *peers):
+        if why := why_no_own_network(containers[end.name], attachment.containers):
+            raise refused(how, why)
+    for peer in peers:
+        if not share_a_network(containers[target.name], containers[peer.name]):
+            raise refused(how, f"{target.name} and {peer.name} share no network")
 
 
 def refused(how: FaultMode, why: str, hint: str = "") -> UsageError:

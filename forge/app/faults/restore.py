@@ -1,7 +1,7 @@
 """End faults, and change nothing else.
 
 While forge.yaml still describes the targets, a partial `up` does it, with health checks and dependencies.
-After an edit, or if the file does not load, the state alone is enough.
+After an edit, or if the file does not load, the state alone is enough. So it is for an attachment.
 """
 
 from __future__ import annotations
@@ -11,9 +11,10 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 
+from forge.app.attach.lookup import refresh
 from forge.app.faults.ending import restore_fault
 from forge.app.journal import Journal
-from forge.app.lab import Lab, now
+from forge.app.lab import Lab, now, open_attached_host
 from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.link_sync import LinkSync
 from forge.app.run_options import RunListener, RunOptions
@@ -31,6 +32,7 @@ from forge.plan.values import Action, Change, Key, Need, Observed, Phase, Plan, 
 from forge.retry import Deadline
 from forge.scheduler import SchedulerCallbacks, apply
 from forge.state.model import State
+from forge.threads import IMPORT_LOCK
 
 _COMMAND = "fault restore"
 
@@ -57,6 +59,8 @@ def end_faults(
     last fault waits for it.
     """
     keys = tuple(dict.fromkeys(fault.key for fault in faults)) + _may_have_exited(lab, faults)
+    if lab.is_attached:
+        return _restore_attached(lab, keys, listener, cancel, request, once_locked)
     plan, outcome = _restore(lab, keys, listener, cancel, request, once_locked)
     state = lab.store.read()
     if state is None or not outcome.is_complete:
@@ -135,6 +139,21 @@ def _restore(
         return _StateRestore(lab, listener, cancel, request).run(keys)
 
 
+def _restore_attached(
+    lab: Lab,
+    keys: tuple[Key, ...],
+    listener: RunListener,
+    cancel: Cancel,
+    request: RunOptions,
+    once_locked: Callable[[], None],
+) -> tuple[Plan, RunOutcome]:
+    name = lab.state().owner.environment
+    with lab.locked(name, f"praxis-forge {_COMMAND}", listener.note, cancel.is_set, if_attached=True):
+        once_locked()
+        refresh(lab)
+        return _AttachedRestore(lab, listener, cancel, request, keys).run(keys)
+
+
 def _applies_an_edit(change: Change, plan: Plan, state: State) -> bool:
     if change.verb in (Verb.REPLACE, Verb.REMOVE) or (change.data_loss and not change.is_loss_conditional):
         return True
@@ -172,11 +191,14 @@ class _StateRestore:
         journal.activity.end(outcome)
         return plan, outcome
 
-    def _act(self, action: Action, progress: Progress) -> None:
-        key = action.change.key
+    def _context(self, progress: Progress) -> ApplyContext:
         deadline = Deadline(self._cancel, self._request.timeout_s)
         owner = self._journal.state.owner
-        context = ApplyContext(self._host, owner, progress, deadline, self._adapters, RuntimeFacts)
+        return ApplyContext(self._host, owner, progress, deadline, self._adapters, RuntimeFacts)
+
+    def _act(self, action: Action, progress: Progress) -> None:
+        key = action.change.key
+        context = self._context(progress)
         if key.kind == FAULT:
             restore_fault(self._journal, self._links, key, context)
             return
@@ -212,6 +234,48 @@ class _StateRestore:
             block=state.allocation.blocks.get(name),
         )
         context.clusters.start(live, recorded, context.progress, context.cancel)
+
+
+class _AttachedRestore(_StateRestore):
+    """Ends the faults of an attachment, without the planner. The caller holds the lock."""
+
+    def __init__(
+        self, lab: Lab, listener: RunListener, cancel: Cancel, request: RunOptions, keys: Collection[Key]
+    ) -> None:
+        with IMPORT_LOCK:
+            from forge.app.attach.commands import is_cluster_deleted
+            from forge.app.faults import attached
+
+        # One service's wait must not keep another fault from ending.
+        super().__init__(lab, listener, cancel, replace(request, parallel=len(keys)))
+        state = self._journal.state
+        host = open_attached_host(state.runtime, lab.state_dir)
+        self._containers = attached.ContainerRestore(lab, host, self._journal, self._links, keys)
+        self._faults_remain = any(fault.key not in keys for fault in state.faults)
+        self._is_cluster_deleted = is_cluster_deleted(lab.required_attachment())
+        containers = host.containers()
+        for fault in state.faults:
+            if fault.key in keys and (why := attached.lapse(fault, containers)):
+                listener.note(f"warning: {fault} had already lost its effect, because {why}")
+
+    def run(self, keys: Collection[Key]) -> tuple[Plan, RunOutcome]:
+        ended = super().run(keys)
+        for note in self._containers.notes:
+            self._listener.note(f"warning: {note}")
+        return ended
+
+    def _act(self, action: Action, progress: Progress) -> None:
+        key = action.change.key
+        context = self._context(progress)
+        if key.kind != FAULT:
+            self._containers.finish(key, context, self._request.timeout_s)
+        elif self._is_cluster_deleted:
+            progress("the cluster no longer exists")
+            for fault in self._journal.state.faults:
+                if fault.key == key:
+                    self._journal.remove_fault(fault)
+        else:
+            restore_fault(self._journal, self._links, key, context, faults_remain=self._faults_remain)
 
 
 def _plan(state: State, keys: Collection[Key]) -> Plan:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from forge.app.journal import Journal
 from forge.errors import UsageError
+from forge.plan.attachment import Attachment
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import (
     API_VERSION,
@@ -34,6 +35,7 @@ class FaultContext:
     note: Callable[[str], None]
     cancel: Cancel
     grace_s: float = 10.0
+    attachment: Attachment | None = None
 
     @property
     def state(self) -> State:
@@ -101,7 +103,7 @@ def _unknown_target(context: FaultContext, name: str) -> UsageError:
     there = ", ".join(sorted(key.name for key in context.state.resources if key.kind in kinds)) or "none"
     return UsageError(
         "FG0780",
-        f"this lab has no service or cluster called {name!r}",
+        f"{context.attachment or 'this lab'} has no service or cluster called {name!r}",
         hint=f"available services and clusters: {there}; a workload is written CLUSTER/KIND/NAME",
         changed=False,
     )
@@ -144,13 +146,14 @@ def find_workload(context: FaultContext, target: FaultTarget) -> Object:
     if len(there) == 1:
         return there[0]
     names = ", ".join(str(replace(target, namespace=instance["metadata"]["namespace"])) for instance in there)
+    listing = "status" if context.attachment else "stack status"
     raise UsageError(
         "FG0780",
         f"{target} was not found" if not there else f"{target} exists in several namespaces",
         why=""
         if there
         else f"cluster {target.cluster} has no {target.kind} {target.name} in {', '.join(spaces)}",
-        hint=f"name one of {names}" if there else "list workloads with: praxis-forge stack status",
+        hint=f"name one of {names}" if there else f"list workloads with: praxis-forge {listing}",
         changed=False,
     )
 

@@ -8,7 +8,7 @@ so a kill depends on the cluster's driver:
 
     kind      freeze the containers, delete the pods, then SIGKILL through the node's containerd
     embedded  annotate the pods; the embedded kubelet then skips SIGTERM
-    existing  no access to the nodes: delete the pods with the shortest grace period
+    existing  delete the pods with the shortest grace period; an attached kind cluster counts as kind
 """
 
 from __future__ import annotations
@@ -111,14 +111,15 @@ def stop(fault: Fault, context: ApplyContext) -> None:
     _await_termination(kube, fault, selector, context)
 
 
-def kill(fault: Fault, context: ApplyContext) -> None:
-    """Like `stop`, with SIGKILL."""
+def kill(fault: Fault, context: ApplyContext, *, on_nodes: bool = False) -> None:
+    """Like `stop`, with SIGKILL. *on_nodes* treats an existing cluster like one of Forge's KIND clusters."""
     kube = context.kube(fault.target.cluster)
     workload = find(fault, kube)
     if workload is None:
         return
     selector = pod_selector(workload)
-    _kill(kube, fault, selector, context)
+    driver = Driver.KIND if on_nodes else context.clusters.driver(fault.target.cluster)
+    _kill(kube, fault, selector, context, driver)
     if not fault.pod:
         _await_termination(kube, fault, selector, context)
 
@@ -185,11 +186,11 @@ def _scale_to_zero(kube: Kube, fault: Fault) -> None:
         _scale(kube, workload, 0)
 
 
-def _kill(kube: Kube, fault: Fault, selector: str, context: ApplyContext) -> None:
+def _kill(kube: Kube, fault: Fault, selector: str, context: ApplyContext, driver: Driver) -> None:
     pods = _pods(kube, fault, selector)
     for pod in pods:
         _mark(kube, pod_ref(pod))
-    match context.clusters.driver(fault.target.cluster):
+    match driver:
         case Driver.KIND:
             _kill_on_nodes(kube, fault, selector, pods, context)
         case Driver.EMBEDDED if fault.pod:

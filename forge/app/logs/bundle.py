@@ -16,7 +16,7 @@ from pathlib import Path
 from forge.app.adapters import Adapters, namespaces
 from forge.app.lab import Lab, require_running
 from forge.app.live_services import observe_services
-from forge.app.secrets import add_cluster_secrets, add_service_values, local_secrets
+from forge.app.secrets import add_cluster_secrets, add_service_values, lab_secrets, local_secrets
 from forge.app.status import status
 from forge.errors import ForgeError, OperationFailed, UsageError
 from forge.plan.faults import parse
@@ -135,8 +135,9 @@ def _collect(lab: Lab, tail: int) -> LogBundle:
         bundle.files[f"logs/{log.name}"] = log.read_text(encoding="utf-8", errors="replace").rstrip("\n")
     with bundle.part("all logs, because their secrets are unknown"):
         loaded = lab.load()
-        bundle.known = local_secrets(loaded, state, adapters)
-        bundle.files["config.json"] = config(loaded)
+        bundle.known = lab_secrets(lab, loaded, state, adapters)
+        if not lab.is_attached:
+            bundle.files["config.json"] = config(loaded)
         with bundle.part("services"):
             if rows is not None:
                 _collect_services(bundle, lab, rows, tail)

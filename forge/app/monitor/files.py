@@ -9,12 +9,13 @@ from pathlib import Path
 from forge.app.adapters import Adapters
 from forge.app.lab import Lab
 from forge.app.masker import Masker
-from forge.app.secrets import local_secrets
+from forge.app.secrets import lab_secrets
 from forge.errors import ForgeError
 from forge.plan.registries import with_registry_services
 from forge.plan.values import Owner
 from forge.spec.load import Loaded
 from forge.spec.model import EnvironmentSpec
+from forge.state import attachments
 from forge.state.activity import Activity, ActivityLog
 from forge.state.model import State
 from forge.state.overrides import OVERRIDES_FILE
@@ -31,6 +32,7 @@ class WatchedFiles:
     def __init__(self, lab: Lab, masker: Masker) -> None:
         self._lab = lab
         self._masker = masker
+        self._attachment_file = lab.state_dir / attachments.FILE
         self._read: set[Path] = set()
         self._config_stamp: object = None
         self._state_stamp: object = None
@@ -53,7 +55,7 @@ class WatchedFiles:
 
     def refresh(self) -> None:
         before, store, log = self.stamp, self._lab.store, ActivityLog(self._lab.state_dir)
-        if (stamp := _stamp([store.path, store.log])) != self._state_stamp:
+        if (stamp := _stamp([store.path, store.log, self._attachment_file])) != self._state_stamp:
             self._state_stamp = stamp
             try:
                 self.state, self.state_error = store.read() or _DOWN, None
@@ -67,7 +69,7 @@ class WatchedFiles:
             self._learn_secrets()
 
     def _config_files(self) -> set[Path]:
-        return {self._lab.config, self._lab.state_dir / OVERRIDES_FILE, *self._read}
+        return {self._lab.config, self._lab.state_dir / OVERRIDES_FILE, self._attachment_file, *self._read}
 
     def _load(self) -> None:
         """Stamp each file before it is read, so that an edit during the load causes another."""
@@ -95,7 +97,7 @@ class WatchedFiles:
             self.spec = with_registry_services(loaded.environment, self.state.runtime or "embedded").spec
             adapters = Adapters(self._lab, self.state.runtime, self.state.owner)
             try:
-                self._masker.learn(local_secrets(loaded, self.state, adapters))
+                self._masker.learn(lab_secrets(self._lab, loaded, self.state, adapters))
             except ForgeError as error:
                 self.config_error = error
 

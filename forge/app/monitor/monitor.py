@@ -18,6 +18,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from forge.app.adapters import Adapters
+from forge.app.attach.lookup import refresh
 from forge.app.lab import Lab, open_host
 from forge.app.masker import Masker
 from forge.app.monitor import timeline
@@ -33,6 +34,7 @@ from forge.app.monitor.views import Details, Item, ItemHealth, LogTail, Notice, 
 from forge.app.reconcile.desired import RuntimeFactories, load_desired_state
 from forge.app.secrets import add_service_values
 from forge.errors import ForgeError
+from forge.plan.attached_lab import desired_resources
 from forge.plan.objects import ObjectRef
 from forge.plan.values import Desired, Key, RecordPhase
 from forge.render.problems import error_text
@@ -200,6 +202,9 @@ class Monitor:
         drift = session.drift.result
         if drift.value and drift.stamp == self._files.stamp:
             return drift.value.desired
+        attachment = self._lab.attachment
+        if attachment is not None:
+            return desired_resources(attachment)
         with closing(Adapters(self._lab, state.runtime, state.owner)) as adapters:
             factories = RuntimeFactories(lambda _: session.host, lambda _: adapters)
             return load_desired_state(self._lab, state, factories, lambda _: None)[0].resources
@@ -257,9 +262,7 @@ class Monitor:
         if stamp != _BUSY and not self._files.config_error and not is_halted:
             session.drift.refresh(partial(self._read_drift, session, state), stamp, _DRIFT_EVERY_S)
         probed = {} if stamp == _BUSY else session.desired  # a run has health gates of its own
-        session.services.refresh(
-            partial(session.service_reader.services, state, probed), stamp, _HEALTH_EVERY_S
-        )
+        session.services.refresh(partial(self._read_services, session, state, probed), stamp, _HEALTH_EVERY_S)
         records = (r for key, r in state.resources.items() if key.kind == "cluster" and not r.stopped)
         names = [r.key.name for r in records if r.phase is RecordPhase.CREATED or stamp != _BUSY]
         session.clusters = {
@@ -273,6 +276,12 @@ class Monitor:
         for one in (*session.readings(), session.drift):
             one.wait(wait_s)
         return session
+
+    def _read_services(
+        self, session: _Session, state: State, desired: Mapping[Key, Desired]
+    ) -> dict[Key, LiveService]:
+        refresh(self._lab)  # Compose may have added a replica to an attached project
+        return session.service_reader.services(state, desired)
 
     def _read_drift(self, session: _Session, state: State) -> Drift:
         drift = read_drift(self._lab, state)
@@ -294,6 +303,8 @@ class Monitor:
         if files.state_error:
             excerpt = self.mask(error_text(files.state_error))
             yield Notice(ItemHealth.FAILING, "The lab's state cannot be read", excerpt=excerpt)
+        elif phase == "down" and (attachment := self._lab.attachment):
+            yield Notice(ItemHealth.ABSENT, f"The project {attachment.name} has no containers")
         elif phase == "down":
             yield Notice(ItemHealth.ABSENT, "The lab is down", "`praxis-forge up` creates it.")
         elif phase == "stopped":

@@ -77,6 +77,7 @@ def load_desired_state(
 
     For *pull*, see `choose_runtime`. Raises ConfigErrors, UsageError or OperationFailed.
     """
+    lab.refuse_attachment("plan or apply a change")
     loaded = lab.load()
     for warning in loaded.warnings:
         note(f"warning: {warning.place}: {warning.message}")

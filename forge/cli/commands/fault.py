@@ -149,7 +149,7 @@ def kill(
 ) -> None:
     """SIGKILL services or workloads until `fault restore`.
 
-    Returns when the processes have exited. In an `existing` cluster, pods get SIGTERM first.
+    Returns when the processes have exited. In a lab's `existing` cluster, pods get SIGTERM first.
     With --pod, the workload's controller replaces that pod at once.
 
     \b
@@ -172,7 +172,8 @@ def pause(
 ) -> None:
     """Freeze services or workloads until `fault restore`.
 
-    They keep their memory and connections, and answer nothing. Not for workloads of an `existing` cluster.
+    They keep their memory and connections, and answer nothing. In an `existing` cluster, the nodes must be
+    kind's containers on this machine's engine.
 
     \b
     Examples:
@@ -421,4 +422,5 @@ def list_(flags: GlobalFlags) -> None:
 
     with session(flags, search=()) as (lab, console):
         held = active_faults(lab)
-        console.result(map(console.hint, faults_lines(held, time.time(), console.out)), faults_json(held))
+        lines = faults_lines(held, time.time(), console.out, is_attached=lab.is_attached)
+        console.result(map(console.hint, lines), faults_json(held))

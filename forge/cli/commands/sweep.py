@@ -85,7 +85,8 @@ def sweep(
 
     Pauses, partitions and kills each service, workload and cluster in turn while it sends requests. A
     killed service runs its entrypoint again. Only a lab that the sweep made itself is renewed between
-    faults. Exits with 6 after an outage that is not expected, or if the lab does not recover.
+    faults. After `attach`, it kills only if an argument such as 'kill:*' asks for that. Exits with 6 after
+    an outage that is not expected, or if the lab does not recover.
 
     \b
     Examples:
@@ -95,6 +96,7 @@ def sweep(
     """
     from forge.app.run_options import RunOptions
     from forge.cli import sweep as use_case
+    from forge.sweep.attached_rounds import AttachedRounds
     from forge.sweep.curl_flags import request_shape
     from forge.sweep.rounds import Rounds
     from forge.sweep.run import Timing
@@ -112,6 +114,9 @@ def sweep(
             report=report,
             ignores_edits=ignore_edits,
         )
-        rounds = Rounds(located, RunOptions(timeout_s=timeout), may_restart=restart)
+        if restart:
+            located.refuse_attachment("restart services between faults")
+        rounds_type = AttachedRounds if located.is_attached else Rounds
+        rounds = rounds_type(located, RunOptions(timeout_s=timeout), may_restart=restart)
         with rounds.lab:
             use_case.sweep(rounds, console, options)

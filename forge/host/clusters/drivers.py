@@ -9,17 +9,17 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, assert_never
 from urllib.parse import urlsplit
 
-from forge.errors import OperationFailed
+from forge.errors import ForgeError, OperationFailed
 from forge.host.clusters import existing, targets, thaw
 from forge.host.clusters.api import ClusterApi
 from forge.host.clusters.existing import ExistingClusters, Identify
-from forge.host.clusters.kind import nodes, partition, pod_faults, power, routes
+from forge.host.clusters.kind import foreign, nodes, partition, pod_faults, power, routes
 from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.driver import KindClusters
 from forge.host.clusters.kind.node_logs import read_logs
@@ -250,13 +250,34 @@ class ClusterDrivers:
                     logs[f"{node.name}/{file}"] = text
         return logs
 
+    def why_no_nodes(self, name: str) -> str:
+        if self.driver(name) is not Driver.EXISTING:
+            return ""
+        try:
+            self._node_access(name)
+        except ForgeError as error:
+            return error.why or error.what
+        return ""
+
+    def _node_access(self, name: str) -> tuple[Engine, str]:
+        """Return the engine and kind's name of a cluster. For an existing one, prove that first."""
+        target = self._by_name(name)
+        if target.driver is not Driver.EXISTING:
+            return self._engine, target.full_name
+        try:
+            with closing(open_kube(self.access(name))) as kube, _engine_errors("cannot inspect the nodes"):
+                return foreign.prove_nodes(kube.find("nodes", None), lambda kind: Engine(kind, self._socket))
+        except foreign.NodesOutOfReach as reason:
+            what = f"cannot reach the nodes of cluster {name}"
+            raise OperationFailed("FG0788", what, why=str(reason), changed=False) from None
+
     def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
         with _engine_errors(f"cannot pause pods in cluster {name}"):
-            pod_faults.pause(self._engine, self._by_name(name).full_name, pods)
+            pod_faults.pause(*self._node_access(name), pods)
 
     def kill_pods(self, name: str, pods: Mapping[str, str]) -> None:
         with _engine_errors(f"cannot kill pods in cluster {name}"):
-            pod_faults.kill(self._engine, self._by_name(name).full_name, pods)
+            pod_faults.kill(*self._node_access(name), pods)
 
     def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> None:
         target = self._by_name(name)
@@ -267,7 +288,7 @@ class ClusterDrivers:
             embedded_faults.suspend_pods(self._state_dir, name, pods, suspended=suspended)
             return
         with _engine_errors(f"cannot signal pods in cluster {name}"):
-            pod_faults.suspend(self._engine, target.full_name, pods, suspended=suspended)
+            pod_faults.suspend(*self._node_access(name), pods, suspended=suspended)
 
     def partition_has_met_traffic(self, name: str, since: float) -> bool:
         target = self._by_name(name)

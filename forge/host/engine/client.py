@@ -249,7 +249,7 @@ class Engine:
         return self.inspect_containers([*listed.split(), *names])
 
     def inspect_containers(self, references: Sequence[str]) -> list[ContainerInfo]:
-        unique = {raw["Id"]: raw for raw in self._inspect("container", references)}
+        unique = {raw["Id"]: raw for raw in self.inspect("container", references)}
         return [ContainerInfo.parse(raw) for raw in unique.values()]
 
     def container(self, reference: str) -> ContainerInfo | None:
@@ -258,7 +258,7 @@ class Engine:
 
     def networks(self) -> list[NetworkInfo]:
         listed = self.query("list networks", "network", "ls", "--quiet", "--no-trunc")
-        return [NetworkInfo.parse(raw) for raw in self._inspect("network", listed.split())]
+        return [NetworkInfo.parse(raw) for raw in self.inspect("network", listed.split())]
 
     def volumes(self, label: str, names: Collection[str] = ()) -> dict[str, Mapping[str, str]]:
         """Return the labels of the volumes that have *label* or one of the *names*, by name."""
@@ -266,30 +266,30 @@ class Engine:
         wanted = sorted({*listed, *names})
         # Podman prints nothing if any of several is missing.
         batches = [[name] for name in wanted] if self.is_podman else [wanted]
-        inspections = [in_background(partial(self._inspect, "volume", batch)) for batch in batches]
+        inspections = [in_background(partial(self.inspect, "volume", batch)) for batch in batches]
         found = chain.from_iterable(inspection.result() for inspection in inspections)
         return {raw["Name"]: raw.get("Labels") or {} for raw in found if raw["Name"] in wanted}
 
     def volume(self, name: str) -> Mapping[str, str] | None:
         """Return a volume's labels, or None if it is missing. Podman also matches name prefixes."""
-        found = self._inspect("volume", [name])
+        found = self.inspect("volume", [name])
         return next((raw.get("Labels") or {} for raw in found if raw["Name"] == name), None)
 
     def image_volumes(self, reference: str) -> list[str]:
         """List the paths of an image's VOLUME instructions."""
-        found = self._inspect("image", [reference])
+        found = self.inspect("image", [reference])
         return [path for raw in found for path in (raw.get("Config") or {}).get("Volumes") or ()]
 
     def image(self, reference: str) -> Mapping[str, Any] | None:
         """Return an image as `inspect` prints it, or None if it is missing."""
-        return next(iter(self._inspect("image", [reference])), None)
+        return next(iter(self.inspect("image", [reference])), None)
 
     def image_id(self, reference: str) -> str | None:
-        return next((normalize_image_id(raw["Id"]) for raw in self._inspect("image", [reference])), None)
+        return next((normalize_image_id(raw["Id"]) for raw in self.inspect("image", [reference])), None)
 
     def image_ids(self, references: Sequence[str]) -> dict[str, str]:
         """Return the ids of those images that exist, in one call if all of them do."""
-        found = self._inspect("image", references)
+        found = self.inspect("image", references)
         if len(found) == len(references):
             return {name: normalize_image_id(raw["Id"]) for name, raw in zip(references, found, strict=True)}
         ids = {}
@@ -322,8 +322,8 @@ class Engine:
             return self.run("image", "inspect", f"--platform={platform}", "--format={{.Id}}", "--", reference)
         return None
 
-    def _inspect(self, kind: str, references: Sequence[str]) -> list[dict[str, Any]]:
-        """Take one snapshot of many objects, skipping missing ones."""
+    def inspect(self, kind: str, references: Sequence[str]) -> list[dict[str, Any]]:
+        """Return many objects as the engine prints them, in one call. Missing ones are skipped."""
         if not references:
             return []
         text = self.query(f"inspect {kind}s", kind, "inspect", "--", *references, skip_missing=True)

@@ -41,7 +41,8 @@ class ContainerInfo:
     was created from. manifest: (platform, digest) of the manifest that it runs, in the containerd store only.
     mounts: the path of each volume and bind mount. health_check: its image's, as the engine reports it.
     mount_sources: mount path -> path on the engine's machine. writable_sources: those that it can write.
-    image_volumes: the paths that its image declares with VOLUME.
+    image_volumes: the paths that its image declares with VOLUME. declared_ports: the TCP ports that it
+    publishes whenever it runs; an automatic host port is 0.
     """
 
     id: str
@@ -66,6 +67,7 @@ class ContainerInfo:
     tmpfs: tuple[str, ...] = ()
     stop_timeout_s: float = _STOP_TIMEOUT_S
     image_volumes: tuple[str, ...] = ()
+    declared_ports: tuple[PublishedPort, ...] = ()
 
     @classmethod
     def parse(cls, raw: Mapping[str, Any]) -> ContainerInfo:
@@ -92,14 +94,8 @@ class ContainerInfo:
                 for name, n in (settings.get("Networks") or {}).items()
                 if n.get("NetworkID") != "bridge"  # Podman's placeholder for a disconnected container
             },
-            ports=tuple(
-                PublishedPort(
-                    b["HostIp"] or _ALL_ADDRESSES, int(b["HostPort"]), int(port.removesuffix("/tcp"))
-                )
-                for port, bindings in (published or {}).items()
-                if port.endswith("/tcp")
-                for b in bindings or ()
-            ),
+            ports=_tcp_ports(published or {}),
+            declared_ports=_tcp_ports(raw["HostConfig"].get("PortBindings") or {}),
             volumes={m["Destination"]: m["Name"] for m in raw.get("Mounts") or () if _is_data_volume(m)},
             mounts=tuple(m["Destination"] for m in raw.get("Mounts") or ()),
             health_check=raw["Config"].get("Healthcheck") or {},
@@ -171,6 +167,20 @@ class NetworkInfo:
 def normalize_image_id(image_id: str) -> str:
     """Add the `sha256:` prefix that Podman omits."""
     return image_id if not image_id or ":" in image_id else f"sha256:{image_id}"
+
+
+def _tcp_ports(bindings_by_port: Mapping[str, Any]) -> tuple[PublishedPort, ...]:
+    ports = []
+    for port, bindings in bindings_by_port.items():
+        if not port.endswith("/tcp"):
+            continue
+        for binding in bindings or ():
+            host_port = binding["HostPort"]  # until the container runs, it may be empty or a range
+            number = int(host_port) if host_port.isdecimal() else 0
+            ports.append(
+                PublishedPort(binding["HostIp"] or _ALL_ADDRESSES, number, int(port.partition("/")[0]))
+            )
+    return tuple(ports)
 
 
 def _restart_policy(policy: Mapping[str, Any]) -> str:

@@ -27,7 +27,7 @@ from forge.plan.values import Key
 
 
 @dataclass(frozen=True, slots=True)
-class _Applied:
+class Applied:
     """The traffic classes that were last set in one container.
 
     Attributes:
@@ -41,12 +41,12 @@ class _Applied:
 
 
 @dataclass(frozen=True, slots=True)
-class _Member:
+class Member:
     """A running container, with the classes that it was given and those that it should have."""
 
     end: Key
     container: ContainerInfo
-    applied: _Applied
+    applied: Applied
     classes: tuple[tc.TrafficClass, ...]
 
     @property
@@ -54,7 +54,7 @@ class _Member:
         return f"{self.container.id} {self.container.started_at}"
 
 
-_FILE = TypeAdapter(dict[str, _Applied])
+_FILE = TypeAdapter(dict[str, Applied])
 
 
 class ContainerLinks:
@@ -82,7 +82,7 @@ class ContainerLinks:
             or (m.end in verify and m.end.kind == "cluster")
         }
         self._write(
-            known | {name: _Applied(classes=m.classes or m.applied.classes) for name, m in changing.items()}
+            known | {name: Applied(classes=m.classes or m.applied.classes) for name, m in changing.items()}
         )
         with ThreadPoolExecutor() as pool:
             self._write(known | dict(zip(changing, pool.map(self._change, changing.values()), strict=True)))
@@ -112,7 +112,7 @@ class ContainerLinks:
                 return True
         return False
 
-    def _members(self, wanted: Topology) -> list[_Member]:
+    def _members(self, wanted: Topology) -> list[Member]:
         """Only containers on the lab's network count: another lab's cluster may have the same name."""
         network = wanted.names.get(Key("network", "lab"))
         ends = {(key.kind, name): key for key, name in wanted.names.items()}
@@ -128,26 +128,26 @@ class ContainerLinks:
                 interfaces.setdefault(end, []).append(_interface(container, str(network)))
         known = self._read()
         return [
-            _Member(end, container, applied, tc.classes(end, wanted.paths, interfaces, applied.classes))
+            Member(end, container, applied, tc.classes(end, wanted.paths, interfaces, applied.classes))
             for end, container in found
             if (container.is_up if end.kind == "service" else container.status == "running")
-            for applied in (known.get(container.name, _Applied()),)
+            for applied in (known.get(container.name, Applied()),)
         ]
 
-    def _is_intact(self, member: _Member) -> bool:
+    def _is_intact(self, member: Member) -> bool:
         """A service is judged by its run alone: reading its rules would start a container."""
         if member.run != member.applied.run:
             return False
         return member.end.kind == "service" or self._execute(member, "") == member.applied.shown
 
-    def _change(self, member: _Member) -> _Applied:
+    def _change(self, member: Member) -> Applied:
         script = tc.script(member.applied.classes if self._is_intact(member) else None, member.classes)
         if not script:
             return member.applied
         shown = self._execute(member, script)
-        return _Applied() if shown is None else _Applied(member.run, shown, member.classes)
+        return Applied() if shown is None else Applied(member.run, shown, member.classes)
 
-    def _execute(self, member: _Member, script: str) -> str | None:
+    def _execute(self, member: Member, script: str) -> str | None:
         """Run a script and return a hash of the resulting rules, or None if the container has just ended."""
         container = member.container
         output, error = self._run(member, f"set -e\n{script}{tc.SHOW}")
@@ -163,7 +163,7 @@ class ContainerLinks:
             hint="run `praxis-forge doctor`, which lists missing kernel modules",
         )
 
-    def _run(self, member: _Member, script: str) -> tuple[str, str]:
+    def _run(self, member: Member, script: str) -> tuple[str, str]:
         """Return a script's output and error. It runs in a node, or in a container beside a service."""
         container = member.container
         if member.end.kind == "cluster":
@@ -181,13 +181,13 @@ class ContainerLinks:
                 self._found_image = given[0] if given else tool_image.ensure(self._engine)
             return self._found_image
 
-    def _read(self) -> dict[str, _Applied]:
+    def _read(self) -> dict[str, Applied]:
         try:
             return _FILE.validate_json(self._path.read_bytes())
         except (OSError, ValidationError):
             return {}
 
-    def _write(self, known: Mapping[str, _Applied]) -> None:
+    def _write(self, known: Mapping[str, Applied]) -> None:
         try:
             self._path.parent.mkdir(mode=0o700, exist_ok=True)
             impaired = {name: one for name, one in known.items() if one.classes}

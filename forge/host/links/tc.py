@@ -28,6 +28,9 @@ OUT: Final = "eth0"
 IN: Final = "forge-in"
 _ROOT: Final = "70:"
 _REDIRECT: Final = f"dev {OUT} ingress prio 7000"
+_LAST_NUMBER: Final = 30_000
+"""Filters are tried in the order of their classes' numbers."""
+_ETHERNET: Final = 1
 _UNLIMITED: Final = "100gbit"
 _CLASS: Final = f"htb rate {_UNLIMITED} burst 16m cburst 16m quantum 65536"
 
@@ -76,6 +79,24 @@ def classes(
         replace(tc_class, number=numbers.get((tc_class.device, tc_class.peer)) or next(free))
         for tc_class in _classes(own, paths, interfaces)
         if tc_class.ipv4 or tc_class.ipv6
+    )
+
+
+def last_class(peer: Key, ranges: Sequence[str], how: Impairment) -> TrafficClass:
+    """Return a class for the packets to these address ranges that no class of a single peer has taken."""
+    ipv4 = tuple(f"ip dst {one}" for one in ranges if ":" not in one)
+    ipv6 = tuple(f"ip6 dst {one}" for one in ranges if ":" in one)
+    return TrafficClass(OUT, str(peer), ipv4, ipv6, _queue(how), _LAST_NUMBER)
+
+
+def on_every_interface(script: str) -> str:
+    """Repeat a script that is written for eth0 on each Ethernet interface of a container."""
+    body = script.replace(f"dev {OUT}", 'dev "$device"')
+    return (
+        "for path in /sys/class/net/*; do\n"
+        'device=${path##*/}; type=; [ ! -d "$path" ] || read -r type <"$path/type"\n'
+        f'if [ "$type" = {_ETHERNET} ]; then\n{body}\nfi\n'
+        "done\n"
     )
 
 

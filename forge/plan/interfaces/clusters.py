@@ -130,16 +130,23 @@ class Clusters(Protocol):
         """The last lines of the logs of a KIND cluster's nodes, unmasked, by `NODE/FILE`. Needs no API."""
         ...
 
+    def why_no_nodes(self, name: str) -> str:
+        """Return why Forge cannot act on the nodes of an existing cluster, or an empty string if it can.
+
+        It can if they are provably kind's containers on this engine.
+        """
+        ...
+
     def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
-        """Freeze the containers of pods (pod uid -> node name). KIND clusters only."""
+        """Freeze the containers of pods (pod uid -> node name). Only on kind's nodes."""
         ...
 
     def kill_pods(self, name: str, pods: Mapping[str, str]) -> None:
-        """SIGKILL the containers of pods, and wait for their exit. KIND clusters only."""
+        """SIGKILL the containers of pods, and wait for their exit. Only on kind's nodes."""
         ...
 
     def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> None:
-        """Send SIGSTOP or SIGCONT to every process of pods (pod uid -> node name). Not for EXISTING."""
+        """Send SIGSTOP or SIGCONT to every process of pods (pod uid -> node name)."""
         ...
 
     def set_partitioned(self, name: str, *, partitioned: bool) -> None:

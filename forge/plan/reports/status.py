@@ -99,6 +99,7 @@ class LabStatus:
     config_error: set if forge.yaml is invalid; rows then show only recorded and live state.
     is_stopped: by `stop`, and nothing that it halted runs again. overdue: faults that should have ended.
     lapsed: the name of each fault that has lost its effect, with the reason. is_suspended: by `suspend`.
+    attached_to: for an attachment, a phrase such as `the Compose project shop`.
     """
 
     environment: str
@@ -112,11 +113,14 @@ class LabStatus:
     overdue: tuple[Fault, ...] = ()
     lapsed: tuple[tuple[str, str], ...] = ()
     is_suspended: bool = False
+    attached_to: str = ""
 
     @property
     def ok(self) -> bool:
         """Whether forge.yaml is valid, every resource is healthy and free of drift, and so is every fault."""
         has_bad_fault = bool(self.overdue or self.lapsed)
+        if self.attached_to and not self.rows:  # the user has removed its containers
+            return False
         return self.config_error is None and not has_bad_fault and all(row.ok for row in self.rows)
 
 

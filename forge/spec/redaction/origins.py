@@ -104,13 +104,18 @@ def known_values(loaded: Loaded) -> KnownValues:
     whole = loaded.environment.model_dump(by_alias=True, mode="json", exclude={"spec": {"inputs"}})
     for name, value, is_masked in _strings("", whole, without_secrets(whole)):
         known.add_credentials("", value)
-        is_setting = _SETTING_NAME.fullmatch(name) and _SETTING_VALUE.fullmatch(value)
+        is_setting = is_harmless_setting(name, value)
         if is_masked and (_is_secret(name) or not (is_setting or value.startswith(mounted))):
             known.add(name, value)
             for key in _PROPERTY.findall(value):
                 for cluster in spec.clusters:
                     known.add(name, str(cluster.properties.get(key, "")))
     return known
+
+
+def is_harmless_setting(name: str, value: str) -> bool:
+    """Whether a variable looks like `LOG_LEVEL=info`. Masking such a value would only spoil the logs."""
+    return bool(_SETTING_NAME.fullmatch(name) and _SETTING_VALUE.fullmatch(value))
 
 
 def _strings(key: str, value: object, shown: object) -> Iterator[tuple[str, str, bool]]:

@@ -212,6 +212,9 @@ class FakeClusters:
     def kill_pods(self, name: str, pods: Mapping[str, str]) -> None:
         self.fleet.began(f"kill_pods {name}")
 
+    def why_no_nodes(self, name: str) -> str:
+        return "its node one was not made by kind" if self.driver(name) is Driver.EXISTING else ""
+
     def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> None:
         self.fleet.began(f"{'suspend' if suspended else 'resume'}_pods {name}")
 

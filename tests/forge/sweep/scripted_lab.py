@@ -87,6 +87,8 @@ class VirtualTraffic:
 class ScriptedLab:
     """Both the `Lab` and the `Rounds` of a sweep. Each fault has the next of `effects`."""
 
+    is_attached = False
+
     def __init__(self, monkeypatch):
         self.lab = self.fault = self
         self.traffic = VirtualTraffic()

@@ -2,8 +2,10 @@
 
 import json
 import re
+import shlex
+import subprocess
 from contextlib import contextmanager
-from functools import cache
+from functools import cache, partial
 from importlib import metadata
 
 import httpx
@@ -97,6 +99,23 @@ def readmes_sweep(docker, environ, tmp_path_factory):
 @pytest.mark.parametrize("run", some_of(range(5)))
 def test_the_readmes_sweep(readmes_sweep, run):
     output, outcomes = readmes_sweep(run)
+    assert len(outcomes) == 15
+    assert {name: outcome for name, outcome in outcomes.items() if outcome not in SURVIVED} == OUTAGES
+    assert re.search("(?m)^Single points.*\n.*", output)[0] in blocks("README.md", "text")[0]
+
+
+@pytest.mark.long
+def test_the_readmes_sweep_of_the_project_that_compose_runs(forge):
+    (commands,) = (block for block in blocks("README.md", "sh") if "praxis-forge attach" in block)
+    up, attach, swept, detach = (shlex.split(line, comments=True) for line in commands.splitlines())
+    compose = partial(subprocess.run, cwd=forge.folder, env=forge.environ, check=True)
+    compose(up)
+    try:
+        forge(*attach[1:])
+        output, outcomes = sweep(forge, *swept[3:])
+    finally:
+        forge(*detach[1:])
+        compose(["docker", "compose", "down", "-v", "-t0"])
     assert len(outcomes) == 15
     assert {name: outcome for name, outcome in outcomes.items() if outcome not in SURVIVED} == OUTAGES
     assert re.search("(?m)^Single points.*\n.*", output)[0] in blocks("README.md", "text")[0]

@@ -25,7 +25,6 @@ from forge.app.reconcile.executor import retry_transient
 from forge.plan.faults import Fault, FaultMode, FaultTarget, TargetType
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import ObjectRef
-from forge.plan.resources import Driver
 from forge.plan.values import PAUSED, Key, Observed, Phase
 from forge.stack.drift import observe_objects
 
@@ -124,6 +123,15 @@ class HaltingFault(FaultKind):
         return "none of its pods was running" if fault.had_no_pods else ""
 
 
+def _require_nodes(context: FaultContext, fault: Fault, hint: str) -> None:
+    """Raise UsageError FG0783 unless Forge can signal the processes on the nodes of a workload's cluster."""
+    cluster = fault.target.cluster
+    reason = context.adapters.clusters.why_no_nodes(cluster)
+    if reason:
+        why = f"{cluster} is an existing cluster, whose nodes Forge cannot reach: {reason}"
+        raise refusal(f"cannot {fault.mode} {fault.name}", why, hint)
+
+
 def service_lapse(fault: Fault, lab: LabView) -> str:
     """Say how a service that a fault has halted runs all the same, if it does."""
     live = lab.services.get(fault.key) if fault.key.kind == TargetType.SERVICE else None
@@ -161,6 +169,14 @@ class Kill(HaltingFault):
     settings = ("pod",)
     ends_processes = True
 
+    def _of_workload(self, context: FaultContext, target: FaultTarget, pod: str) -> Injection:
+        fault, act = super()._of_workload(context, target, pod)
+        if context.attachment is None:  # in a lab's existing cluster, a kill deletes the pods
+            return fault, act
+        _require_nodes(context, fault, "stop the workload instead")
+        applying = context.apply_context(fault.name)
+        return fault, lambda recorded: workloads.kill(recorded, applying, on_nodes=True)
+
     def halt_service(self, context: FaultContext, service: Observed) -> None:
         context.host.stop_service(service, 0.0)
 
@@ -179,9 +195,7 @@ class Pause(HaltingFault):
 
     def _of_workload(self, context: FaultContext, target: FaultTarget, pod: str) -> Injection:
         fault, act = super()._of_workload(context, target, pod)
-        if context.adapters.clusters.driver(target.cluster) is Driver.EXISTING:
-            why = f"{target.cluster} is an existing cluster, whose nodes Forge cannot reach"
-            raise refusal(f"cannot pause {fault.name}", why, "stop or kill the workload instead")
+        _require_nodes(context, fault, "stop or kill the workload instead")
         return fault, act
 
     def halt_service(self, context: FaultContext, service: Observed) -> None:

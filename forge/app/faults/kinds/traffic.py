@@ -8,7 +8,13 @@ from functools import partial
 from typing import ClassVar, final
 
 from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
-from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, network_fault, refused
+from forge.app.faults.network import (
+    ALL_TRAFFIC,
+    TrafficOptions,
+    network_fault,
+    refused,
+    require_shared_networks,
+)
 from forge.app.faults.targets import FaultContext, recorded_key, refuse_other_fault, require_own_cluster
 from forge.app.faults.view import LabView
 from forge.app.lab import now
@@ -45,6 +51,8 @@ class TrafficFault(FaultKind):
         peers = sorted({recorded_key(context, name) for name in options.peers})
         new = []
         for target in targets:
+            if context.attachment is not None:
+                require_shared_networks(self.mode, context.attachment, target, peers)
             traffic = Traffic(target, tuple(peers), options.direction, impairment)
             new.append(network_fault(self.mode, traffic, ends, now()))
         _prepare_links(context, request, new)

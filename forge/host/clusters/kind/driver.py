@@ -17,7 +17,7 @@ from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.host import command
 from forge.host.clusters import owner_marker, readiness, restart, targets
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
-from forge.host.clusters.kind import control_planes, kind_cli, nodes, power
+from forge.host.clusters.kind import control_planes, foreign, kind_cli, nodes, power
 from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.boot import NodeBoot
 from forge.host.clusters.kind.failure import creation_error
@@ -289,12 +289,8 @@ class KindClusters:
 
     def _kubeconfig_from_node(self, target: ClusterTarget, now: Sequence[Node]) -> kubeconfig.KubeContext:
         """Read admin.conf from a control-plane node."""
-        plane = next((node for node in now if node.role == "control-plane"), None)
         try:
-            argv = ("cat", "/etc/kubernetes/admin.conf")
-            text = "" if plane is None else self._engine.exec(plane.id, argv).out
-            document = kubeconfig.parse(text)
-            found = kubeconfig.pick(document, str(document.get("current-context")), target.full_name)
+            return foreign.admin_context(self._engine, target.full_name, now)
         except (kubeconfig.InvalidKubeconfig, ValueError) as error:
             raise OperationFailed(
                 "FG0706",
@@ -302,7 +298,6 @@ class KindClusters:
                 why=str(error),
                 hint="run `praxis-forge down` and `up` to recreate the cluster",
             ) from error
-        return found.with_name(f"kind-{target.full_name}")
 
     def stop(self, target: ClusterTarget) -> None:
         present = nodes.find(self._engine, target.full_name).get(target.full_name, ())

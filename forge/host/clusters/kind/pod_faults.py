@@ -62,7 +62,12 @@ def suspend(engine: Engine, cluster: str, pods: Mapping[str, str], *, suspended:
 
 
 def _run_on_nodes(engine: Engine, cluster: str, pods: Mapping[str, str], action: str) -> None:
-    running = [node for node in nodes.find(engine, cluster).get(cluster, ()) if node.running]
+    present = nodes.find(engine, cluster).get(cluster, ())
+    unknown = set(filter(None, pods.values())) - {node.name for node in present}
+    if unknown and action != "resume":  # the processes of a deleted node need no SIGCONT
+        why = f"the engine has no container for the node {min(unknown)}"
+        raise OperationFailed("FG0788", f"cannot {action} pod containers in cluster {cluster}", why=why)
+    running = [node for node in present if node.running]
     with ThreadPoolExecutor() as pool:
         futures = [
             pool.submit(_run, engine, node, uids, action)

@@ -1,0 +1,54 @@
+"""Require that an attached system works before a test or a sweep begins.
+
+A lab is brought up for that. Forge starts nothing in an attachment, so it prints the user's own command.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection
+
+from forge.app.lab import Lab
+from forge.app.status import status
+from forge.errors import Unhealthy
+from forge.plan.attachment import Attachment
+from forge.plan.values import PAUSED, Phase
+from forge.render.status import problems_of
+
+_ENDED = (Phase.FAILED, Phase.STOPPED, Phase.BROKEN)
+_POLL_S = 0.5
+_STARTING_S = 60.0
+"""How long a container or workload that is still starting may take."""
+
+
+def require_working(lab: Lab) -> None:
+    """Wait until every part is ready, or is halted by a fault. Raises Unhealthy FG0973."""
+    deadline = time.monotonic() + _STARTING_S
+    while True:
+        found = status(lab, lambda _: None)
+        attachment = lab.required_attachment()
+        if not found.rows:
+            hint = f"start it with `{attachment.runtime} compose up -d --wait`"
+            raise Unhealthy("FG0973", f"{attachment} has no containers", hint=hint, changed=False)
+        # A fault that the user has injected beforehand may make other parts unhealthy.
+        broken = [row for row in found.rows if row.drift or not (row.ok or found.faults)]
+        if not broken:
+            return
+        paused = [row.key.name for row in broken if row.live and row.live.detail == PAUSED]
+        ended = [row.key.name for row in broken if row.live and row.live.phase in _ENDED]
+        if paused or ended or time.monotonic() > deadline:
+            why = "\n".join(f"{row.key}: {'; '.join(problems_of(row))}" for row in broken)
+            hint = _advice(attachment, paused, ended)
+            raise Unhealthy("FG0973", f"{attachment} does not work", why=why, hint=hint, changed=False)
+        time.sleep(_POLL_S)
+
+
+def _advice(attachment: Attachment, paused: Collection[str], ended: Collection[str]) -> str:
+    if attachment.is_cluster or not (paused or ended):
+        return "see what is wrong with `praxis-forge status` and `praxis-forge logs`"
+    if paused:
+        return f"run {attachment.compose_command('unpause', paused)}"
+    return (
+        f"run {attachment.compose_command('start', ended)}. "
+        "If a container has exited with 0 because its work is done, detach and attach again"
+    )

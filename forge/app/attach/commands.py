@@ -1,0 +1,189 @@
+"""The `attach` and `detach` commands."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from forge.app.attach.lookup import engine_of, looked_up, refresh
+from forge.app.lab import DIRECTORY, FILE, NAMED_LABS, Lab
+from forge.errors import UsageError
+from forge.host.engine import Engine, compose_containers
+from forge.host.engine.compose_containers import FoundProject
+from forge.plan.attachment import Attachment
+from forge.state import attachments, lock
+from forge.state.model import State
+from forge.state.store import StateStore
+from forge.threads import IMPORT_LOCK
+
+_FOR_A_SERVICE = "To attach a terminal, use `docker attach`; a service's container is called LAB-SERVICE."
+"""Compose has a verb `attach` too, which takes a service."""
+
+
+def attach(nearest: Lab, name: str | None, note: Callable[[str], None], *, is_cluster: bool) -> Lab:
+    """Attach the working directory, or the folder of `--config`, and return it as a lab.
+
+    Attaching to the same system again only looks it up again. Raises UsageError FG0970.
+
+    Args:
+        nearest: The lab that other commands would select here, which may be that of a parent folder.
+        name: The Compose project or kind cluster. None selects the project that was started in the folder.
+    """
+    folder = nearest.root if nearest.options.config else Path.cwd().resolve()
+    may_mean_a_service = name is not None and not is_cluster and nearest.config.exists()
+    _refuse_running_lab(folder, nearest, may_mean_a_service=may_mean_a_service)
+    lab = Lab(folder / FILE, attachments.state_dir_of(folder), nearest.options)
+    earlier = lab.attachment
+    if earlier is not None:
+        if is_cluster != earlier.is_cluster or name not in (None, earlier.name):
+            raise _refusal(f"this folder is attached to {earlier}", "run `praxis-forge detach` first")
+        refresh(lab)
+        return lab
+
+    engine = _chosen_engine(lab.options.runtime, may_mean_a_service=may_mean_a_service)
+    if is_cluster:
+        chosen = _running_cluster(engine, name or "")
+    else:
+        projects = compose_containers.list_projects(engine)
+        chosen = _chosen_project(projects, name, folder, may_mean_a_service=may_mean_a_service)
+    with lab.locked(chosen, "praxis-forge attach", note, if_attached=True):
+        _record(lab, Attachment(chosen, "", str(folder), engine.runtime, engine.endpoint, is_cluster))
+    return lab
+
+
+def _record(lab: Lab, new: Attachment) -> None:
+    """Write the state, and then the file that makes the folder an attachment. The caller holds the lock."""
+    for other in attachments.of_other_folders(lab.state_dir):
+        # Each of two records would remove the other's network rules, and take its faults for crashes.
+        if (other.name, other.endpoint, other.is_cluster) == (new.name, new.endpoint, new.is_cluster):
+            config = shlex.quote(str(Path(other.folder, FILE)))
+            hint = f"work there, or run `praxis-forge detach --config {config}`"
+            raise _refusal(f"{other} is attached in {other.folder}", hint)
+    store = StateStore(lab.state_dir)
+    state = store.read()  # one is left if the user has deleted a damaged record
+    new = replace(new, id=state.owner.environment_id if state else os.urandom(8).hex())
+    if state is None:
+        store.write(State(new.owner, runtime=new.runtime))
+    try:
+        current = looked_up(lab, new)
+        if current.is_cluster and not (lab.state_dir / "clusters" / new.name / "about.json").exists():
+            hint = f"try `kubectl --context kind-{new.name} get nodes`, and attach when that works"
+            raise _refusal(f"the API server of {new} does not answer", hint)
+        attachments.write(lab.state_dir, current)
+    except BaseException:
+        if state is None:
+            _delete_files(lab.state_dir)
+        raise
+
+
+def detach(lab: Lab, note: Callable[[str], None]) -> None:
+    """Forget an attachment whose faults have ended. Raises UsageError FG0970 if one is still active."""
+    with lab.locked(lab.state().owner.environment, "praxis-forge detach", note, if_attached=True):
+        if lab.state().faults:
+            raise _refusal(
+                "another command has injected a fault meanwhile", "run `praxis-forge detach` again"
+            )
+        (lab.state_dir / attachments.FILE).unlink()
+        _delete_files(lab.state_dir)
+    lock.sweep(lab.state_dir)
+
+
+def is_cluster_deleted(attachment: Attachment) -> bool:
+    """Whether an attached kind cluster has no node any more, so that its faults have gone with it."""
+    with IMPORT_LOCK:
+        from forge.host.clusters.kind import nodes
+
+    return attachment.is_cluster and not nodes.find(engine_of(attachment), attachment.name)
+
+
+def _delete_files(state_dir: Path) -> None:
+    for path in state_dir.iterdir():
+        if path.is_dir():
+            shutil.rmtree(path)
+        elif path.name != "lock":
+            path.unlink()
+
+
+def _refuse_running_lab(folder: Path, nearest: Lab, *, may_mean_a_service: bool) -> None:
+    state_dirs = {folder / DIRECTORY, *(folder / DIRECTORY / NAMED_LABS).glob("*")}
+    if nearest.root == folder and not nearest.is_attached:
+        state_dirs.add(nearest.state_dir)
+    for state_dir in sorted(state_dirs):
+        state = StateStore(state_dir).read()
+        if state is not None and state.resources:
+            copy = f" --name {state_dir.name}" if state_dir.parent.name == NAMED_LABS else ""
+            hint = f"a folder has a lab or an attachment, so first run `praxis-forge down{copy}`"
+            what = f"the lab {state.owner.environment} is up in this folder"
+            raise _refusal(what, hint, may_mean_a_service=may_mean_a_service)
+
+
+def _chosen_engine(runtime: str | None, *, may_mean_a_service: bool) -> Engine:
+    if runtime == "embedded":
+        what = "attaching needs a container engine, and the runtime is embedded"
+        raise _refusal(what, "pass --runtime docker or podman", may_mean_a_service=may_mean_a_service)
+    if runtime in (None, "auto"):
+        runtime = "podman" if shutil.which("podman") and not shutil.which("docker") else "docker"
+    return Engine(str(runtime))
+
+
+def _chosen_project(
+    projects: Sequence[FoundProject], name: str | None, folder: Path, *, may_mean_a_service: bool
+) -> str:
+    """Return the named project, or the only running one that was started from *folder*."""
+    running = [project for project in projects if project.is_running]
+    if name is not None:
+        matches = [project for project in running if project.name == name]
+        what = f"no Compose project called {name!r} is running"
+    else:
+        matches = [one for one in running if folder in {Path(path).resolve() for path in one.folders}]
+        count = (
+            f"{len(matches)} running Compose projects were" if matches else "no running Compose project was"
+        )
+        what = f"{count} started from {folder}"
+    # With this variable, the user's own `docker compose` means another project than the folder's usual one.
+    selected = os.environ.get("COMPOSE_PROJECT_NAME", "") if name is None else ""
+    if len(matches) == 1 and selected in ("", matches[0].name):
+        return matches[0].name
+    if len(matches) == 1:
+        what = f"the project {matches[0].name} was started here, but COMPOSE_PROJECT_NAME is {selected!r}"
+    hint = "start it with `docker compose up -d --wait`"
+    if running:
+        hint = "name one, as in `praxis-forge attach PROJECT`" + ("" if matches else f", or {hint}")
+    found = [_project_line(project) for project in matches or projects]
+    raise _refusal(what, hint, found, may_mean_a_service=may_mean_a_service)
+
+
+def _project_line(project: FoundProject) -> str:
+    state = "running" if project.is_running else "not running"
+    return f"{project.name} ({state}), from {', '.join(sorted(project.folders)) or 'an unknown folder'}"
+
+
+def _running_cluster(engine: Engine, name: str) -> str:
+    with IMPORT_LOCK:
+        from forge.host.clusters.kind import nodes
+
+    clusters = nodes.find(engine)
+    if name not in clusters:
+        hint = "name one that `kind get clusters` lists"
+        raise _refusal(f"this engine has no kind cluster called {name!r}", hint, sorted(clusters))
+    owner = nodes.owner_of(clusters[name], nodes.owners(engine))
+    if owner is not None:
+        hint = "inject its faults in the lab's folder, which `praxis-forge ls` shows"
+        raise _refusal(f"the kind cluster {name} belongs to the lab {owner.environment}", hint)
+    stopped = [node.name for node in clusters[name] if not node.running]
+    if stopped:
+        hint = f"start it with `{engine.runtime} start {' '.join(stopped)}`"
+        raise _refusal(f"the kind cluster {name} is not running", hint)
+    return name
+
+
+def _refusal(
+    what: str, hint: str, found: Sequence[str] = (), *, may_mean_a_service: bool = False
+) -> UsageError:
+    if may_mean_a_service:
+        hint += f". {_FOR_A_SERVICE}"
+    return UsageError("FG0970", what, hint=hint, detail=tuple(found), changed=False)

@@ -1,0 +1,133 @@
+"""Look an attachment's containers or workloads up again, and update its record."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
+
+from forge.app.adapters import Adapters
+from forge.app.lab import Lab
+from forge.app.workloads import ref_of
+from forge.errors import ForgeError, UsageError
+from forge.host.engine import Engine, compose_containers
+from forge.plan.attachment import Attachment, merged_containers
+from forge.plan.interfaces.kube import Kube
+from forge.plan.objects import Object, ObjectRef
+from forge.state import attachments
+from forge.threads import IMPORT_LOCK
+
+_WORKLOADS = ("deployments.apps", "statefulsets.apps", "daemonsets.apps")
+_LOOKUP_LOCK = "lookup.lock"
+_CONTROLLERS = ("ReplicaSet", "StatefulSet", "DaemonSet", "Job", "Node")
+
+
+def refresh(lab: Lab) -> None:
+    """Update the record of an attachment. For a lab, do nothing. Takes no lock that a command waits for.
+
+    Raises UsageError FG0972 if the shell now selects another engine, or ToolMissing if that does not answer.
+    """
+    if not lab.is_attached:
+        return
+    with _one_lookup_at_a_time(lab) as is_needed:
+        known = lab.attachment
+        if known is None or not is_needed:  # None: another command has just detached
+            return
+        current = looked_up(lab, known)
+        if current != known:
+            attachments.write(lab.state_dir, current)
+
+
+def looked_up(lab: Lab, known: Attachment) -> Attachment:
+    """Return the attachment as the engine or the cluster shows it now."""
+    engine = engine_of(known)
+    if known.is_cluster:
+        return _with_workloads(lab, known, engine)
+    found = list(compose_containers.find_containers(engine, known.name).values())
+    known_tmpfs = {one.id: one.tmpfs for one in known.containers}
+    new = [one for one in found if one.id not in known_tmpfs]
+    in_memory = compose_containers.volumes_in_memory(engine, new)
+    described = []
+    for container in found:
+        record = compose_containers.describe(container, in_memory)
+        described.append(replace(record, tmpfs=known_tmpfs.get(container.id, record.tmpfs)))
+    return replace(known, containers=merged_containers(known.containers, described, _names_in_faults(lab)))
+
+
+def engine_of(attachment: Attachment) -> Engine:
+    """Return the attachment's engine. On any other, its containers would seem gone, and their faults over."""
+    engine = Engine(attachment.runtime)
+    if engine.endpoint != attachment.endpoint:
+        raise UsageError(
+            "FG0972",
+            f"{attachment} is on another container engine",
+            why=f"it was attached at {attachment.endpoint}, and this shell selects {engine.endpoint}",
+            hint="select that engine again with DOCKER_HOST or `docker context use`",
+            changed=False,
+        )
+    return engine
+
+
+def _names_in_faults(lab: Lab) -> set[str]:
+    state = lab.store.read()
+    names = set()
+    for fault in state.faults if state is not None else ():
+        names.add(fault.target.name)
+        names.update(peer.name for peer in (fault.traffic.peers if fault.traffic else ()))
+    return names
+
+
+def _with_workloads(lab: Lab, known: Attachment, engine: Engine) -> Attachment:
+    """List a cluster's workloads. If it does not answer, the old list stays, and `status` says why."""
+    with IMPORT_LOCK:
+        from forge.host.clusters.attached import connect
+
+    if not connect(lab.state_dir, engine, known):
+        return known
+    with suppress(ForgeError), closing(Adapters(lab, known.runtime, known.owner)) as adapters:
+        return replace(known, workloads=tuple(_users_workloads(adapters.kube(known.name))))
+    return known
+
+
+def _users_workloads(kube: Kube) -> Iterator[ObjectRef]:
+    """Yield the workloads outside Kubernetes' own namespaces, and the running pods that belong to none."""
+    with IMPORT_LOCK:
+        from forge.stack.pod_containers import SYSTEM_NAMESPACES
+
+    found: list[Object] = []
+    for resource in _WORKLOADS:
+        found += kube.select(resource, "")
+    for pod in kube.select("pods", "", fields="status.phase=Running"):
+        owners = pod["metadata"].get("ownerReferences") or ()
+        if not any(owner["kind"] in _CONTROLLERS for owner in owners):
+            found.append(pod)
+    for live in found:
+        if live["metadata"]["namespace"] not in SYSTEM_NAMESPACES:
+            yield ref_of(live)
+
+
+@contextmanager
+def _one_lookup_at_a_time(lab: Lab) -> Iterator[bool]:
+    """Keep a slow lookup from overwriting the result of a later one, and yield whether to look at all.
+
+    A test may ask for an address in every request. All who wait can share the next lookup, so the lock's
+    file says when the last complete one began. The directory cannot be the lock: each atomic write takes it.
+    """
+    asked_at = time.monotonic_ns()
+    try:
+        lock = os.open(lab.state_dir / _LOOKUP_LOCK, os.O_RDWR | os.O_CREAT, 0o600)
+    except FileNotFoundError:
+        yield False
+        return
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        now = time.monotonic_ns()
+        is_needed = not asked_at <= int.from_bytes(os.pread(lock, 8, 0)) <= now
+        yield is_needed
+        if is_needed:
+            os.pwrite(lock, now.to_bytes(8), 0)
+    finally:
+        os.close(lock)

@@ -1,0 +1,211 @@
+"""What differs for the faults of an attached Compose project, whose containers Compose changes at any time.
+
+A fault records the container that it hit, and that container's start time. Forge then knows when Compose has
+ended the fault early, and a restore never touches the container's successor.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from ipaddress import ip_address
+
+from forge.app.attach.lookup import refresh
+from forge.app.journal import Journal
+from forge.app.lab import Lab
+from forge.app.readiness.services import ServiceTarget, await_service
+from forge.app.readiness.waits import Waits
+from forge.app.reconcile.link_sync import LinkSync
+from forge.errors import ForgeError, OperationFailed
+from forge.host.engine.attached_host import AttachedHost, is_healthy
+from forge.host.engine.models import ContainerInfo
+from forge.plan.attached_lab import desired_resources
+from forge.plan.attachment import Attachment, address_changes
+from forge.plan.faults import ContainerRun, Fault, FaultMode
+from forge.plan.interfaces.resource_kind import ApplyContext
+from forge.plan.values import Change, Condition, Key, Verb
+
+_ENGINE_CHECK_S = 60.0
+_POLL_S = 0.25
+
+
+def with_container(fault: Fault, containers: Mapping[Key, ContainerInfo]) -> Fault:
+    """Add the present run of the target's container to a new fault."""
+    container = containers.get(_target(fault))
+    return fault if container is None else replace(fault, container=_run_of(container))
+
+
+def _run_of(container: ContainerInfo) -> ContainerRun:
+    return ContainerRun(container.id, container.started_at or 0.0)
+
+
+def _target(fault: Fault) -> Key:
+    return Key("service", fault.target.name)
+
+
+def lapse(fault: Fault, containers: Mapping[Key, ContainerInfo]) -> str:
+    """Return how a command outside Forge has ended a fault, or an empty string."""
+    hit = fault.container
+    if hit is None:
+        return ""
+    key = _target(fault)
+    container = containers.get(key)
+    if container is None:
+        return f"the container of {key} was removed"
+    if container.id != hit.id:
+        return f"the container of {key} was replaced"
+    if _run_of(container) != hit and not _was_about_to_restart(fault, container):
+        return f"{key} was started again outside Forge"
+    if fault.mode is FaultMode.PAUSE and not container.is_up:
+        return f"{key} was stopped outside Forge"
+    if fault.traffic and not fault.has_named_peers:
+        for other_key, other in containers.items():
+            shares_a_network = not other.networks.keys().isdisjoint(container.networks)
+            if other.is_up and shares_a_network and other_key not in fault.traffic.ends:
+                return f"{other_key} was started after the fault began"
+    return ""
+
+
+def _was_about_to_restart(fault: Fault, container: ContainerInfo) -> bool:
+    """Whether the restart policy started a crashing container once more, just before the fault stopped it."""
+    return fault.traffic is None and not container.is_up and container.restarts > 0
+
+
+class ContainerRestore:
+    """Ends the stops, kills and pauses of one restore. The caller holds the lock.
+
+    The first call of `finish` resumes all containers, and each call then waits for one of them. A service
+    may become healthy only once another that it needs is back.
+    """
+
+    def __init__(
+        self, lab: Lab, host: AttachedHost, journal: Journal, links: LinkSync, keys: Collection[Key]
+    ) -> None:
+        self._lab = lab
+        self._host = host
+        self._journal = journal
+        self._links = links
+        self._faults = [one for one in journal.state.faults if one.key in keys and one.key.kind == "service"]
+        self._faults_remain = any(fault.key not in keys for fault in journal.state.faults)
+        self._lock = threading.Lock()
+        self._results: dict[Key, bool | ForgeError] | None = None
+        self.notes: list[str] = []
+        """What the user should know about the containers that came back."""
+
+    def finish(self, key: Key, context: ApplyContext, timeout_s: float) -> None:
+        """End one service's fault, and wait until the service is healthy. Raises ForgeError."""
+        with self._lock:
+            if self._results is None:
+                self._results = self._resume_all()
+        result = self._results[key]
+        if isinstance(result, ForgeError):
+            raise result
+        # While other faults last, a service may stay unhealthy, for example without its quorum.
+        if result and not self._faults_remain:
+            self._await_healthy(key, context, timeout_s)
+
+    def _resume_all(self) -> dict[Key, bool | ForgeError]:
+        """Return for each service whether Forge has resumed its container, or the error."""
+        before = self._attachment()
+        results: dict[Key, bool | ForgeError] = {}
+        for fault in sorted(self._faults, key=lambda one: _start_order(one, before)):
+            try:
+                results[fault.key] = self._resume(fault)
+                self._restart_sidecars(fault.key)
+            except ForgeError as error:
+                results[fault.key] = error
+            else:
+                self._journal.remove_fault(fault)
+        refresh(self._lab)
+        for container in self._attachment().containers:
+            earlier = before.container(container.name)
+            if earlier is not None and earlier.id == container.id:
+                self.notes += address_changes(earlier, container)
+        return results
+
+    def _attachment(self) -> Attachment:
+        return self._lab.required_attachment()
+
+    def _resume(self, fault: Fault) -> bool:
+        """Unpause or start the container that the fault halted, unless someone else has taken it over."""
+        containers = self._host.containers()
+        if lapse(fault, containers):
+            return False
+        container = containers[fault.key]
+        owner = self._network_owner(container, containers)
+        if owner is not None and not container.is_up and not containers[owner].is_up:
+            why = f"it uses the network of {owner}, which is not running"
+            hint = f"restore both: praxis-forge fault restore {owner.name} {fault.key.name}"
+            raise OperationFailed("FG0782", f"cannot restore {fault.key}", why=why, hint=hint)
+        observed = self._host.inspect_service(fault.key, container.name)
+        if observed is None or container.status == "running":
+            return False
+        self._host.resume_service(observed)
+        if not container.is_up:
+            self._keep_network_faults(fault.key)
+        return True
+
+    def _keep_network_faults(self, key: Key) -> None:
+        """Give a container that Forge has started its rules again, so that its network faults go on."""
+        for fault in self._journal.state.faults:
+            if fault.traffic and _target(fault) == key:
+                self._journal.replace_fault(with_container(fault, self._host.containers()))
+        self._links.after(Change(Verb.START, key, ""))
+
+    def _restart_sidecars(self, restored: Key) -> None:
+        """Restart the running sidecars that are still in the network namespace of their owner's last run."""
+        containers = self._host.containers()
+        for key, sidecar in containers.items():
+            owner = self._network_owner(sidecar, containers)
+            if owner is None or restored not in (key, owner) or sidecar.status != "running":
+                continue
+            if containers[owner].is_up and (containers[owner].started_at or 0) > (sidecar.started_at or 0):
+                self._host.restart(sidecar)
+                self.notes.append(
+                    f"{key.name} was restarted too, because it uses the network of {owner.name}"
+                )
+
+    @staticmethod
+    def _network_owner(sidecar: ContainerInfo, containers: Mapping[Key, ContainerInfo]) -> Key | None:
+        return next(
+            (key for key, one in containers.items() if sidecar.network_mode == f"container:{one.id}"), None
+        )
+
+    def _await_healthy(self, key: Key, context: ApplyContext, timeout_s: float) -> None:
+        desired = desired_resources(self._attachment()).get(key)
+        if desired is None:
+            return
+        target = ServiceTarget(self._host, desired, Condition.HEALTHY)
+        await_service(target, Waits(context.cancel), timeout_s, context.progress)
+        if target.has_check:
+            self._await_engine_check(key, context)
+
+    def _await_engine_check(self, key: Key, context: ApplyContext) -> None:
+        """Wait for the engine's own next health check, on which `compose up --wait` and Traefik rely."""
+        deadline = time.monotonic() + _ENGINE_CHECK_S
+        has_reported = False
+        while time.monotonic() < deadline:
+            container = self._host.containers().get(key)
+            if container is None or not container.is_up or is_healthy(container):
+                return
+            if not has_reported:
+                context.progress("waiting for the engine's next health check")
+                has_reported = True
+            if context.cancel.wait(_POLL_S):
+                return
+
+
+def _start_order(fault: Fault, attachment: Attachment) -> tuple[bool, int]:
+    """Start sidecars last, and the others by their old addresses.
+
+    The engine gives each the lowest free address, so two containers would otherwise swap theirs.
+    """
+    container = attachment.container(fault.target.name)
+    if container is None:
+        return True, 0
+    with suppress(ValueError):
+        return False, int(ip_address(container.address))
+    return bool(container.network_owner), 0

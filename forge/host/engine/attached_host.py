@@ -1,0 +1,107 @@
+"""The Host interface for the containers of an attached Compose project.
+
+It can look at them, and stop, pause and start them. Every method that would create or remove something
+refuses, so no command can do that by mistake.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
+from pathlib import Path
+from typing import NoReturn
+
+from forge.host.engine import compose_containers, containers, errors
+from forge.host.engine.client import Engine
+from forge.host.engine.errors import EngineError
+from forge.host.engine.host import ContainerHost
+from forge.host.engine.models import ContainerInfo
+from forge.plan.attached_lab import container_fingerprint
+from forge.plan.attachment import Attachment
+from forge.plan.interfaces.host import NetworkUsage
+from forge.plan.resources import HealthCheck, ServiceResource
+from forge.plan.values import Key, Observed, Owner
+from forge.probes.result import ProbeResult
+
+
+class AttachedHost(ContainerHost):
+    """Finds each service by Compose's labels, so a container that Compose has replaced is found too.
+
+    Args:
+        attachment: Returns the present record, which another command may have updated.
+    """
+
+    def __init__(self, state_dir: Path, engine: Engine, attachment: Callable[[], Attachment]) -> None:
+        super().__init__(state_dir, engine)
+        self._attachment = attachment
+
+    def _refuse(self, *_: object, **__: object) -> NoReturn:
+        raise self._attachment().refusal("create or remove anything")
+
+    create_network = remove_network = ensure_image = ensure_volume = remove_volume = _refuse
+    create_service = start_service = remove_service = run_once = remove_one_off = close = _refuse
+
+    def containers(self) -> dict[Key, ContainerInfo]:
+        """Return the project's containers as they are now, by the keys of the record."""
+        attachment = self._attachment()
+        if attachment.is_cluster:
+            return {}
+        found = compose_containers.find_containers(self._engine, attachment.name)
+        known = (one for one in attachment.containers if one.identity in found)
+        return {Key("service", one.name): found[one.identity] for one in known}
+
+    def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
+        return self.observe_services(owner, wanted)
+
+    def observe_services(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:  # noqa: ARG002 - the record has both
+        return {key: self._observe_service(key, container) for key, container in self.containers().items()}
+
+    def inspect_service(self, key: Key, container: str) -> Observed | None:  # noqa: ARG002 - found by its labels
+        found = self.containers().get(key)
+        return None if found is None else self._observe_service(key, found)
+
+    def _observe_service(
+        self, key: Key, container: ContainerInfo, network_ids: Collection[str] | None = None
+    ) -> Observed:
+        observed = super()._observe_service(key, container, network_ids)
+        owner = self._attachment().owner
+        return replace(observed, owner=owner, fingerprint=container_fingerprint(container.id))
+
+    def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
+        """Report the listeners on these ports. A container of the project counts as the attachment's own."""
+        attachment = self._attachment()
+        usage = super().survey(ports)
+        own_ports: set[int] = set()
+        for container in self.containers().values():
+            own_ports.update(port.host for port in container.ports)
+        holders = [
+            replace(held, owner=attachment.owner) if held.port in own_ports else held for held in usage.ports
+        ]
+        return replace(usage, ports=tuple(holders))
+
+    def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
+        """Accept the engine's verdict `healthy`, and otherwise run the container's health check now.
+
+        After a pause or a start, the engine reports no success until its next check, 30 s later by default.
+        """
+        _, container = self._inspected.get(observed.id, (0.0, None))
+        if container is not None and is_healthy(container):
+            return ProbeResult(ok=True, detail="healthy")
+        return super().probe(observed, wanted, check)
+
+    def resume_service(self, observed: Observed) -> None:
+        """Unpause or start a container. Its restart policy was never changed."""
+        containers.resume(self._engine, observed)
+
+    def restart(self, container: ContainerInfo) -> None:
+        """Restart a sidecar, which lost its network when the container that it shares one with ended."""
+        try:
+            self._engine.run("container", "restart", container.id, timeout_s=container.stop_timeout_s + 60.0)
+        except EngineError as error:
+            raise errors.operation_failed(f"cannot restart the container {container.name}", error) from None
+
+
+def is_healthy(container: ContainerInfo) -> bool:
+    """Whether the engine's own last health check of a running container has passed."""
+    health = container.state.health
+    return container.status == "running" and health is not None and health.status == "healthy"

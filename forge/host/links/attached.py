@@ -1,0 +1,75 @@
+"""Apply network faults to the containers of an attached Compose project, which may have several networks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from ipaddress import ip_interface, ip_network
+from pathlib import Path
+
+from forge.host.engine import Engine
+from forge.host.engine.models import ContainerInfo
+from forge.host.links import tc
+from forge.host.links.containers import Applied, ContainerLinks, Member
+from forge.plan.impairment import Impairment
+from forge.plan.links import Paths, Topology
+from forge.plan.values import Key
+
+_OTHERS = Key("service", "*")
+"""Stands for the containers that a fault does not list: those of `compose run`, and of other projects."""
+
+
+class AttachedLinks(ContainerLinks):
+    """Sets the rules of a lab's service on every interface, for a peer's address on every shared network.
+
+    Args:
+        containers: Returns the project's containers as they are now.
+    """
+
+    def __init__(
+        self, state_dir: Path, engine: Engine, containers: Callable[[], Mapping[Key, ContainerInfo]]
+    ) -> None:
+        super().__init__(state_dir, engine, images=tuple)
+        self._containers = containers
+
+    def has_met_traffic(self, wanted: Topology, paths: Paths, since: float) -> bool:
+        to_others = {(sender, _OTHERS): how for (sender, _), how in paths.items()}
+        return super().has_met_traffic(wanted, {**paths, **to_others}, since)
+
+    def _members(self, wanted: Topology) -> list[Member]:
+        running = {key: container for key, container in self._containers().items() if container.is_up}
+        known = self._read()
+        members = []
+        for key, container in running.items():
+            applied = known.get(container.name, Applied())
+            interfaces = {peer: list(_shared_interfaces(other, container)) for peer, other in running.items()}
+            classes = tc.classes(key, wanted.paths, interfaces, applied.classes)
+            if key in wanted.to_all_others:
+                classes += (_class_of_others(container, wanted.to_all_others[key]),)
+            members.append(Member(key, container, applied, classes))
+        return members
+
+    def _run(self, member: Member, script: str) -> tuple[str, str]:
+        return super()._run(member, tc.on_every_interface(script))
+
+
+def _shared_interfaces(peer: ContainerInfo, own: ContainerInfo) -> Iterator[tc.Interface]:
+    for name, network in sorted(peer.networks.items()):
+        if name in own.networks:
+            yield tc.Interface(ipv4=network.ip_address or "", ipv6=network.global_ipv6_address or "")
+
+
+def _class_of_others(container: ContainerInfo, how: Impairment) -> tc.TrafficClass:
+    """Cover every address of the container's networks but the gateways, through which this machine calls."""
+    ranges: list[str] = []
+    for _, network in sorted(container.networks.items()):
+        for address, prefix, gateway in (
+            (network.ip_address, network.ip_prefix_length, network.gateway),
+            (network.global_ipv6_address, network.global_ipv6_prefix_length, network.ipv6_gateway),
+        ):
+            if not address:
+                continue
+            subnet = ip_interface(f"{address}/{prefix}").network
+            # An `internal` network reports no gateway, although this machine has its first address.
+            machine = ip_network(gateway or subnet[1])
+            ranges += map(str, sorted(subnet.address_exclude(machine)))  # type: ignore[arg-type]  # one family
+    return tc.last_class(_OTHERS, ranges, how)

@@ -1,0 +1,212 @@
+"""Describe a Compose project or a kind cluster that Forge is attached to. No I/O.
+
+An attachment is the user's own running system. Forge injects faults into it and ends them, and never creates
+or removes a part of it. Compose may replace any container between two commands, so each command looks the
+containers up again and merges what it finds into the record.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from forge.errors import UsageError
+from forge.plan.objects import ObjectRef
+from forge.plan.resources import PortBinding
+from forge.plan.values import Owner
+from forge.spec.compose.project import lab_name
+
+
+@dataclass(frozen=True, slots=True)
+class BindMount:
+    """A file or folder of this machine that a container mounts."""
+
+    source: str
+    target: str
+    is_read_only: bool
+
+
+@dataclass(frozen=True, slots=True)
+class ProjectContainer:
+    """One container of a Compose project, as Forge last saw it. It holds no environment variable.
+
+    Attributes:
+        name: Forge's name for the container, as in a lab: `my-db` for `my_db`, and `web-2` for a replica.
+        service, number: The Compose service, and the number of this replica.
+        networks: The container's IPv4 address on each of its networks. An address is empty until Forge has
+            seen the container run.
+        network_mode: The engine's setting, such as `host` or `container:ID`.
+        ports: The published TCP ports. An automatic host port is 0 until Forge has seen the container run.
+        tmpfs: The paths whose files are in memory, and so are lost when the container ends.
+        depends_on: The condition for each Compose service that this one waits for.
+        is_job: The container is meant to end. Any other container has failed if it exits, even with 0.
+    """
+
+    name: str
+    service: str
+    number: int
+    id: str
+    container_name: str
+    image: str
+    networks: Mapping[str, str] = field(default_factory=dict)
+    network_mode: str = ""
+    ports: tuple[PortBinding, ...] = ()
+    binds: tuple[BindMount, ...] = ()
+    tmpfs: tuple[str, ...] = ()
+    depends_on: Mapping[str, str] = field(default_factory=dict)
+    has_health_check: bool = False
+    is_job: bool = False
+
+    @property
+    def identity(self) -> tuple[str, int]:
+        """The service and replica number, which stay the same when Compose replaces the container."""
+        return self.service, self.number
+
+    @property
+    def network_owner(self) -> str:
+        """The id of the container whose network this one uses, as a sidecar does, or an empty string."""
+        kind, _, owner = self.network_mode.partition(":")
+        return owner if kind == "container" else ""
+
+    @property
+    def own_networks(self) -> Mapping[str, str]:
+        """The networks on which the container has an interface of its own."""
+        has_interfaces = not self.network_owner and self.network_mode not in ("host", "none")
+        return self.networks if has_interfaces else {}
+
+    @property
+    def address(self) -> str:
+        return next(filter(None, self.own_networks.values()), "")
+
+
+@dataclass(frozen=True, slots=True)
+class Attachment:
+    """The record of an attachment.
+
+    Attributes:
+        name: The name of the Compose project or of the kind cluster.
+        id: A random id, which takes the place of a lab's.
+        folder: The folder in which commands find the attachment.
+        runtime, endpoint: The container engine, and the address at which it was reached.
+        is_cluster: The attachment is a kind cluster, and not a Compose project.
+        workloads: The cluster's workloads, apart from those of Kubernetes itself.
+    """
+
+    name: str
+    id: str
+    folder: str
+    runtime: str
+    endpoint: str
+    is_cluster: bool = False
+    containers: tuple[ProjectContainer, ...] = ()
+    workloads: tuple[ObjectRef, ...] = ()
+
+    def __str__(self) -> str:
+        return f"the kind cluster {self.name}" if self.is_cluster else f"the Compose project {self.name}"
+
+    @property
+    def owner(self) -> Owner:
+        return Owner(self.name, self.id)
+
+    def container(self, name: str) -> ProjectContainer | None:
+        return next((one for one in self.containers if one.name == name), None)
+
+    def compose_command(self, verb: str, names: Iterable[str] = ()) -> str:
+        """Return a Compose command for these containers. With `-p`, most verbs need no Compose file."""
+        wanted = set(names)
+        services = sorted({one.service for one in self.containers if one.name in wanted})
+        return f"`{shlex.join([self.runtime, 'compose', '-p', self.name, *verb.split(), *services])}`"
+
+    def refusal(self, what: str, instead: str = "") -> UsageError:
+        """Return the error for an action that would create or remove a part of the user's system."""
+        own_tool = "`kind` and `kubectl`" if self.is_cluster else f"`{self.runtime} compose`"
+        return UsageError(
+            "FG0971",
+            f"cannot {what} while this folder is attached to {self}",
+            why="when attached, Forge only injects faults and ends them",
+            hint=f"use {instead or own_tool}, or first run `praxis-forge detach`",
+            changed=False,
+        )
+
+
+def merged_containers(
+    known: Sequence[ProjectContainer], found: Sequence[ProjectContainer], with_faults: Collection[str]
+) -> tuple[ProjectContainer, ...]:
+    """Return the containers that exist now, with their names and with what Forge has seen of them earlier.
+
+    Args:
+        known: The containers in the record.
+        found: The containers that the engine lists now. `is_job` says whether one has exited like a job.
+        with_faults: The names that active faults refer to. Scaling `web` from one replica to two would
+            otherwise rename it to `web-1`, and its fault would have no target.
+    """
+    earlier = {one.identity: one for one in known}
+    was_job = {one.service: one.is_job for one in known}
+    replicas = Counter(one.service for one in found)
+    awaited: set[str] = set()
+    for one in found:
+        awaited.update(name for name, condition in one.depends_on.items() if condition == "completed")
+
+    taken = set(with_faults)
+    merged = []
+    for one in sorted(found, key=lambda container: container.identity):
+        before = earlier.get(one.identity)
+        if before is not None and before.name in with_faults:
+            name = before.name
+        else:
+            name = _free_name(one, taken, is_replicated=replicas[one.service] > 1)
+        taken.add(name)
+        # The first look at a service decides. A server that later exits with 0 must not become a job.
+        is_job = one.service in awaited or was_job.get(one.service, one.is_job)
+        merged.append(_with_last_addresses(replace(one, name=name, is_job=is_job), before))
+    return tuple(merged)
+
+
+def _free_name(container: ProjectContainer, taken: Collection[str], *, is_replicated: bool) -> str:
+    """Return a name that no other container has. `my_db` and `my-db` would otherwise share one."""
+    name = lab_name(container.service) or "service"
+    if is_replicated:
+        name += f"-{container.number}"
+    while name in taken:
+        name += f"-{container.number}"
+    return name
+
+
+def _with_last_addresses(now: ProjectContainer, before: ProjectContainer | None) -> ProjectContainer:
+    """Keep the addresses and automatic ports of a stopped container, which the engine no longer reports."""
+    if before is None or before.id != now.id:
+        return now
+    networks = {name: address or before.networks.get(name, "") for name, address in now.networks.items()}
+    has_all_ports = all(port.host for port in now.ports)
+    return replace(now, networks=networks, ports=now.ports if has_all_ports else before.ports)
+
+
+def address_changes(before: ProjectContainer, after: ProjectContainer) -> list[str]:
+    """Describe how a restarted container's addresses and ports differ. Its clients may know the old ones."""
+    changes = []
+    for network, address in after.own_networks.items():
+        old_address = before.networks.get(network)
+        if address and old_address and address != old_address:
+            changes.append(f"{after.name} came back at {address} instead of {old_address}")
+    old_ports = {(port.bind, port.container): port.host for port in before.ports}
+    for port in after.ports:
+        old_port = old_ports.get((port.bind, port.container))
+        if port.host and old_port and port.host != old_port:
+            changes.append(f"{after.name} came back on the host port {port.host} instead of {old_port}")
+    return changes
+
+
+def why_no_own_network(container: ProjectContainer, others: Iterable[ProjectContainer]) -> str:
+    """Return why a network fault cannot single out this container, or an empty string."""
+    if container.network_owner:
+        owner = next((one.name for one in others if one.id == container.network_owner), "another container")
+        return f"{container.name} uses the network of {owner}, and shares its network faults"
+    if not container.own_networks:
+        return f"{container.name} has no network of its own (`network_mode: {container.network_mode}`)"
+    return ""
+
+
+def share_a_network(first: ProjectContainer, second: ProjectContainer) -> bool:
+    return not first.own_networks.keys().isdisjoint(second.own_networks)

@@ -1,0 +1,40 @@
+"""The rounds of a sweep on an attachment, which the sweep neither starts nor resets."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from forge.api.runner import OnEvent
+from forge.app.attach.checks import require_working
+from forge.plan.values import Phase, Plan
+from forge.sweep.renewal import LabFacts, LabSurvey, Renewal
+from forge.sweep.rounds import Rounds
+
+
+class AttachedRounds(Rounds):
+    """Uses the user's own project or cluster as it is. Where a lab would be changed, it prints a command."""
+
+    @property
+    def survey(self) -> LabSurvey:
+        attachment = self.located.required_attachment()
+        return LabSurvey(Renewal.NONE, f"{attachment} is yours", (f"{attachment}, which is not restarted",))
+
+    def begin(self, on_plan: Callable[[Plan], None], on_event: OnEvent) -> None:  # noqa: ARG002 - nothing is planned
+        """Require that everything runs. Raises Unhealthy FG0973."""
+        require_working(self.located)
+        services = self.lab.spec().services
+        self.facts = LabFacts(
+            services,
+            running=self.services_in(Phase.RUNNING),
+            jobs={service.name for service in services if service.job},
+        )
+        self._timeline.find_crashes(report=False)
+
+    def mending_command(self) -> str:
+        attachment = self.located.required_attachment()
+        if attachment.is_cluster:
+            return "`kubectl rollout restart` for the workloads that do not work"
+        if not attachment.containers:
+            return f"`{attachment.runtime} compose up -d --wait`"
+        ended = self._running - self.facts.jobs - self.services_in(Phase.RUNNING)
+        return attachment.compose_command("restart", ended or self.servers)

@@ -1,0 +1,110 @@
+"""Faults in a cluster that plain kind has made: as an attachment, and as a lab's `driver: existing`."""
+
+import json
+
+import pytest
+
+from tests.forge.kit.compose import HEAD
+from tests.kit.eventually import eventually
+from tests.real.plain_kind.cluster import pod_spec, service, workload
+
+pytestmark = pytest.mark.kind
+
+PROGRAM = """
+import http.server, signal, sys
+def record(text):
+    with open("/trace/web", "a") as file:
+        print(text, file=file)
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(record("SIGTERM")))
+record("start")
+print("serving")
+http.server.ThreadingHTTPServer(("", 8080), http.server.SimpleHTTPRequestHandler).serve_forever()
+"""
+QUICK = ("--hold=2s", "--rest=1s", "--rate=4", "--request-timeout=1s")
+
+
+@pytest.fixture(scope="module")
+def url(cluster):
+    """Deploy a web server that writes its starts and signals to its node, and return its address."""
+    spec = pod_spec(PROGRAM, cluster.nodes[1], volumeMounts=[{"name": "trace", "mountPath": "/trace"}])
+    spec["volumes"] = [{"name": "trace", "hostPath": {"path": "/var/trace", "type": "DirectoryOrCreate"}}]
+    exposed = service("web", "web", [{"port": 8080, "nodePort": 30080}], type="NodePort")
+    cluster.apply("shop", workload("Deployment", "web", spec), exposed)
+    yield f"http://{cluster.get('node', cluster.nodes[1])['status']['addresses'][0]['address']}:30080/"
+    cluster.kubectl("delete", "namespace", "shop")
+
+
+def trace(cluster):
+    return cluster.run("docker", "exec", cluster.nodes[1], "cat", "/var/trace/web").split()
+
+
+def is_stopped(cluster):
+    """Whether the server's process is under SIGSTOP."""
+    processes = cluster.run("docker", "exec", cluster.nodes[1], "ps", "-ww", "-eo", "stat,args").splitlines()
+    (server,) = (line for line in processes if "/trace/web" in line)
+    return server.startswith("T")
+
+
+def identities(cluster):
+    return [(one["metadata"]["uid"], one["spec"]) for one in cluster.get("deploy,svc", "-n", "shop")["items"]]
+
+
+def rows(forge, *arguments, check):
+    output = forge("fault", "sweep", "--report=../report", *QUICK, *arguments, check=check).stdout
+    report = json.loads((forge.folder.parent / "report/sweep.json").read_text())
+    return output, {
+        row["name"].replace("/shop/deployment/web", ""): row["outcome"] for row in report["faults"]
+    }
+
+
+def test_an_attached_cluster_takes_each_fault_and_is_left_as_it_was(cluster, url, tmp_path):
+    forge = cluster.forge(tmp_path / "project")
+    forge.env = {**forge.env, "KUBECONFIG": str(tmp_path / "none")}  # the user's contexts play no part
+    name, before = cluster.name, identities(cluster)
+    web = f"{name}/deployment/web"
+    assert name in forge("attach", "--kind", "remote", check=2).stderr
+    assert f"{name}/shop/deployment/web" in forge.data("attach", "--kind", name)["workloads"]
+    assert f"{web}  ready" in forge("status").stdout
+    assert "serving" in forge("logs", "web").stdout
+    for refused in (("fault", "stop", name), ("fault", "partition", name), ("down",)):
+        forge(*refused, check=2)
+
+    output, outcomes = rows(forge, f"--url={url}", "pause:web", "kil?:web", check=6)
+    assert outcomes == {f"pause:{name}": "down", f"kill:{name}": "skipped"}
+    assert "kill:web" in output
+
+    starts = trace(cluster)
+    forge("fault", "kill", web)
+    assert trace(cluster) == starts  # no SIGTERM came first
+    forge("fault", "restore", web)
+    forge("fault", "pause", web)
+    assert is_stopped(cluster)
+    forge("detach")
+    assert not is_stopped(cluster)
+    assert identities(cluster) == before
+    assert list(forge.folder.iterdir()) == []
+
+
+@pytest.mark.long
+def test_a_lab_on_the_cluster_keeps_its_rows_and_pauses_on_request(cluster, url, tmp_path):
+    forge = cluster.forge(tmp_path / "lab")
+    clusters = [{"name": "dev", "driver": "existing", "context": f"kind-{cluster.name}"}]
+    (forge.folder / "forge.yaml").write_text(
+        HEAD % "existing" + json.dumps({"spec": {"clusters": clusters}})[1:-1]
+    )
+    web = "dev/shop/deployment/web"
+    forge("up", "--runtime=docker")
+    try:
+        output, outcomes = rows(forge, f"--url={url}", "web", check=6)
+        assert outcomes == {"kill:dev": "skipped"}
+        assert "web pause:web" in output
+        assert rows(forge, f"--url={url}", "pause:web", check=6)[1] == {"pause:dev": "down"}
+
+        forge("fault", "kill", web)
+        assert eventually(lambda: trace(cluster)[-1] == "SIGTERM")
+        forge("fault", "restore", web)
+        forge("fault", "pause", web)
+        assert is_stopped(cluster)
+    finally:
+        forge("down")
+    assert not is_stopped(cluster)
