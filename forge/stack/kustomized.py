@@ -54,9 +54,12 @@ def build_kustomized(
 
 def unused_images(images: Iterable[ImageOverride], built: Sequence[Object]) -> Iterator[str]:
     """Yield the name of each entry whose result no object has. kustomize ignores a mistyped one."""
+    used = list(images_in(list(built)))
     for image in images:
         result = re.escape(image.new_name or re.sub(r"[:@][^/]*$", "", image.name))
-        if not re.search(f'"{result}[:@"]', json.dumps(built)):
+        if image.new_tag:
+            result += f":{re.escape(image.new_tag)}"
+        if not any(re.match(f"{result}([:@]|$)", reference) for reference in used):
             yield image.name
 
 
@@ -76,7 +79,8 @@ class _Dumper(yaml.SafeDumper):
 
 def _represent_text(dumper: _Dumper, text: str) -> yaml.ScalarNode:
     is_word = re.fullmatch(r"[A-Za-z][\w./-]+", text)
-    return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=None if is_word else '"')
+    has_unit = re.fullmatch(r"[\d.]+(%|[mshkMGTP]|ms|[KMGTPE]i)", text)  # such as 25% or 500m
+    return dumper.represent_scalar("tag:yaml.org,2002:str", text, style=None if is_word or has_unit else '"')
 
 
 _Dumper.add_representer(str, _represent_text)

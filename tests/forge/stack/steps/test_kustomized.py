@@ -67,6 +67,15 @@ def test_objects_change_on_their_way_in_and_files_do_not(fake, kind, name):
 
 
 @needs_kubectl
+def test_a_patched_percentage_may_become_a_number(fake):
+    lab, cluster = fake
+    budget = "{apiVersion: v1, kind: Service, metadata: {name: a}, spec: {limit: %s}}"
+    lab.write("config/app.yaml", budget % "25%")
+    lab.run(step(patches=[{"patch": budget % 0}]))
+    assert cluster.objects["v1", "Service", "default", "a"]["spec"]["limit"] == 0
+
+
+@needs_kubectl
 def test_no_text_changes_its_type(fake):
     lab, cluster = fake
     texts = [
@@ -117,6 +126,11 @@ def test_a_bad_patch_applies_nothing_and_is_not_quoted(fake, patch):
 def test_an_image_that_nothing_uses_is_named():
     images = [ImageOverride(name=name, newTag="2") for name in ("host:5000/app", "host:5000/ap")]
     assert list(unused_images(images, [{"image": "host:5000/app:2"}])) == ["host:5000/ap"]
+
+
+def test_a_container_named_like_the_image_is_no_use_of_it():
+    container = {"name": "nginx", "image": "docker.io/library/nginx:1.25"}
+    assert list(unused_images([ImageOverride(name="nginx", newTag="1.27")], [container])) == ["nginx"]
 
 
 def test_the_images_to_choose_from_are_found_at_any_depth():
