@@ -20,11 +20,19 @@ from forge.plan.faults import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.readiness import Verdict, not_judged
-from forge.plan.reports.status import HealthReport, LabStatus, ResourceStatus, WorkloadStatus, resource_status
+from forge.plan.reports.status import (
+    HealthReport,
+    LabStatus,
+    ResourceStatus,
+    WorkloadStatus,
+    resource_status,
+    with_unfinished_run,
+)
 from forge.plan.resources import ForwardResource
 from forge.plan.restarts import RestartTrigger
 from forge.plan.values import Allocation, Desired, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
+from forge.state.lock import current_holder
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK, parallel_map
 
@@ -92,6 +100,9 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
         triggers = RestartTracker(lab.state_dir, live_state, desired, clusters, observed).triggers()
         rows = tuple(_with_changed_inputs(one, triggers) for one in rows)
     last = state.last_operation
+    if last is not None:
+        is_locked = last.outcome == "running" and current_holder(lab.state_dir) is not None
+        rows = tuple(with_unfinished_run(one, last.at, last.outcome, is_locked=is_locked) for one in rows)
     operation = f"{last.command} {last.outcome}" if last is not None else ""
     name = state.owner.environment
     halted = (live[key] for key, record in state.resources.items() if record.stopped and key in live)

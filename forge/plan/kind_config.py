@@ -8,6 +8,7 @@ from copy import deepcopy
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any
 
+from forge.plan.resources import PortBinding
 from forge.spec.flat_network import RANGE_FIELDS, networking
 
 if TYPE_CHECKING:
@@ -29,6 +30,20 @@ def kind_config(cluster: Cluster) -> dict[str, Any]:
     node = next((node for node in _entries(config, "nodes") if node.get("role") != "worker"), {})
     node["extraPortMappings"] = [*_entries(node, "extraPortMappings"), *published]
     return config
+
+
+def published_ports(config: Mapping[str, Any]) -> list[PortBinding]:
+    """Return the ports of this machine that lead to the nodes, except those that kind picks at random."""
+    ports = []
+    for node in _entries(config, "nodes"):
+        for mapping in _entries(node, "extraPortMappings"):
+            host, container = mapping.get("hostPort"), mapping.get("containerPort")
+            if isinstance(host, int) and host > 0 and isinstance(container, int):
+                address = str(mapping.get("listenAddress") or "0.0.0.0")  # noqa: S104 - kind's default
+                ports.append(
+                    PortBinding(address, host, container, str(mapping.get("protocol", "tcp")).lower())
+                )
+    return ports
 
 
 def with_ranges(config: dict[str, Any], cluster: str, allocated: Mapping[str, str]) -> dict[str, Any]:

@@ -7,10 +7,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from forge.plan.faults import Fault, FaultMode, FaultTarget, TargetType
+from forge.plan.kind_config import published_ports
 from forge.plan.readiness import Cause, State
 from forge.plan.reports.status import Health, LabStatus, ResourceStatus, WorkloadStatus
-from forge.plan.resources import ServiceResource
-from forge.plan.values import PAUSED, Phase
+from forge.plan.resources import ClusterResource, Driver, ServiceResource
+from forge.plan.values import PAUSED, UNREACHABLE, Phase
 from forge.render.status import note_lines, problems_of, table
 from forge.render.style import Style
 
@@ -127,7 +128,7 @@ def _with_fault(row: _Row, fault: Fault | None) -> _Row:
 
 
 def _resource_row(resource: ResourceStatus) -> _Row:
-    row = _Row(str(resource.key), _state(resource), problems=problems_of(resource))
+    row = _Row(resource.title, _state(resource), problems=problems_of(resource))
     live = resource.live
     if live is not None and resource.key.kind == "service":
         row = replace(row, restarts=str(live.restarts))
@@ -141,6 +142,10 @@ def _state(resource: ResourceStatus) -> str:
     live = resource.live
     if live is None:
         return "not created" if resource.recorded is None else "missing"
+    if resource.unfinished:
+        return resource.unfinished
+    if live.phase is Phase.STOPPED and live.detail.startswith(UNREACHABLE) and not resource.ok:
+        return "not answering"
     if live.phase is Phase.FAILED and live.exit_code is not None:
         return f"failed: exited with {live.exit_code}"
     if resource.health is not Health.NONE and (resource.ok or resource.health is Health.UNHEALTHY):
@@ -157,6 +162,8 @@ def _addresses(resource: ResourceStatus) -> Sequence[str]:
     wanted = resource.desired.resource if resource.desired else None
     if resource.key.kind == "forward" and resource.live is not None and resource.live.address:
         return [resource.live.address]
+    if isinstance(wanted, ClusterResource) and wanted.driver is Driver.KIND and not resource.drift:
+        return [port.endpoint for port in published_ports(wanted.kind_config)]
     if resource.endpoints or not isinstance(wanted, ServiceResource):
         return resource.endpoints
     is_as_declared = (

@@ -161,7 +161,7 @@ def _cells(row: ResourceStatus, now: float) -> tuple[str, ...]:
     address = (row.live.address or "-") if row.live is not None else "-"
     if row.endpoints:
         address = ", ".join(row.endpoints)
-    return (str(row.key), desired, recorded, live, health, uptime(row.live, now), restarts, address)
+    return (row.title, desired, recorded, live, health, uptime(row.live, now), restarts, address)
 
 
 def problems_of(row: ResourceStatus) -> tuple[str, ...]:

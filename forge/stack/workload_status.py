@@ -14,7 +14,11 @@ from forge.plan.reports.status import WorkloadStatus
 def workload_status(cluster: str, live: Object, pods: Sequence[Object], verdict: Verdict) -> WorkloadStatus:
     restarts = 0
     for pod in pods:
-        containers = (pod.get("status") or {}).get("containerStatuses") or ()
+        status = pod.get("status") or {}
+        init_containers = (pod.get("spec") or {}).get("initContainers") or ()
+        sidecars = {one["name"] for one in init_containers if one.get("restartPolicy") == "Always"}
+        containers = list(status.get("containerStatuses") or ())
+        containers += [one for one in status.get("initContainerStatuses") or () if one["name"] in sidecars]
         restarts += sum(container.get("restartCount", 0) for container in containers)
     created = live["metadata"].get("creationTimestamp")
     created_at = datetime.fromisoformat(created).timestamp() if created else 0.0

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from forge.errors import ForgeError
@@ -12,7 +12,8 @@ from forge.plan.faults import Fault
 from forge.plan.lifetimes import EXITED, IF_A_JOB, IF_ONCE, REPEAT_FAILED, starts_again
 from forge.plan.objects import ObjectRef
 from forge.plan.readiness import Cause, Program, Verdict, are_judged, judge, service_state
-from forge.plan.values import Desired, Key, Observed, Owner, Phase, Recorded
+from forge.plan.resources import StepResource
+from forge.plan.values import UNREACHABLE, Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
 from forge.probes.result import ProbeResult
 from forge.spec.lifetime import Lifetime
 
@@ -73,7 +74,11 @@ class HealthReport:
 
 @dataclass(frozen=True, slots=True)
 class ResourceStatus:
-    """A resource's desired, recorded and live state (None if absent), with one message per drift."""
+    """A resource's desired, recorded and live state (None if absent), with one message per drift.
+
+    Attributes:
+        unfinished: For a step whose last run has not succeeded: `failed`, `interrupted` or `applying`.
+    """
 
     key: Key
     desired: Desired | None
@@ -85,6 +90,16 @@ class ResourceStatus:
     remarks: tuple[str, ...] = ()
     endpoints: tuple[str, ...] = ()
     workloads: tuple[WorkloadStatus, ...] = ()
+    unfinished: str = ""
+
+    @property
+    def title(self) -> str:
+        """Its key, with the names of the Helm releases that it installs."""
+        names = [release.name for release in self.recorded.releases] if self.recorded else []
+        if self.desired is not None and isinstance(self.desired.resource, StepResource):
+            releases = (leaf.helm_release() for leaf in self.desired.resource.step.leaves())
+            names = [release.name for release in releases if release]
+        return f"{self.key} (release {', '.join(dict.fromkeys(names))})" if names else str(self.key)
 
     @property
     def ok(self) -> bool:
@@ -159,6 +174,31 @@ def resource_status(
     )
 
 
+def with_unfinished_run(
+    row: ResourceStatus, began_at: float, outcome: str, *, is_locked: bool
+) -> ResourceStatus:
+    """Say what became of a step that was started, and has not succeeded.
+
+    Args:
+        began_at: When the last command that changed the lab began, in Unix seconds.
+        outcome: That command's. It stays `running` if the command is killed.
+        is_locked: A command is changing the lab now.
+    """
+    record = row.recorded
+    if (
+        row.key.kind != "step"
+        or row.live is None
+        or record is None
+        or record.phase is not RecordPhase.CREATING
+    ):
+        return row
+    if record.at < began_at or outcome not in ("running", "interrupted"):
+        return replace(row, unfinished="failed")
+    if outcome == "running" and is_locked:
+        return replace(row, unfinished="applying", drift=("another command is applying it now",))
+    return replace(row, unfinished="interrupted")
+
+
 def _drift(
     desired: Desired | None, recorded: Recorded | None, live: Observed | None, owner: Owner, *, judged: bool
 ) -> tuple[str, ...]:
@@ -187,7 +227,9 @@ def _drift(
 def why_down(live: Observed, desired: Desired | None, recorded: Recorded | None) -> str:
     """Say why a resource does not run although it should, or return ""."""
     if live.phase is Phase.STOPPED:
-        return "" if recorded and recorded.stopped else "stopped outside Forge"
+        if recorded and recorded.stopped:
+            return ""
+        return live.detail if live.detail.startswith(UNREACHABLE) else "stopped outside Forge"
     if live.detail == EXITED and desired is not None and starts_again(desired):
         return EXITED
     if live.phase not in (Phase.FAILED, Phase.BROKEN, Phase.STARTING):

@@ -2,10 +2,19 @@
 
 from dataclasses import replace
 
-from forge.plan.objects import ObjectRef
+import pytest
+
+from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.readiness import Cause, Verdict
-from forge.plan.reports.status import Health, LabStatus, ResourceStatus, WorkloadStatus
-from forge.plan.values import Key, Observed, Phase
+from forge.plan.reports.status import (
+    Health,
+    LabStatus,
+    ResourceStatus,
+    WorkloadStatus,
+    why_down,
+    with_unfinished_run,
+)
+from forge.plan.values import UNREACHABLE, Key, Observed, Phase, Recorded, RecordPhase
 from forge.render.overview import overview_lines
 from forge.render.style import Style
 
@@ -55,3 +64,33 @@ def test_further_addresses_get_lines_of_their_own_but_not_in_a_pipe():
     assert shown(service)[4].endswith("127.0.0.1:1025, 127.0.0.1:8025")
     first, second = shown(service, width=80)[4:6]
     assert first.index("127.0.0.1:1025") == second.index("127.0.0.1:8025")
+
+
+@pytest.mark.parametrize(
+    ("began_at", "outcome", "is_locked", "state"),
+    [
+        (1.0, "failed", False, "failed"),
+        (1.0, "running", True, "applying"),
+        (1.0, "running", False, "interrupted"),
+        (9.0, "running", True, "failed"),
+    ],
+)
+def test_a_step_that_has_not_succeeded(began_at, outcome, is_locked, state):
+    step = row("step/east/a/01-helm", Phase.BROKEN, drift=("its last apply did not finish",))
+    record = Recorded(step.key, RecordPhase.CREATING, at=5.0, releases=(HelmRelease("shop", "web"),))
+    step = with_unfinished_run(replace(step, recorded=record), began_at, outcome, is_locked=is_locked)
+    assert shown(step)[4].split() == ["step/east/a/01-helm", "(release", "web)", state]
+
+
+@pytest.mark.parametrize(
+    ("detail", "state", "why"),
+    [
+        (f"{UNREACHABLE}: timed out", "not answering", f"{UNREACHABLE}: timed out"),
+        ("node west is exited", "stopped", "stopped outside Forge"),
+    ],
+)
+def test_a_silent_api_server_is_not_a_stopped_cluster(detail, state, why):
+    cluster = row("cluster/west", Phase.STOPPED)
+    live = replace(cluster.live, detail=detail)
+    lines = shown(replace(cluster, live=live, drift=(why_down(live, None, None),)))
+    assert (lines[4], lines[-1]) == (f"cluster/west  {state}", f"! cluster/west: {why}")
