@@ -28,6 +28,17 @@ class Deadline:
         return 3600.0 if self._end is None else max(0.0, self._end - time.monotonic())
 
     @property
+    def left_of_all(self) -> float:
+        """Seconds until this or an enclosing deadline passes; one hour if none has a limit."""
+        limits = []
+        signal: Cancel = self
+        while isinstance(signal, Deadline):
+            if signal._end is not None:
+                limits.append(signal.left)
+            signal = signal._cancel
+        return min(limits, default=self.left)
+
+    @property
     def has_passed(self) -> bool:
         return self.left <= 0.0
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import threading
 import time
 from collections.abc import Callable
@@ -10,7 +11,7 @@ from typing import Final
 
 from rich.text import Text
 
-from forge.plan.reports.run import ActionEvent, ActionEventType
+from forge.plan.reports.run import VERBOSE_ONLY, ActionEvent, ActionEventType
 from forge.plan.values import Key
 from forge.render.run import describe_event
 from forge.render.style import seconds
@@ -24,6 +25,9 @@ _ENDED: Final = {
 }
 MAX_ROWS: Final = 30
 """Maximum rows; a table taller than the screen would scroll and flicker."""
+_BESIDE_NAMES: Final = 42
+"""The columns that a row needs for its mark, its time and a short description."""
+_SHORTEST_NAME: Final = 24
 
 
 @dataclass(slots=True)
@@ -42,6 +46,8 @@ class ProgressTable:
         self._lock = threading.Lock()
 
     def update(self, event: ActionEvent) -> None:
+        if event.type is ActionEventType.PROGRESS and event.text.startswith(VERBOSE_ONLY):
+            return
         with self._lock:
             row = self._rows.setdefault(event.key, _Row(event, self._now()))
             row.event = event
@@ -60,6 +66,7 @@ class ProgressTable:
             rows.sort(key=lambda item: item[1].ended is not None)
             hidden, rows = len(rows) - MAX_ROWS, rows[:MAX_ROWS]
         width = max((len(str(key)) for key, _ in rows), default=0)
+        width = min(width, max(shutil.get_terminal_size().columns - _BESIDE_NAMES, _SHORTEST_NAME))
         block = Text("\n").join(self._line(key, row, width) for key, row in rows)
         return Text.assemble(block, (f"\n  ... and {hidden} more", "dim")) if hidden else block
 
@@ -68,10 +75,18 @@ class ProgressTable:
         mark, colour = _ENDED.get(row.event.type, (self._spinner(), "cyan"))
         return Text.assemble(
             (f"{mark} ", colour),
-            f"{key!s:<{width}}  ",
+            f"{_shortened(str(key), width):<{width}}  ",
             (f"{seconds(until - row.started):>9}  ", "dim"),
             (describe_event(row.event), colour if row.ended is not None else ""),
         )
 
     def _spinner(self) -> str:
         return _SPINNER[int(self._now() * 10) % len(_SPINNER)]
+
+
+def _shortened(name: str, width: int) -> str:
+    """Cut out the middle of a long name, such as an image's registry, so that it does not widen every row."""
+    if len(name) <= width:
+        return name
+    head = width // 3
+    return f"{name[:head]}…{name[head + 1 - width :]}"

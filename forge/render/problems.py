@@ -31,7 +31,8 @@ def error_text(error: ForgeError, *, coloured: bool = False) -> str:
     if error.place:
         lines.append(f"  {style.paint('-->', 'blue')} {clean(str(error.place))}")
     lines += [
-        f"   {style.paint('|', 'blue')} {clean(line)}" for line in (*error.why.splitlines(), *error.detail)
+        f"   {style.paint('|', 'blue')} {clean(line.expandtabs(4))}"
+        for line in (*error.why.splitlines(), *error.detail)
     ]
     notes = [("help", error.hint), ("note", _change_note(error.changed)), ("note", explain_line(error.code))]
     lines += [_note(style, "   ", word, text) for word, text in notes if text]

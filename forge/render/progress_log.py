@@ -34,6 +34,8 @@ class ProgressLog:
         """Take note of an event, and return whether to print it now."""
         if event.type in _ENDS:
             return self._end(event)
+        if event.text.startswith(VERBOSE_ONLY):
+            return False
         action = self._active.setdefault(event.key, _Action(event, now))
         action.latest = event
         if not is_warning(event) and not _is_news(event):
@@ -64,8 +66,6 @@ class ProgressLog:
 def _is_news(event: ActionEvent) -> bool:
     """Whether it is a script's output, or says more than that a new step applies its objects."""
     if event.type is not ActionEventType.PROGRESS or event.text == UNCHANGED:
-        return False
-    if event.text.startswith(VERBOSE_ONLY):
         return False
     if event.key.kind == "step" and event.key.name.endswith("-exec"):
         return True

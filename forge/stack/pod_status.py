@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -18,7 +18,6 @@ from forge.stack.conditions import (
     WaitState,
     current_pods,
     evaluate_condition,
-    parse_condition,
 )
 from forge.stack.jobs import job_program
 from forge.stack.pod_states import pod_states
@@ -38,6 +37,11 @@ class ConditionCheck:
     _objects: Sequence[Object] = ()
     _pods: Sequence[Object] = ()
     _result: WaitResult | None = None
+
+    @property
+    def pods(self) -> Sequence[Object]:
+        """The current pods of the workloads that it checked last."""
+        return self._pods
 
     def check(self, objects: Sequence[Object]) -> tuple[WaitState, str]:
         self._objects, self._pods = objects, ()
@@ -124,14 +128,3 @@ def pods_of(kube: Kube, workload: Object) -> tuple[Object, ...]:
         if error.code != FORBIDDEN:
             raise
         return ()
-
-
-def first_unavailable(kube: Kube, objects: Iterable[Object]) -> tuple[str, tuple[str, ...]] | None:
-    """Return the reason and the diagnostics of the first workload among *objects* that is not available."""
-    condition = ConditionCheck(kube, parse_condition("available"))
-    for one in objects:
-        if one["apiVersion"] == "apps/v1" and has_pods(ObjectRef.of(one)):
-            state, reason = condition.check([one])
-            if state is not WaitState.MET:
-                return reason, condition.diagnostics()
-    return None

@@ -302,6 +302,7 @@ def _timeout_error(key: Key, limit: float, error: ForgeError) -> Unhealthy:
         "FG0407",
         f"{key} timed out",
         why=f"it was stopped after {limit:.0f} s: {error.why or error.what}",
-        hint="raise --timeout",
+        hint=(error.code == "FG0757" and error.hint) or "raise --timeout",
         changed=True,
+        detail=error.detail,
     )

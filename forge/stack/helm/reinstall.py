@@ -50,7 +50,7 @@ def refuse_loss_of_hook_data(task: StepTask, release: HelmRelease) -> None:
     """Raise OperationFailed FG0768 if helm would delete a volume claim in order to run a hook again."""
     hooks: list[ObjectRef] = []
     for secret in revisions(release, task.kube)[:1]:
-        hooks += map(ObjectRef.of, _live_install_hooks(secret, task.kube))
+        hooks += map(ObjectRef.of, _live_hooks(secret, task.kube, "install"))
     # helm never deletes a CRD, even if it is a hook.
     holding = [ref for ref in delete.with_data(hooks, task.kube) if ref.kind != "CustomResourceDefinition"]
     if not holding:
@@ -69,15 +69,18 @@ def refuse_loss_of_hook_data(task: StepTask, release: HelmRelease) -> None:
     )
 
 
-def delete_leftover_hooks(task: StepTask, release: HelmRelease) -> None:
+def delete_leftover_hooks(task: StepTask, release: HelmRelease, action: str) -> None:
     """Delete the hook objects of failed attempts that helm would not replace by itself.
 
     With the common policy `hook-succeeded`, a failed Job stays, and the next attempt fails with "already
     exists". An object that is older than the attempt belongs to someone else, and stays.
+
+    Args:
+        action: What helm does next, `install` or `upgrade`.
     """
     leftovers = set()
     for secret in _failed_attempts(release, task.kube):
-        for live in _live_install_hooks(secret, task.kube):
+        for live in _live_hooks(secret, task.kube, action):
             policy = annotation(live, "helm.sh/hook-delete-policy") or _DELETED_BY_HELM
             is_of_attempt = _created_at(live) >= _created_at(secret)
             is_kept = annotation(live, "helm.sh/resource-policy") == "keep"
@@ -136,11 +139,11 @@ def _failed_attempts(release: HelmRelease, kube: Kube) -> list[Object]:
     return failed
 
 
-def _live_install_hooks(secret: Object, kube: Kube) -> Iterator[Object]:
-    """Yield the existing objects of a revision's `pre-install` and `post-install` hooks."""
+def _live_hooks(secret: Object, kube: Kube, action: str) -> Iterator[Object]:
+    """Yield the existing objects of a revision's hooks that run before or after an install or upgrade."""
     record = _record(secret)
     for hook in record.get("hooks") or ():
-        if any(event.endswith("-install") for event in hook.get("events") or ()):
+        if any(event.endswith(f"-{action}") for event in hook.get("events") or ()):
             for manifest in located_objects(hook["manifest"], record["namespace"]):
                 live = kube.get(*ObjectRef.of(manifest).address)
                 if live is not None and annotation(live, "helm.sh/hook"):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import suppress
 from functools import partial
 from operator import not_
 from typing import Any, Literal, Self, final
@@ -13,9 +12,9 @@ from typing import Any, Literal, Self, final
 from pydantic import Field, model_validator
 
 from forge import delete
-from forge.errors import Interrupted, OperationFailed
+from forge.errors import OperationFailed
 from forge.plan.interfaces.files import ANY_ROOT, Files
-from forge.plan.interfaces.kube import FORBIDDEN, Kube, read_namespace
+from forge.plan.interfaces.kube import FORBIDDEN, read_namespace
 from forge.plan.interfaces.resource_kind import ApplyIntent
 from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import Chart, HelmRelease, Object, ObjectRef, StepOutput
@@ -32,6 +31,7 @@ from forge.stack.helm.client import HelmClient, set_status
 from forge.stack.helm.crds import apply_crds
 from forge.stack.helm.handover import ReleaseObjects, is_known, reset_adopted, take_into_chart
 from forge.stack.helm.tracking import track_foreign, track_own
+from forge.stack.helm.watch import ReleaseWatch
 from forge.stack.helm.webhooks import (
     KEEP_HISTORY,
     WEBHOOK_DOWN,
@@ -44,7 +44,6 @@ from forge.stack.inputs import File, StepInput, digest, is_local
 from forge.stack.inventory import identities
 from forge.stack.namespaces import DefaultNamespaces
 from forge.stack.other_labs import other_lab, revisions, taken
-from forge.stack.pod_status import first_unavailable
 from forge.stack.recreate import delete_for_recreation
 from forge.stack.step import StepSources
 from forge.stack.string_data import without_quoted_secrets
@@ -134,10 +133,11 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         if lab := other_lab(release, task.kube, context.owner):
             raise taken(task.name, f"helm release {release.namespace}/{release.name}", lab)
         before = client.status()
+        watch = ReleaseWatch(task, release, waits=self.wait, last_revision=before["version"] if before else 0)
         if before is not None and not is_known(task, release):
             context.intend(ApplyIntent(task.identity))
             _check_dropped_data(task, self, ReleaseObjects(release, task.kube))
-            _upgrade(task, self, client, _apply_crds(task, self, release), owned=False)
+            _upgrade(task, self, client, watch, _apply_crds(task, self, release), owned=False)
             after = client.status()
             return StepResult(track_foreign(after, task.kube) if after else ())
         aliases = [
@@ -162,7 +162,7 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         if is_reinstall:
             context.progress(f"release {release.name} is not deployed; installing it again, with its hooks")
             reinstall.apply_edits(task, release, _rendered_objects(task, self, release))
-        _upgrade(task, self, client, crds, owned=True)
+        _upgrade(task, self, client, watch, crds, owned=True)
         after = client.status()
         tracked = track_own(task, release, after, crds or []) if after else ()
         strays = objects.strays(tracked) if after else []
@@ -281,7 +281,13 @@ def _apply_crds(task: StepTask, step: HelmStep, release: HelmRelease) -> list[Ob
 
 
 def _upgrade(
-    task: StepTask, step: HelmStep, client: HelmClient, crds: list[Object] | None, *, owned: bool
+    task: StepTask,
+    step: HelmStep,
+    client: HelmClient,
+    watch: ReleaseWatch,
+    crds: list[Object] | None,
+    *,
+    owned: bool,
 ) -> None:
     """Run helm, and run it again after each failure that Forge can repair. Raises OperationFailed FG0740."""
     release = client.release
@@ -294,7 +300,7 @@ def _upgrade(
     if owned:
         argv.append(f"--labels={ENVIRONMENT}={owner.environment},{ENVIRONMENT_ID}={owner.environment_id}")
     if step.wait:
-        argv += ["--wait", "--timeout", f"{task.deadline.left + 1:.0f}s"]
+        argv.append("--wait")
 
     def report(line: str) -> None:
         if not any(text in line for text in _REPAIRED):  # it is repaired below, or else it is in the error
@@ -302,7 +308,9 @@ def _upgrade(
 
     def run_once(*flags: str) -> CommandResult:
         command = _next_command(task, release, [*argv, *flags], owned=owned)
-        try:
+        # Forge's own deadline passes first, so that the error can say what helm was waiting for.
+        command += ["--timeout", f"{task.deadline.left_of_all + 2:.0f}s"]
+        with watch.while_helm_runs(owned=owned):
             return task.context.tools.run(
                 command,
                 files=arguments.files,
@@ -310,12 +318,8 @@ def _upgrade(
                 contexts=kube_contexts(task.resource, task.context.lab),
                 secrets=task.context.secrets(),
                 progress=report,
-                cancel=task.deadline,
+                cancel=watch,
             )
-        except Interrupted as stopped:
-            if step.wait and task.deadline.is_late:
-                _explain_wait(stopped, release, task.kube)
-            raise
 
     run = partial(outlast_webhooks, task, client, run_once)
     result = run()
@@ -331,6 +335,7 @@ def _upgrade(
         lines = tuple(map(without_quoted_secrets, result.lines))
         error = command_failed(task.name, f"helm upgrade {step.release}", result.exit_code, lines)
         error.hint = WEBHOOK_HINT if is_webhook_down(result) else error.hint
+        watch.explain_failure(error)
         raise error
 
 
@@ -339,18 +344,11 @@ def _next_command(task: StepTask, release: HelmRelease, arguments: list[str], *,
     if not owned:
         return ["helm", "upgrade", "--install", *arguments]
     if reinstall.needs_install(revisions(release, task.kube)):
-        reinstall.delete_leftover_hooks(task, release)
+        reinstall.delete_leftover_hooks(task, release, "install")
         return ["helm", "install", "--replace", *(one for one in arguments if one != KEEP_HISTORY)]
+    reinstall.delete_leftover_hooks(task, release, "upgrade")
     # With empty values, helm would reuse the previous ones.
     return ["helm", "upgrade", "--install", *arguments, "--reset-values"]
-
-
-def _explain_wait(stopped: Interrupted, release: HelmRelease, kube: Kube) -> None:
-    """Say which workload helm was waiting for, which helm itself does not."""
-    with suppress(OperationFailed):
-        if found := first_unavailable(kube, ReleaseObjects(release, kube).live.values()):
-            stopped.what, stopped.detail = found
-            stopped.hint = "fix the workload, or give the step a longer timeout if it is only slow"
 
 
 def _failed_with(result: CommandResult, text: str) -> bool:

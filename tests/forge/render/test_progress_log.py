@@ -36,3 +36,11 @@ def test_a_long_wait_is_shown_and_seldom_repeated():
 )
 def test_progress(key, verb, text, is_shown):
     assert ProgressLog().add(event("progress", text, key, verb), 0) is is_shown
+
+
+def test_a_long_wait_never_shows_a_line_of_a_charts_notes():
+    log = ProgressLog()
+    waiting = event("progress", "waiting for release web", "step/a/b/01-helm")
+    log.add(waiting, 0)
+    log.add(event("progress", VERBOSE_ONLY + "  data:", "step/a/b/01-helm"), 1)
+    assert log.long_waits(6) == [waiting]

@@ -71,7 +71,7 @@ def test_helm_gets_its_values_by_a_private_file(fake: Fake, helm: Path, tmp_path
     with_access(lab, tmp_path)
     lab.write("charts/op/Chart.yaml", "name: op\n")
     lab.run(RELEASE)
-    said = [line.removeprefix(VERBOSE_ONLY) for line in lab.said]
+    said = [line.removeprefix(VERBOSE_ONLY) for line in lab.said[1:]]
     args = said[0].split()
     chart = str(lab.folder / "lab" / "charts" / "op")
     assert args == [
@@ -88,6 +88,8 @@ def test_helm_gets_its_values_by_a_private_file(fake: Fake, helm: Path, tmp_path
         "--create-namespace",
         "--labels=dev.praxis.forge/environment=lab,dev.praxis.forge/environment-id=0123456789abcdef",
         "--reset-values",
+        "--timeout",
+        "3602s",
     ]
     assert said[1] == "mode 0o600"
     end = said.index("{")
@@ -100,7 +102,7 @@ def test_a_non_local_chart_is_resolved_by_helm(fake: Fake, helm: Path, tmp_path:
     lab, _ = fake
     with_access(lab, tmp_path)
     lab.run(RELEASE.replace("charts/op", "oci://registry.test/op"))
-    assert "oci://registry.test/op" in lab.said[0]
+    assert "oci://registry.test/op" in lab.said[1]
 
 
 def test_helm_that_fails_says_so(fake: Fake, helm: Path, tmp_path: Path) -> None:

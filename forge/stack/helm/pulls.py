@@ -1,0 +1,71 @@
+"""Decide when a pod's failure to pull an image is worth stopping helm for.
+
+One failed pull proves little, because a registry may answer the kubelet's next attempt. A pod that an earlier
+run has left proves even less: it keeps reporting its old failure for up to five minutes after the user has
+pushed the image.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+
+from forge.plan.objects import Object
+
+_JUST_FAILED = "ErrImagePull"
+_RETRIED = (_JUST_FAILED, "ImagePullBackOff")
+_NEVER_PULLED = ("ErrImageNeverPull", "InvalidImageName")
+_RETRY_S = 20.0
+"""Long enough for the kubelet to try again, which it first does after ten seconds."""
+
+
+@dataclass(frozen=True, slots=True)
+class FailedPull:
+    """A container that waits for its image. `reason` is the kubelet's, such as ImagePullBackOff."""
+
+    pod: str
+    image: str
+    reason: str
+
+
+class PullHistory:
+    """Remembers since when each container has been failing to get its image."""
+
+    def __init__(self) -> None:
+        self._since: dict[tuple[str, str], float] = {}
+
+    def lasting_failure(self, pods: Iterable[Object], run_began: str, now: float) -> FailedPull | None:
+        """Take note of the pods' states, and return a failure that more waiting is unlikely to fix.
+
+        Args:
+            run_began: The API server's timestamp of the release's new revision.
+            now: Seconds of a monotonic clock.
+        """
+        earlier, self._since = self._since, {}
+        lasting = None
+        for pod in pods:
+            is_new = pod["metadata"].get("creationTimestamp", "") >= run_began
+            for failure in failed_pulls(pod):
+                key = (pod["metadata"]["uid"], failure.image)
+                is_current = is_new or failure.reason in (_JUST_FAILED, *_NEVER_PULLED)
+                if key not in earlier and not is_current:
+                    continue
+                self._since[key] = earlier.get(key, now)
+                is_certain = is_new and failure.reason in _NEVER_PULLED
+                if is_certain or now - self._since[key] >= _RETRY_S:
+                    lasting = lasting or failure
+        return lasting
+
+
+def failed_pulls(pod: Object) -> Iterator[FailedPull]:
+    """Yield each container of the pod that cannot get its image."""
+    if pod["metadata"].get("deletionTimestamp"):
+        return
+    spec = pod.get("spec") or {}
+    status = pod.get("status") or {}
+    containers = (*(spec.get("initContainers") or ()), *(spec.get("containers") or ()))
+    images = {container["name"]: container.get("image", "") for container in containers}
+    for reported in (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())):
+        reason = ((reported.get("state") or {}).get("waiting") or {}).get("reason")
+        if reason in (*_RETRIED, *_NEVER_PULLED):
+            yield FailedPull(pod["metadata"]["name"], images.get(reported["name"], ""), reason)

@@ -1,0 +1,255 @@
+"""Watch a release while helm runs, because helm does not say what it is waiting for.
+
+A thread reads the revision that helm is writing, and checks its hooks and objects as a `wait` step would. It
+reports them as progress, and stops helm if an image cannot be pulled or a hook has failed. Crashes and
+missing Secrets never stop helm, because many charts go through them on their way up.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+
+from forge import delete
+from forge.errors import ForgeError, Interrupted, Unhealthy
+from forge.plan.objects import HelmRelease, Object, ObjectRef
+from forge.retry import Deadline
+from forge.stack.helm import awaited
+from forge.stack.helm.awaited import Unready
+from forge.stack.helm.pulls import FailedPull, PullHistory, failed_pulls
+from forge.stack.helm.storage import decode
+from forge.stack.old_pods import blocking_pods
+from forge.stack.other_labs import revisions
+from forge.stack.pod_status import diagnostics
+from forge.stack.status_conditions import is_status_stale
+from forge.stack.task import StepTask
+from forge.stack.workloads import pod_selector
+
+_INTERVAL_S = 1.0
+_FAILED_HOOK_S = 10.0
+"""helm normally ends by itself after a failed hook, and then applies the hook's deletion policy."""
+_IN_PROGRESS = "status in (pending-install,pending-upgrade)"
+_NAMED_IN_PROGRESS = 3
+_DIAGNOSED = 3
+
+
+class ReleaseWatch:
+    """Watches the runs of helm for one step. It is also their cancellation signal.
+
+    Args:
+        waits: helm runs with `--wait`.
+        last_revision: The number of the release's newest revision before this step, or 0.
+    """
+
+    def __init__(self, task: StepTask, release: HelmRelease, *, waits: bool, last_revision: int) -> None:
+        self._task = task
+        self._release = release
+        self._waits = waits
+        self._last_revision = last_revision
+        self._may_stop_helm = task.step.await_ready and task.resource.step.await_ready
+        self._pulls = PullHistory()
+        self._objects: dict[str, list[ObjectRef]] = {}  # by the UID of a revision's Secret
+        self._last_hook: Unready | None = None
+        self._hook_output: dict[ObjectRef, tuple[str, ...]] = {}
+        self._hook_failed_at: dict[ObjectRef, float] = {}
+        self._failure: Unhealthy | None = None
+
+    def is_set(self) -> bool:
+        return self._failure is not None or self._task.deadline.is_set()
+
+    def wait(self, timeout: float | None = None) -> bool:
+        limit = Deadline(self._task.deadline, timeout)
+        while not self.is_set() and not limit.has_passed:
+            limit.wait(_INTERVAL_S)
+        return self.is_set()
+
+    @contextmanager
+    def while_helm_runs(self, *, owned: bool) -> Iterator[None]:
+        """Watch during the block. Raises Unhealthy FG0980 or FG0981 if the watch has stopped helm.
+
+        Args:
+            owned: The lab installed the release, so it may delete a pod that blocks a rollout.
+        """
+        has_ended = threading.Event()
+        thread = threading.Thread(target=self._watch, args=(has_ended, owned), name="helm-watch", daemon=True)
+        self._task.context.progress(self._progress([]))
+        thread.start()
+        try:
+            try:
+                yield
+            finally:
+                has_ended.set()
+                thread.join()
+        except Interrupted as stopped:
+            if self._failure is not None:
+                raise self._failure from None
+            if self._task.deadline.left_of_all <= 0:
+                self._explain_timeout(stopped)
+            raise
+
+    def explain_failure(self, error: ForgeError) -> None:
+        """If a hook made helm fail, add the reason and the last log lines of the hook's pod to the error."""
+        with suppress(ForgeError):
+            record = self._newest_record()
+            for ref in awaited.started_hooks(record, only_failed=True) if record else ():
+                hook = awaited.check_hook(ref, self._task.kube)
+                if hook is None and self._last_hook is not None and self._last_hook.ref == ref:
+                    hook = self._last_hook  # helm has deleted it
+                if hook is not None:
+                    error.why = str(hook)
+                    error.detail = (*error.detail, *self._diagnostics(hook))
+                    error.hint = "fix the hook, and then run `praxis-forge up` again"
+
+    def _watch(self, has_ended: threading.Event, owned: bool) -> None:
+        reported = self._progress([])
+        selector = f"owner=helm,name={self._release.name},{_IN_PROGRESS}"
+        while self._failure is None and not has_ended.wait(_INTERVAL_S):
+            # The API may be busy, or may refuse a read. helm reports that if it matters.
+            with suppress(ForgeError):
+                for secret in self._task.kube.find("secrets", self._release.namespace, selector=selector):
+                    if _revision(secret) <= self._last_revision:
+                        continue
+                    unready = self._unready(secret)
+                    if (text := self._progress(unready)) != reported:
+                        self._task.context.progress(text)
+                        reported = text
+                    self._remember_hook(unready)
+                    if owned:
+                        self._unblock(unready)
+                    if self._may_stop_helm:
+                        self._failure = self._reason_to_stop(unready, secret)
+
+    def _unready(self, secret: Object) -> list[Unready]:
+        """Return the hook that helm is waiting for, or else the objects that `--wait` is waiting for."""
+        kube = self._task.kube
+        record = decode(secret["data"]["release"])
+        hooks = [awaited.check_hook(ref, kube) for ref in awaited.started_hooks(record)]
+        if any(hooks) or not self._waits or awaited.is_past_its_objects(record):
+            return list(filter(None, hooks))
+        uid = secret["metadata"]["uid"]
+        if uid not in self._objects:
+            self._objects[uid] = awaited.objects_with_readiness(record)
+        return list(filter(None, (awaited.check_object(ref, kube) for ref in self._objects[uid])))
+
+    def _unblock(self, unready: list[Unready]) -> None:
+        """Delete a StatefulSet's old pod that cannot pull its image.
+
+        A StatefulSet replaces only ready pods, so correcting the image's name would never take effect.
+        """
+        kube = self._task.kube
+        for one in unready:
+            if one.ref.kind != "StatefulSet" or one.live is None or is_status_stale(one.live):
+                continue
+            pods = kube.find("pods", one.ref.namespace, selector=pod_selector(one.live))
+            for pod in blocking_pods(one.live, pods, has_failed=False):
+                if any(failed_pulls(pod)):
+                    ref = replace(ObjectRef.of(pod), uid=pod["metadata"]["uid"])
+                    self._task.context.progress(f"deleting pod {ref.name}, which blocks {one.name}")
+                    delete.broken_pods([ref], kube, self._task.deadline)
+
+    def _progress(self, unready: list[Unready]) -> str:
+        text = f"waiting for release {self._release.name}"
+        if not unready:
+            return text
+        text += ": " + "; ".join(map(str, unready[:_NAMED_IN_PROGRESS]))
+        others = [one.name for one in unready[_NAMED_IN_PROGRESS:]]
+        return f"{text}; also {', '.join(others)}" if others else text
+
+    def _remember_hook(self, unready: list[Unready]) -> None:
+        """Keep a hook's output whenever its state changes. Its pods may be deleted as soon as it fails."""
+        for hook in unready:
+            if not hook.is_hook:
+                continue
+            states = [pod.get("status") for pod in hook.pods]
+            if self._last_hook is None or states != [pod.get("status") for pod in self._last_hook.pods]:
+                self._diagnostics(hook)
+            self._last_hook = hook
+
+    def _diagnostics(self, one: Unready, pod: str = "") -> tuple[str, ...]:
+        """Return the events and last log lines. For a hook whose pods are gone, return the remembered log."""
+        lines = diagnostics(self._task.kube, [one.live] if one.live else [], one.pods, pod)
+        has_log = any(not line.startswith(("event of pod ", "event: ")) for line in lines)
+        if one.is_hook and has_log:
+            self._hook_output[one.ref] = lines
+        return lines if pod else self._hook_output.get(one.ref, lines)
+
+    def _reason_to_stop(self, unready: list[Unready], secret: Object) -> Unhealthy | None:
+        now = time.monotonic()
+        pods = [pod for one in unready for pod in one.pods]
+        pull = self._pulls.lasting_failure(pods, secret["metadata"].get("creationTimestamp", ""), now)
+        for one in unready:
+            if pull is not None and any(pod["metadata"]["name"] == pull.pod for pod in one.pods):
+                return self._pull_error(one, pull)
+            if one.has_failed and now - self._hook_failed_at.setdefault(one.ref, now) >= _FAILED_HOOK_S:
+                return Unhealthy(
+                    "FG0981",
+                    f"{self._task.name}: a hook of release {self._release.name} has failed",
+                    why=str(one),
+                    hint="fix the hook, and then run `praxis-forge up` again",
+                    changed=True,
+                    detail=self._diagnostics(one),
+                )
+        return None
+
+    def _pull_error(self, one: Unready, pull: FailedPull) -> Unhealthy:
+        return Unhealthy(
+            "FG0980",
+            f"{self._task.name}: release {self._release.name} cannot pull an image",
+            why=f"{one.name} needs {pull.image}\npod {pull.pod}: {pull.reason}",
+            hint="correct the image's name, or list it in spec.images with `load`; then run `up` again",
+            changed=True,
+            detail=self._diagnostics(one, pull.pod),
+        )
+
+    def _explain_timeout(self, stopped: Interrupted) -> None:
+        """Name every object that helm was waiting for. The caller turns *stopped* into a timeout."""
+        with suppress(ForgeError):
+            secret = self._newest_secret()
+            unready = self._unready(secret) if secret else []
+            if not unready:
+                return
+            names = ", ".join(one.name for one in unready)
+            stopped.what = f"release {self._release.name} was waiting for {names}"
+            stopped.detail = tuple(map(str, unready))
+            for one in unready[:_DIAGNOSED]:
+                stopped.detail += self._diagnostics(one)
+            stopped.hint = timeout_advice(unready, self._task.cluster, has_own=bool(self._task.step.timeout))
+
+    def _newest_secret(self) -> Object | None:
+        """Return the Secret of the last revision that this step has made, if it has made any."""
+        secrets = revisions(self._release, self._task.kube)
+        return secrets[0] if secrets and _revision(secrets[0]) > self._last_revision else None
+
+    def _newest_record(self) -> Object | None:
+        secret = self._newest_secret()
+        return decode(secret["data"]["release"]) if secret else None
+
+
+def timeout_advice(unready: list[Unready], cluster: str, *, has_own: bool) -> str:
+    """Say what can help. More time does not, if nothing will ever provide an address or a volume.
+
+    Args:
+        has_own: The step has its own `timeout`.
+    """
+    kinds = {one.ref.kind for one in unready if one.live}
+    advice = []
+    if "Service" in kinds:
+        advice.append("set spec.network.loadBalancer, or give the Service another type than LoadBalancer")
+    if "PersistentVolumeClaim" in kinds:
+        advice.append("check that the claim's storage class exists, and that a pod uses the claim")
+    others = [one for one in unready if one.ref.kind not in ("Service", "PersistentVolumeClaim")]
+    if others or not advice:
+        first = (others or unready)[0]
+        subject = "the hook" if first.is_hook else "the workload" if first.pods else "the object"
+        longer = "give the step a longer timeout" if has_own else "raise --timeout"
+        describe = f"describe -n {first.ref.namespace} {first.ref.kind.lower()}/{first.ref.name}"
+        advice.append(f"fix {subject}, or {longer} if it is only slow")
+        advice.append(f"see `praxis-forge cluster kubectl {cluster} -- {describe}`")
+    return "; ".join(advice)
+
+
+def _revision(secret: Object) -> int:
+    return int(secret["metadata"]["labels"]["version"])

@@ -1,0 +1,124 @@
+"""Forge watches a release while real helm runs. The tests play the kubelet on a real API server."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from tests.real.stack_lab import BOTH_HELMS, HELM
+
+pytestmark = pytest.mark.apiserver
+
+HOOK = """\
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: migrate
+  annotations: {helm.sh/hook: "pre-install,pre-upgrade", helm.sh/hook-delete-policy: hook-succeeded}
+spec:
+  backoffLimit: 0
+  template: {spec: {restartPolicy: Never, containers: [{name: main, image: "{{ .Values.image }}"}]}}
+"""
+WORKLOAD = """\
+apiVersion: apps/v1
+kind: %s
+metadata: {name: web}
+spec:
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {containers: [{name: main, image: "{{ .Values.image }}"}]}
+"""
+NEVER_READY = """\
+apiVersion: v1
+kind: Service
+metadata: {name: front}
+spec: {type: LoadBalancer, ports: [{port: 80}]}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: rows}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+"""
+SUCCEEDED = {"phase": "Succeeded"}
+READY = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}], "containerStatuses": None}
+
+
+def in_state(**state):
+    return {"containerStatuses": [{"name": "main", "ready": False, "restartCount": 0, "state": state}]}
+
+
+NOT_ON_THE_NODE = in_state(waiting={"reason": "ErrImageNeverPull"})
+
+
+def up(lab, statuses, *flags, check=0):
+    """Run `up`, and give each pod the status for its image. Return the output on one line."""
+    with ThreadPoolExecutor() as pool:
+        running = pool.submit(lab.forge, "up", *flags, check=check)
+        patched = set()
+        while not running.done():
+            for pod in json.loads(lab.run("kubectl get pods -ojson"))["items"]:
+                status = statuses.get(pod["spec"]["containers"][0]["image"])
+                if status and pod["metadata"]["uid"] not in patched:
+                    patched.add(pod["metadata"]["uid"])
+                    target = ("pod", pod["metadata"]["name"], "-n", lab.namespace, "--subresource=status")
+                    patch = json.dumps({"status": status})
+                    lab.cluster.run("kubectl", "patch", *target, "--type=merge", "-p", patch, check=False)
+        return " ".join(running.result().stderr.split())
+
+
+@BOTH_HELMS
+@pytest.mark.parametrize("is_upgrade", [True, pytest.param(False, marks=pytest.mark.long)])
+def test_a_hook_without_its_image_ends_the_step_and_the_next_up_recovers(lab, is_upgrade):
+    if is_upgrade:
+        lab.up(HELM)
+    lab.write("chart/templates/hook.yaml", HOOK)
+    lab.configure(f"{HELM}, values: {{image: 'migrate:1'}}")
+    said = up(lab, {"migrate:1": NOT_ON_THE_NODE}, check=6)
+    assert "FG0980" in said
+    assert "hook job/migrate needs migrate:1" in said
+    assert "01-helm (release web) failed" in " ".join(lab.forge("status", check=6).stdout.split())
+    up(lab, {"migrate:1": SUCCEEDED})
+    assert json.loads(lab.run("helm status web -ojson"))["info"]["status"] == "deployed"
+
+
+@pytest.mark.long
+@BOTH_HELMS
+def test_a_failed_hook_is_named_with_its_pod(lab):
+    lab.write("chart/templates/hook.yaml", HOOK)
+    lab.configure(f"{HELM}, values: {{image: 'migrate:1'}}")
+    said = up(lab, {"migrate:1": {"phase": "Failed", **in_state(terminated={"exitCode": 3})}}, check=1)
+    assert "hook job/migrate: pod migrate-" in said
+    assert "exited with 3" in said
+
+
+@pytest.mark.long
+@BOTH_HELMS
+@pytest.mark.parametrize("kind", ["Deployment", "StatefulSet"])
+def test_a_corrected_image_is_not_judged_by_the_old_pod(lab, kind):
+    lab.write("chart/templates/web.yaml", WORKLOAD % kind)
+    statuses = {"web:typo": NOT_ON_THE_NODE, "web:1": READY}
+    lab.configure(f"{HELM}, wait: true, values: {{image: 'web:typo'}}")
+    assert f"{kind.lower()}/web needs web:typo" in up(lab, statuses, check=6)
+    lab.configure(f"{HELM}, wait: true, timeout: 60s, values: {{image: 'web:1'}}")
+    up(lab, statuses)
+
+
+@pytest.mark.long
+@BOTH_HELMS
+def test_a_timeout_names_every_object_and_await_ready_is_honoured(lab):
+    lab.write("chart/templates/web.yaml", WORKLOAD % "Deployment")
+    lab.write("chart/templates/others.yaml", NEVER_READY)
+    lab.configure(f"{HELM}, wait: true, awaitReady: false, values: {{image: 'web:1'}}")
+    said = up(lab, {"web:1": NOT_ON_THE_NODE}, "--timeout", "12", check=6)
+    error = said.partition("FG0407")[2]
+    expected = (
+        "deployment/web",
+        "ErrImageNeverPull",
+        "service/front",
+        "persistentvolumeclaim/rows",
+        "storage class",
+    )
+    assert [words for words in expected if words not in error] == [], said
+    assert "waiting for release web: " in said
+    assert "Installing it now" not in said
