@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import contextmanager
 from typing import Generic, TypeVar
 
 T = TypeVar("T")
@@ -56,6 +57,24 @@ def in_background(function: Callable[[], R], name: str | None = None) -> Future[
 
     threading.Thread(target=run, name=name, daemon=True).start()
     return future
+
+
+@contextmanager
+def repeating(function: Callable[[], None], interval_s: float) -> Iterator[None]:
+    """Call a function in a thread after each interval, until the block ends. A running call is awaited."""
+    has_ended = threading.Event()
+
+    def repeat() -> None:
+        while not has_ended.wait(interval_s):
+            function()
+
+    thread = threading.Thread(target=repeat, daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        has_ended.set()
+        thread.join()
 
 
 def call_until(function: Callable[[], R], should_stop: Callable[[], bool]) -> R:

@@ -76,8 +76,7 @@ class HealthReport:
 class ResourceStatus:
     """A resource's desired, recorded and live state (None if absent), with one message per drift.
 
-    Attributes:
-        unfinished: For a step whose last run has not succeeded: `failed`, `interrupted` or `applying`.
+    For a step whose last run has not succeeded, `unfinished` is `failed`, `interrupted` or `applying`.
     """
 
     key: Key

@@ -7,11 +7,10 @@ missing Secrets never stop helm, because many charts go through them on their wa
 
 from __future__ import annotations
 
-import threading
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 
 from forge import delete
 from forge.errors import ForgeError, Interrupted, Unhealthy
@@ -27,6 +26,7 @@ from forge.stack.pod_status import diagnostics
 from forge.stack.status_conditions import is_status_stale
 from forge.stack.task import StepTask
 from forge.stack.workloads import pod_selector
+from forge.threads import repeating
 
 _INTERVAL_S = 1.0
 _FAILED_HOOK_S = 10.0
@@ -50,6 +50,7 @@ class ReleaseWatch:
         self._waits = waits
         self._last_revision = last_revision
         self._may_stop_helm = task.step.await_ready and task.resource.step.await_ready
+        self._reported = ""
         self._pulls = PullHistory()
         self._objects: dict[str, list[ObjectRef]] = {}  # by the UID of a revision's Secret
         self._last_hook: Unready | None = None
@@ -73,16 +74,10 @@ class ReleaseWatch:
         Args:
             owned: The lab installed the release, so it may delete a pod that blocks a rollout.
         """
-        has_ended = threading.Event()
-        thread = threading.Thread(target=self._watch, args=(has_ended, owned), name="helm-watch", daemon=True)
-        self._task.context.progress(self._progress([]))
-        thread.start()
+        self._report([])
         try:
-            try:
+            with repeating(partial(self._look, owned=owned), _INTERVAL_S):
                 yield
-            finally:
-                has_ended.set()
-                thread.join()
         except Interrupted as stopped:
             if self._failure is not None:
                 raise self._failure from None
@@ -103,24 +98,22 @@ class ReleaseWatch:
                     error.detail = (*error.detail, *self._diagnostics(hook))
                     error.hint = "fix the hook, and then run `praxis-forge up` again"
 
-    def _watch(self, has_ended: threading.Event, owned: bool) -> None:
-        reported = self._progress([])
+    def _look(self, *, owned: bool) -> None:
         selector = f"owner=helm,name={self._release.name},{_IN_PROGRESS}"
-        while self._failure is None and not has_ended.wait(_INTERVAL_S):
-            # The API may be busy, or may refuse a read. helm reports that if it matters.
-            with suppress(ForgeError):
-                for secret in self._task.kube.find("secrets", self._release.namespace, selector=selector):
-                    if _revision(secret) <= self._last_revision:
-                        continue
-                    unready = self._unready(secret)
-                    if (text := self._progress(unready)) != reported:
-                        self._task.context.progress(text)
-                        reported = text
-                    self._remember_hook(unready)
-                    if owned:
-                        self._unblock(unready)
-                    if self._may_stop_helm:
-                        self._failure = self._reason_to_stop(unready, secret)
+        if self.is_set():
+            return
+        # The API may be busy, or may refuse a read. helm reports that if it matters.
+        with suppress(ForgeError):
+            for secret in self._task.kube.find("secrets", self._release.namespace, selector=selector):
+                if _revision(secret) <= self._last_revision:
+                    continue
+                unready = self._unready(secret)
+                self._report(unready)
+                self._remember_hook(unready)
+                if owned:
+                    self._unblock(unready)
+                if self._may_stop_helm:
+                    self._failure = self._reason_to_stop(unready, secret)
 
     def _unready(self, secret: Object) -> list[Unready]:
         """Return the hook that helm is waiting for, or else the objects that `--wait` is waiting for."""
@@ -150,13 +143,15 @@ class ReleaseWatch:
                     self._task.context.progress(f"deleting pod {ref.name}, which blocks {one.name}")
                     delete.broken_pods([ref], kube, self._task.deadline)
 
-    def _progress(self, unready: list[Unready]) -> str:
+    def _report(self, unready: list[Unready]) -> None:
         text = f"waiting for release {self._release.name}"
-        if not unready:
-            return text
-        text += ": " + "; ".join(map(str, unready[:_NAMED_IN_PROGRESS]))
-        others = [one.name for one in unready[_NAMED_IN_PROGRESS:]]
-        return f"{text}; also {', '.join(others)}" if others else text
+        if unready:
+            text += ": " + "; ".join(map(str, unready[:_NAMED_IN_PROGRESS]))
+        if others := unready[_NAMED_IN_PROGRESS:]:
+            text += "; also " + ", ".join(one.name for one in others)
+        if text != self._reported:
+            self._task.context.progress(text)
+            self._reported = text
 
     def _remember_hook(self, unready: list[Unready]) -> None:
         """Keep a hook's output whenever its state changes. Its pods may be deleted as soon as it fails."""
@@ -177,7 +172,7 @@ class ReleaseWatch:
         return lines if pod else self._hook_output.get(one.ref, lines)
 
     def _reason_to_stop(self, unready: list[Unready], secret: Object) -> Unhealthy | None:
-        now = time.monotonic()
+        now = self._task.context.tools.now()
         pods = [pod for one in unready for pod in one.pods]
         pull = self._pulls.lasting_failure(pods, secret["metadata"].get("creationTimestamp", ""), now)
         for one in unready:
