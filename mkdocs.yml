@@ -52,6 +52,7 @@ nav:
           - guides/forge/images.md
           - guides/forge/ci.md
           - guides/forge/faults.md
+          - guides/forge/pod-faults.md
           - guides/forge/sweep.md
           - guides/forge/failover-tests.md
           - guides/forge/runtimes.md

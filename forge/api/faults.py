@@ -34,6 +34,10 @@ Way = Literal["both", "out", "in"]
 _AIM_S = 60.0
 
 
+class NothingDropped(AssertionError):
+    """A fault between pods met no packet, so the test in its block has proved nothing."""
+
+
 @dataclass(frozen=True, slots=True)
 class Injection:
     """The faults of one call, which are in effect already. Leaving its `with` block restores them.
@@ -116,7 +120,8 @@ class Faults:
         if found.acts_on_traffic:
             self._timeline.watch_connections(injection.faults)
         if duration_s is not None:
-            self._timeline.inspect_before(time.time() + duration_s)
+            is_between_pods = any(fault.pod_traffic for fault in injection.faults)
+            self._timeline.inspect_before(time.time() + duration_s, is_needed=is_between_pods)
         if any(fault.volumes for fault in injection.faults):
             self._timeline.find_crashes()  # notes that their services may exit from now on
         return injection
@@ -154,12 +159,16 @@ class Faults:
         peers: str | Sequence[str] = (),
         direction: Way = "both",
         duration: Duration | None = None,
+        pod: str | None = None,
     ) -> Injection:
-        """Cut each cluster or service off from all others, or from *peers*, open connections included.
+        """Cut each target off from all others, or from *peers*, open connections included.
 
-        This machine still reaches their ports, APIs and forwards.
+        This machine still reaches their ports, APIs and forwards. The peers of a workload or pod are others
+        in its kind cluster, or `CLUSTER/api`. The block of such a fault fails if it dropped no packet.
         """
-        return self.inject("partition", *targets, duration=duration, peers=peers, direction=direction)
+        return self.inject(
+            "partition", *targets, duration=duration, peers=peers, direction=direction, pod=pod
+        )
 
     def delay(
         self,
@@ -182,10 +191,11 @@ class Faults:
         peers: str | Sequence[str] = (),
         direction: Way = "both",
         duration: Duration | None = None,
+        pod: str | None = None,
     ) -> Injection:
-        """Drop a share of the packets of clusters or services, in each direction. *percent* is 5 or "5%"."""
+        """Drop a share of the targets' packets, in each direction. *percent* is 5 or "5%"."""
         return self.inject(
-            "loss", *targets, duration=duration, percent=percent, peers=peers, direction=direction
+            "loss", *targets, duration=duration, percent=percent, peers=peers, direction=direction, pod=pod
         )
 
     def random(
@@ -329,9 +339,9 @@ class Faults:
         __tracebackhide__ = True
         if identities(faults) & identities(self.active()):
             self._timeline.settle(began)
-        lapses = {
-            span.name: span.lapse for span in self._timeline.inspect() if span.lapse and span.ended_at > began
-        }
+        spans = [span for span in self._timeline.inspect() if span.ended_at > began]
+        lapses = {span.name: span.lapse for span in spans if span.lapse}
+        idle = {span.name: span.idle for span in spans if span.idle}
         if self._runner.lab.store.read() is None:
             return
         accounted_for = identities(self.active()) | self._ended_on_request
@@ -342,6 +352,8 @@ class Faults:
             if not has_expired and not identities([fault]) <= accounted_for:
                 why = "another command, a timer or the restore of another fault ended it"
                 raise AssertionError(f"{fault} did not last until its block ended: {why}")
+            if fault.pod_traffic and fault.name in idle:
+                raise NothingDropped(f"undecided: {fault} had nothing to act on: {idle[fault.name]}")
 
     def _end(self, own: Collection[str], replaced: list[Fault]) -> None:
         """Restore a block's faults, and give those of an outer block their settings back, once."""

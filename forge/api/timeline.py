@@ -39,6 +39,8 @@ from forge.threads import in_background
 
 _KEPT_FILES = 100
 _LAST_LOOK_S = 0.2
+_LAST_LOOK_AT_NODES_S = 1.0
+"""Reading the counters on a cluster's nodes takes longer, and must end before the restore begins."""
 
 
 @dataclass
@@ -138,15 +140,20 @@ class Timeline:
                         self._lapses[span.name, span.at] = lapses[span.name]
             return self.faults()
 
-    def inspect_before(self, until: float) -> None:
-        """Take a last look at faults that end by themselves, because their evidence goes with them."""
+    def inspect_before(self, until: float, *, is_needed: bool = False) -> None:
+        """Take a last look at faults that end by themselves, because their evidence goes with them.
+
+        Args:
+            is_needed: Look even if no traffic is running.
+        """
 
         def look() -> None:
-            if any(traffic.is_running for traffic in self.traffic):
+            if is_needed or any(traffic.is_running for traffic in self.traffic):
                 with suppress(ForgeError):  # the next assertion meets the same error
                     self.inspect()
 
-        timer = threading.Timer(max(0.0, until - _LAST_LOOK_S - time.time()), look)
+        lead_s = _LAST_LOOK_AT_NODES_S if is_needed else _LAST_LOOK_S
+        timer = threading.Timer(max(0.0, until - lead_s - time.time()), look)
         timer.daemon = True
         timer.start()
 

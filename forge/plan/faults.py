@@ -8,6 +8,9 @@ of a service, with peers or a direction act on traffic instead (see links.py). `
     web, service/web                            a service
     east, cluster/east                          a whole cluster
     east/deployment/sim, east/shop/deploy/sim   a workload, by default in any namespace
+    east/pod/db-1                               a pod, which counts as a workload
+
+`fault partition` and `fault loss` on a workload act between pods (see pod_traffic.py).
 
 A fault is recorded, with the data needed to undo it, before it is injected. An interrupted fault is
 therefore restored like any other, and restoring a target that never stopped changes nothing.
@@ -21,6 +24,7 @@ from enum import StrEnum
 from typing import Final
 
 from forge.plan.impairment import Impairment
+from forge.plan.pod_traffic import PodTraffic
 from forge.plan.values import Change, Desired, Key, Need, Verb
 
 KIND: Final = "fault"
@@ -103,6 +107,8 @@ KINDS: Final = {
 }
 """Scalable apps/v1 kinds and their command-line aliases."""
 API_VERSION: Final = "apps/v1"
+POD: Final = "Pod"
+"""The kind of a target that is one pod. Some operators create pods without a workload."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +120,10 @@ class FaultTarget:
     cluster: str = ""
     kind: str = ""
     namespace: str | None = None
+
+    @property
+    def api_version(self) -> str:
+        return "v1" if self.kind == POD else API_VERSION
 
     def __str__(self) -> str:
         """Format the target as `parse` reads it and the state file stores it."""
@@ -144,7 +154,11 @@ def _kind(word: str) -> str:
     for kind, words in KINDS.items():
         if word.lower() in words:
             return kind
-    raise ValueError(f"{word!r} is not a scalable kind; use one of {', '.join(map(str.lower, KINDS))}")
+    if word.lower() in ("pod", "pods", "po"):
+        return POD
+    raise ValueError(
+        f"{word!r} is not a scalable kind; use one of {', '.join(map(str.lower, KINDS))}, or pod"
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,6 +183,7 @@ class Fault:
     pod: the only pod of the workload that it hits. had_no_pods: none of them was running.
     unused_volumes: the volumes that it hits, if the service had written to none of them since its start.
     container: in an attached Compose project, the run of the target's container that the fault hit.
+    pod_traffic: set for a network fault between pods, whose name is built like that of one with `traffic`.
     """
 
     name: str
@@ -184,6 +199,7 @@ class Fault:
     had_no_pods: bool = False
     unused_volumes: tuple[Key, ...] = ()
     container: ContainerRun | None = None
+    pod_traffic: PodTraffic | None = None
 
     @property
     def _is_named_by_mode(self) -> bool:
@@ -198,6 +214,8 @@ class Fault:
     def target(self) -> FaultTarget:
         if self.traffic:
             return parse(str(self.traffic.target))
+        if self.pod_traffic:
+            return parse(self.pod_traffic.target)
         if self._is_named_by_mode:
             return FaultTarget(TargetType.SERVICE, self.name.partition(":")[2])
         return parse(self.name)
@@ -205,7 +223,8 @@ class Fault:
     def __str__(self) -> str:
         if self._is_named_by_mode:
             return f"fault {self.name}"
-        return f"fault {self.mode} {self.name}" + (f" --pod {self.pod}" if self.pod else "")
+        is_one_of_several = self.pod and self.target.kind != POD
+        return f"fault {self.mode} {self.name}" + (f" --pod {self.pod}" if is_one_of_several else "")
 
     def is_overdue(self, now: float) -> bool:
         return self.until is not None and now > self.until + OVERDUE_S
@@ -231,7 +250,8 @@ def with_fault(faults: Iterable[Fault], new: Fault) -> tuple[Fault, ...]:
     old = kept.get(new.name)
     if old is not None and old.uid == new.uid and old.container == new.container:
         volumes = tuple(dict.fromkeys((*old.volumes, *new.volumes)))
-        new = replace(old, mode=new.mode, until=new.until, traffic=new.traffic, volumes=volumes)
+        settings = replace(old, mode=new.mode, until=new.until, volumes=volumes)
+        new = replace(settings, traffic=new.traffic, pod_traffic=new.pod_traffic)
     return (*(f for f in kept.values() if f.name != new.name), new)
 
 

@@ -34,7 +34,11 @@ def injected_lines(faults: Sequence[Fault], now: float) -> list[str]:
 
 def _details(fault: Fault, now: float) -> str:
     parts = [f"began {duration(max(0.0, now - fault.at))} ago"]
-    if fault.pod:
+    if fault.pod_traffic:
+        parts.append(f"on {', '.join(pod.name for pod in fault.pod_traffic.pods)}")
+        if fault.mode is not FaultMode.PARTITION:
+            parts.append(f"{fault.pod_traffic.loss * 100:g}% loss")
+    elif fault.pod:
         parts.append(f"only the pod {fault.pod}")
     elif fault.target.type is TargetType.WORKLOAD and fault.mode is not FaultMode.PAUSE:
         parts.append(f"had {fault.replicas} replica{'' if fault.replicas == 1 else 's'}")
@@ -55,7 +59,8 @@ def ending(fault: Fault, now: float) -> str:
 def faults_json(faults: Sequence[Fault]) -> dict[str, Any]:
     return {
         "faults": [
-            fault_json(f) | ({"replicas": f.replicas} if f.target.type is TargetType.WORKLOAD else {})
+            fault_json(f)
+            | ({"replicas": f.replicas} if f.target.type is TargetType.WORKLOAD and not f.pod_traffic else {})
             for f in faults
         ]
     }
@@ -75,5 +80,13 @@ def fault_json(fault: Fault) -> dict[str, Any]:
             "delaySeconds": traffic.impairment.delay_s,
             "jitterSeconds": traffic.impairment.jitter_s,
             "loss": traffic.impairment.loss,
+        }
+    if pod_traffic := fault.pod_traffic:
+        found |= {
+            "target": pod_traffic.target,
+            "peers": list(pod_traffic.peers),
+            "direction": pod_traffic.direction,
+            "loss": pod_traffic.loss,
+            "pods": [pod.name for pod in pod_traffic.pods],
         }
     return found

@@ -114,6 +114,8 @@ class ActivityLog:
 
 
 def describe(fault: Fault) -> str:
+    if fault.pod_traffic and fault.pod_traffic.loss < 1:
+        return f"{fault} ({fault.pod_traffic.loss * 100:g}% loss)"
     return f"{fault} ({fault.traffic.impairment})" if fault.traffic else str(fault)
 
 

@@ -8,15 +8,16 @@ from __future__ import annotations
 from base64 import b64decode
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import astuple, dataclass, field, replace
+from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_network
 from typing import Any
 
 from forge.plan import links
-from forge.plan.faults import ContainerRun, Direction, Fault, FaultMode, Traffic, parse
+from forge.plan.faults import Fault
 from forge.plan.fingerprint import keyed
 from forge.plan.objects import CommandEdit, HelmRelease, ObjectRef, StepOutput
 from forge.plan.values import Allocation, Key, Owner, Phase, Recorded, RecordPhase
+from forge.state.faults import fault_json, parse_fault
 from forge.state.migrations import API_VERSION, MIGRATIONS, VERSION, Migration, migrate
 
 STOP = "stop"
@@ -142,7 +143,7 @@ def to_json(state: State) -> dict[str, Any]:
         "kept": list(state.kept),
         **({"home": state.home, "root": state.root} if state.home else {}),
         **({"file": state.file} if state.file else {}),
-        **({"faults": [_fault_json(fault) for fault in state.faults]} if state.faults else {}),
+        **({"faults": [fault_json(fault) for fault in state.faults]} if state.faults else {}),
         **({"suspension": _suspension_json(state.suspension)} if state.suspension else {}),
         "network": {
             "subnet": state.allocation.subnet,
@@ -179,7 +180,7 @@ def from_json(
         home=str(document.get("home", "")),
         root=str(document.get("root", "")),
         file=str(document.get("file", "")),
-        faults=tuple(map(_fault, document.get("faults", ()))),
+        faults=tuple(map(parse_fault, document.get("faults", ()))),
         suspension=_suspension(document["suspension"]) if "suspension" in document else None,
         allocation=_allocation(network),
         resources={r.key: r for r in (_record(k, v) for k, v in document["resources"].items())},
@@ -259,65 +260,6 @@ def _objects(record: Mapping[str, Any]) -> tuple[ObjectRef, ...]:
     refs = list(enumerate(map(_object, record.get("objects", ()))))
     defaulted = set(record.get("defaultedObjects", (i for i, ref in refs if ref.namespace == "default")))
     return tuple(replace(ref, defaulted=True) if i in defaulted else ref for i, ref in refs)
-
-
-def _fault_json(fault: Fault) -> dict[str, Any]:
-    return {
-        "name": fault.name,
-        "how": fault.mode.value,
-        "at": fault.at,
-        "replicas": fault.replicas,
-        "uid": fault.uid,
-        "generation": fault.generation,
-        **({"until": fault.until} if fault.until is not None else {}),
-        **({"traffic": _traffic_json(fault.traffic)} if fault.traffic else {}),
-        **({"volumes": [key.name for key in fault.volumes]} if fault.volumes else {}),
-        **({"pod": fault.pod} if fault.pod else {}),
-        **({"hadNoPods": True} if fault.had_no_pods else {}),
-        **({"unusedVolumes": [key.name for key in fault.unused_volumes]} if fault.unused_volumes else {}),
-        **({"container": list(astuple(fault.container))} if fault.container else {}),
-    }
-
-
-def _traffic_json(traffic: Traffic) -> dict[str, Any]:
-    return {
-        "target": str(traffic.target),
-        "peers": list(map(str, traffic.peers)),
-        "direction": traffic.direction.value,
-        "impairment": list(astuple(traffic.impairment)),
-    }
-
-
-def _traffic(value: Mapping[str, Any]) -> Traffic:
-    target, *peers = (Key.parse(str(end)) for end in (value["target"], *value["peers"]))
-    return Traffic(target, tuple(peers), Direction(value["direction"]), links.impairment(value["impairment"]))
-
-
-def _fault(value: Mapping[str, Any]) -> Fault:
-    name, how, at = str(value["name"]), FaultMode(value["how"]), float(value["at"])
-    traffic = _traffic(value["traffic"]) if "traffic" in value else None
-    _ = parse(str(traffic.target) if traffic else name)  # raises ValueError for an invalid name
-    until = float(value["until"]) if "until" in value else None
-    volumes = tuple(Key("volume", str(volume)) for volume in value.get("volumes", ()))
-    return Fault(
-        name,
-        how,
-        at,
-        int(value["replicas"]),
-        str(value["uid"]),
-        int(value["generation"]),
-        until,
-        traffic,
-        volumes,
-        str(value.get("pod", "")),
-        bool(value.get("hadNoPods")),
-        tuple(Key("volume", str(volume)) for volume in value.get("unusedVolumes", ())),
-        _container_run(*value["container"]) if "container" in value else None,
-    )
-
-
-def _container_run(container_id: str, started_at: float) -> ContainerRun:
-    return ContainerRun(str(container_id), float(started_at))
 
 
 def _object_json(ref: ObjectRef) -> list[object]:

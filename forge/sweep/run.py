@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 import httpx
 
 from forge.api import Traffic, verdicts
+from forge.api.faults import NothingDropped
 from forge.api.observations import NOTE, Request
 from forge.api.traffic import recording_since, sender_of
 from forge.app.faults.kinds import KINDS
@@ -243,6 +244,8 @@ class Sweep:
         period = self._begin_period(f"in the unfinished round of {experiment}")
         self._rounds.name_next_fault(str(experiment))
         settings = {"pod": experiment.pod} if experiment.pod else {}
+        if experiment.peer:
+            settings["peers"] = experiment.peer
         try:
             injection = self._lab.fault.inject(experiment.fault, experiment.target, duration=None, **settings)
         except (UsageError, ToolMissing) as refusal:
@@ -254,6 +257,8 @@ class Sweep:
         try:
             with injection:
                 _hold(self._timing.hold_s)
+        except NothingDropped:
+            pass  # the row is judged by the same evidence
         except AssertionError as error:
             lapse = str(error)
         except (Unhealthy, OperationFailed) as error:

@@ -18,10 +18,13 @@ class OptIn:
     Attributes:
         has_row: The table lists it as skipped until then. A fault that a released lab's sweep never had gets
             no row, so that the table and the reports of that sweep stay the same.
+        own_target: A pattern for only these faults. If it is set, an argument that also selects a usual fault
+            is no request, so that `partition:*` keeps the rows that it had in earlier releases.
     """
 
     reason: str
     has_row: bool
+    own_target: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +41,7 @@ class Experiment:
         has_twin: Another pod, or a service with the same image or likewise without one, might take over.
         program: The same for workloads that run the same, and for all clusters.
         opt_in: Set if it runs only when an argument names its fault, as `kill:*` does.
+        peer: The other side of a network fault between pods.
     """
 
     fault: str
@@ -51,6 +55,7 @@ class Experiment:
     has_twin: bool = False
     program: str = field(default="", repr=False)
     opt_in: OptIn | None = None
+    peer: str = ""
 
     def __str__(self) -> str:
         return f"{self.fault}:{self.label}"
@@ -69,10 +74,17 @@ class Experiment:
         """Whether an argument is the name of its row, or for one pod, that of its workload's fault."""
         return str(self) in arguments or (bool(self.pod) and f"{self.fault}:{self.target}" in arguments)
 
-    def awaits_request(self, arguments: Sequence[str]) -> bool:
-        """Whether it is opt-in, and no argument selects it by the name of its fault."""
-        requests = [argument for argument in arguments if argument.startswith(f"{self.fault}:")]
-        return self.opt_in is not None and not any(map(self.matches, requests))
+    def awaits_request(self, arguments: Sequence[str], possible: Sequence[Experiment]) -> bool:
+        """Whether it is opt-in, and none of the arguments asks for it."""
+        return self.opt_in is not None and not any(self.is_requested_by(one, possible) for one in arguments)
+
+    def is_requested_by(self, argument: str, possible: Sequence[Experiment]) -> bool:
+        """Whether an argument selects it by the name of its fault. *possible* are all of the lab's faults."""
+        if not argument.startswith(f"{self.fault}:") or not self.matches(argument):
+            return False
+        if self.opt_in is not None and self.opt_in.own_target:
+            return not any(other.opt_in is None and other.matches(argument) for other in possible)
+        return True
 
     def matches(self, pattern: str) -> bool:
         """Whether `[FAULT:]TARGET` selects it. Both parts may have wildcards."""
@@ -94,7 +106,7 @@ def select(
     for experiment in sorted(possible, key=lambda one: order.index(one.fault)):
         if only and not any(map(experiment.matches, only)):
             continue
-        opt_in = experiment.opt_in if experiment.awaits_request(only) else None
+        opt_in = experiment.opt_in if experiment.awaits_request(only, possible) else None
         if opt_in is not None and not opt_in.has_row:
             continue
         reason = experiment.skip_reason
@@ -117,10 +129,16 @@ def requests_for_more(
     """Return the arguments that would add the opt-in faults of the selected targets, such as `kill:*`."""
     arguments = []
     for experiment in possible:
-        if not experiment.awaits_request(only) or any(map(experiment.matches, skipped)):
+        opt_in = experiment.opt_in
+        if opt_in is None or not experiment.awaits_request(only, possible):
+            continue
+        if any(map(experiment.matches, skipped)):
             continue
         for pattern in filter(experiment.matches, only or ["*"]):
-            arguments.append(f"{experiment.fault}:{pattern.rpartition(':')[2]}")
+            argument = f"{experiment.fault}:{pattern.rpartition(':')[2]}"
+            if not experiment.is_requested_by(argument, possible):
+                argument = f"{experiment.fault}:{opt_in.own_target}"
+            arguments.append(argument)
     return list(dict.fromkeys(arguments))
 
 

@@ -10,7 +10,7 @@ from forge.api import Lab, fault_kinds
 from forge.app.faults.kind import FaultKind
 from forge.app.faults.workloads import ANY_POD, replicas
 from forge.app.user_folders import user_folders
-from forge.plan.faults import KINDS, TargetType
+from forge.plan.faults import KINDS, FaultMode, TargetType
 from forge.plan.values import Phase
 from forge.spec.lifetime import Lifetime
 from forge.spec.model import Cluster
@@ -31,6 +31,7 @@ _KILLS_CONTAINER = OptIn(
     "a kill runs its entrypoint again on your data, so it must be asked for", has_row=True
 )
 _KILLS_PODS = OptIn("a kill replaces your pods, so it must be asked for", has_row=True)
+_CUTS_OFF_MEMBERS = OptIn("it cuts a pod off from its siblings", has_row=False, own_target="*/statefulset/*")
 _PAUSES_FOREIGN_PODS = OptIn(_SHARED_CLUSTER, has_row=False)
 
 
@@ -68,6 +69,8 @@ def list_experiments(lab: Lab, has_nodes: Callable[[str], bool] = lambda _: Fals
         is_reachable = cluster.attached or has_nodes(cluster.name)
         for workload in own:
             experiments += _of_workload(workload, has_nodes=is_reachable, is_attached=lab.is_attached)
+            if is_reachable and (lab.runtime != "embedded" or not cluster.attached):
+                experiments += _partitions_of_members(workload)
         if cluster.attached:
             experiments += _of_cluster(
                 cluster.id, cluster.id if cluster.name in ambiguous else cluster.name, own
@@ -150,10 +153,26 @@ def _of_workload(
         elif workload.target.kind != "StatefulSet":
             yield replace(whole, pod=ANY_POD, pods=count, has_twin=True)
         else:  # its pods have roles, so each gets a row
-            first = (workload.manifest["spec"].get("ordinals") or {}).get("start", 0)
-            for ordinal in range(first, first + count):
-                pod = f"{workload.target.name}-{ordinal}"
-                yield replace(whole, label=f"{target}/{pod}", pod=pod, pods=count, has_twin=True)
+            yield from _for_each_member(whole, workload)
+
+
+def _partitions_of_members(workload: Workload) -> Iterator[Experiment]:
+    """Yield a partition of each pod of a StatefulSet from its siblings.
+
+    A Deployment's pod that is cut off stays ready and keeps its share of requests, so it would always fail.
+    """
+    if workload.target.kind == "StatefulSet" and replicas(workload.manifest) > 1:
+        target = str(workload.target)
+        whole = Experiment(FaultMode.PARTITION.value, target, target, opt_in=_CUTS_OFF_MEMBERS, peer=target)
+        yield from _for_each_member(whole, workload)
+
+
+def _for_each_member(whole: Experiment, stateful_set: Workload) -> Iterator[Experiment]:
+    count = replicas(stateful_set.manifest)
+    first = (stateful_set.manifest["spec"].get("ordinals") or {}).get("start", 0)
+    for ordinal in range(first, first + count):
+        pod = f"{stateful_set.target.name}-{ordinal}"
+        yield replace(whole, label=f"{whole.target}/{pod}", pod=pod, pods=count, has_twin=True)
 
 
 def _of_cluster(target: str, label: str, workloads: Sequence[Workload]) -> Iterator[Experiment]:

@@ -69,7 +69,7 @@ def offers(lab: Snapshot, item_id: str, chosen: Mapping[str, str]) -> list[Group
     whole = [_injection(mode, item.id, duration=duration) for mode in _modes(item)]
     network, choices = _network(lab, item, chosen)
     lasts = [_DURATION] if whole or network else []
-    if item.kind == "service" and whole and network:
+    if item.kind in ("service", "workload") and whole and network:
         return [Group("Faults", restores + whole, lasts), Group("Network faults", network, choices)]
     everything = restores + whole + network
     return [Group("Faults", everything, [*lasts, *choices])] if everything else []
@@ -93,6 +93,11 @@ def _network(lab: Snapshot, item: Item, chosen: Mapping[str, str]) -> tuple[list
         (target, peer), choices = item.ends, []
         first, second = (end.partition("/")[2] for end in item.ends)
         ways = f"{first} → {second}", f"{second} → {first}"
+    elif item.kind == "workload" and item.caption in _SCALABLE and item.health in _RUNS:
+        if lab.runtime == "embedded":
+            return [], []
+        peers = Choice("peer", "With", (("", "all others"), *_peers_in_cluster(lab, item)))
+        target, peer, choices, ways = item.id, peers.of(chosen), [peers], ("outgoing", "incoming")
     elif item.attached and item.health in _RUNS:
         peers = Choice("peer", "With", (("", "all others"), *_peers(lab, item)))
         target, peer, choices, ways = item.id, peers.of(chosen), [peers], ("outgoing", "incoming")
@@ -104,16 +109,24 @@ def _network(lab: Snapshot, item: Item, chosen: Mapping[str, str]) -> tuple[list
     scope = {"peers": peer, "direction": direction.of(chosen), "duration": _DURATION.of(chosen)}
     found = []
     for kind in fault_kinds():
-        if kind.acts_on_traffic:
+        if kind.acts_on_traffic and (item.kind != "workload" or item.kind in kind.targets):
             values = {one.name: one.of(chosen) for one in (_DELAY, _LOSS) if one.name in kind.settings}
             found.append(_injection(kind.mode.value, target, **values, **scope))
-    return found, [*choices, direction, _DELAY, _LOSS]
+    amounts = [_LOSS] if item.kind == "workload" else [_DELAY, _LOSS]
+    return found, [*choices, direction, *amounts]
 
 
 def _peers(lab: Snapshot, item: Item) -> Iterator[tuple[str, str]]:
     for other in lab.items:
         if other.attached and other.health is not ItemHealth.ABSENT and other.id != item.id:
             yield other.id, other.name
+
+
+def _peers_in_cluster(lab: Snapshot, item: Item) -> Iterator[tuple[str, str]]:
+    for other in lab.items:
+        if other.parent == item.parent and other.caption in _SCALABLE and not other.system:
+            yield other.id, "its other pods" if other.id == item.id else other.name
+    yield f"{item.parent.removeprefix('cluster/')}/api", "the API server"
 
 
 def _restore(name: str) -> FaultButton:

@@ -41,7 +41,9 @@ def failures_are_evidence(lab: Lab, name: str) -> bool:
     """Whether a failed request shows that the active fault of this name had something to act on."""
     state = lab.store.read()
     faults = state.faults if state is not None else ()
-    return all(KINDS[fault.mode].failures_are_evidence for fault in faults if fault.name == name)
+    named = [fault for fault in faults if fault.name == name]
+    # Between pods, the rules count the dropped packets, which is better evidence than a failure.
+    return all(KINDS[fault.mode].failures_are_evidence and not fault.pod_traffic for fault in named)
 
 
 def _view(lab: Lab, request: RunOptions, connections: OwnConnections | None = None) -> LabView | None:

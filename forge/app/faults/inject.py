@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from forge.app.adapters import tool_images
 from forge.app.attach.lookup import refresh
-from forge.app.faults import timer
+from forge.app.faults import pod_network, timer
 from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
 from forge.app.faults.kinds import KINDS
 from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, refused
@@ -23,6 +23,7 @@ from forge.errors import ForgeError, UsageError
 from forge.plan.faults import (
     Fault,
     FaultMode,
+    TargetType,
     matching_faults,
 )
 from forge.plan.interfaces.progress import Cancel
@@ -125,11 +126,11 @@ def _require_supported_target_type(kind: FaultKind, context: FaultContext, name:
     if found not in kind.targets:
         supported = " and ".join(f"{one}s" for one in kind.targets)
         others = ", ".join(other.mode for other in KINDS.values() if found in other.targets)
-        raise refusal(
-            f"cannot inject `fault {kind.mode}` into {name}",
-            f"`fault {kind.mode}` supports only {supported}",
-            f"the faults of a {found} are: {others}",
-        )
+        why = f"`fault {kind.mode}` supports only {supported}"
+        if found is TargetType.WORKLOAD and kind.why_no_workloads:
+            why += f": {kind.why_no_workloads}"
+        what = f"cannot inject `fault {kind.mode}` into {name}"
+        raise refusal(what, why, f"the faults of a {found} are: {others}")
 
 
 def reinstate(
@@ -143,6 +144,8 @@ def reinstate(
         with timer.started(lab, timed) if timed else nullcontext():
             for fault in wanted:
                 context.journal.add_fault(fault)
+                if fault.pod_traffic:
+                    pod_network.apply_again(context, fault)
             if any(fault.traffic for fault in wanted):
                 LinkSync(context.journal, context.adapters).apply(())
             context.journal.activity.injected(wanted)

@@ -62,6 +62,7 @@ class FaultKind(ABC):
         acts_on_traffic: Its targets keep running, and lose packets or time.
         acts_on_volumes: It needs a named volume.
         failures_are_evidence: A request that fails during it shows that it had something to act on.
+        why_no_workloads: The reason for a refusal, if users may expect it to accept workloads.
     """
 
     mode: ClassVar[FaultMode]
@@ -72,6 +73,7 @@ class FaultKind(ABC):
     acts_on_traffic: ClassVar[bool] = False
     acts_on_volumes: ClassVar[bool] = False
     failures_are_evidence: ClassVar[bool] = True
+    why_no_workloads: ClassVar[str] = ""
 
     @abstractmethod
     def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:

@@ -10,7 +10,7 @@ from forge.errors import UsageError
 from forge.plan.attachment import Attachment
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import (
-    API_VERSION,
+    POD,
     FaultMode,
     FaultTarget,
     TargetType,
@@ -78,7 +78,7 @@ def recorded_key(context: FaultContext, name: str) -> Key:
     """Find a service or cluster. Raises UsageError FG0780, or FG0783 for a workload."""
     target = parse_target(name)
     if target.type is TargetType.WORKLOAD:
-        why = "faults of the network lie between clusters and services"
+        why = "a workload or pod can be the peer only of another in its cluster"
         raise refusal(f"cannot impair the traffic of {name}", why, f"name its cluster, {target.cluster}")
     parts = (TargetType.SERVICE, TargetType.CLUSTER) if target.type is TargetType.EITHER else (target.type,)
     keys = [
@@ -138,10 +138,11 @@ def find_workload(context: FaultContext, target: FaultTarget) -> Object:
     if Key("cluster", target.cluster) not in context.state.resources:
         raise _unknown_target(context, target.cluster)
     kube = context.adapters.kube(target.cluster)
-    spaces = (
-        [target.namespace] if target.namespace else _namespaces(context.state, target) or [kube.namespace]
-    )
-    found = [kube.get(API_VERSION, target.kind, space, target.name) for space in spaces]
+    spaces = [target.namespace] if target.namespace else _namespaces(context.state, target)
+    if target.kind == POD and not target.namespace:  # a controller made it, so no record has its name
+        spaces = sorted({*context.state.used_namespaces(target.cluster), kube.namespace})
+    spaces = spaces or [kube.namespace]
+    found = [kube.get(target.api_version, target.kind, space, target.name) for space in spaces]
     there = [instance for instance in found if instance is not None]
     if len(there) == 1:
         return there[0]

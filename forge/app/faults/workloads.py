@@ -20,7 +20,7 @@ from typing import Final
 from forge import delete
 from forge.app.faults.targets import not_running
 from forge.errors import Interrupted, OperationFailed, Unhealthy, UsageError
-from forge.plan.faults import API_VERSION, Fault, FaultTarget
+from forge.plan.faults import API_VERSION, POD, Fault, FaultTarget
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import Object, ObjectRef
@@ -45,6 +45,7 @@ _KUBELET_S: Final = 20.0
 """How long frozen pods wait for a kubelet that is down or cut off."""
 
 _AVAILABLE = parse_condition("available")
+_READY = parse_condition("ready")
 
 
 def replicas(workload: Object) -> int:
@@ -60,11 +61,13 @@ def generation(workload: Object) -> int:
 def find(fault: Fault, kube: Kube) -> Object | None:
     """Return the faulted workload, or None if it was deleted or recreated."""
     target = fault.target
-    found = kube.get(API_VERSION, target.kind, target.namespace or "", target.name)
+    found = kube.get(target.api_version, target.kind, target.namespace or "", target.name)
     return found if found is not None and found["metadata"]["uid"] == fault.uid else None
 
 
 def pods_of(workload: Object, kube: Kube) -> tuple[Object, ...]:
+    if workload["kind"] == POD:
+        return (workload,)
     return kube.find("pods", workload["metadata"]["namespace"], selector=pod_selector(workload))
 
 
@@ -117,11 +120,28 @@ def kill(fault: Fault, context: ApplyContext, *, on_nodes: bool = False) -> None
     workload = find(fault, kube)
     if workload is None:
         return
+    if is_unowned_pod(workload):  # nothing would replace it, so it stays, and the kubelet restarts it
+        context.clusters.kill_pods(fault.target.cluster, _placement([workload]))
+        _await_exit_reported(kube, fault, workload, context)
+        return
     selector = pod_selector(workload)
     driver = Driver.KIND if on_nodes else context.clusters.driver(fault.target.cluster)
     _kill(kube, fault, selector, context, driver)
     if not fault.pod:
         _await_termination(kube, fault, selector, context)
+
+
+def is_unowned_pod(workload: Object) -> bool:
+    return workload["kind"] == POD and not workload["metadata"].get("ownerReferences")
+
+
+def _await_exit_reported(kube: Kube, fault: Fault, before: Object, context: ApplyContext) -> None:
+    """Wait until a killed pod's status changes. Until then, a restore would find it still ready."""
+    deadline = time.monotonic() + _KUBELET_S
+    while time.monotonic() < deadline and not context.cancel.wait(0.1):
+        pod = find(fault, kube)
+        if pod is None or pod["status"].get("containerStatuses") != before["status"].get("containerStatuses"):
+            return
 
 
 def resume(fault: Fault, context: ApplyContext, *, faults_remain: bool = False) -> None:
@@ -147,7 +167,10 @@ def scale_up(fault: Fault, context: ApplyContext, *, faults_remain: bool = False
     kube = context.kube(fault.target.cluster)
     workload = find(fault, kube)
     if workload is None:
-        context.progress("the workload no longer exists")
+        if fault.target.kind == POD and not faults_remain:  # its owner may have made another of that name
+            await_available(fault.target, context)
+        else:
+            context.progress("the workload no longer exists")
         return None
     if replicas(workload) or fault.pod:
         if _replace_marked(kube, fault, workload, context) or fault.pod:
@@ -345,7 +368,7 @@ def await_available(target: FaultTarget, context: ApplyContext, timeout_s: float
     """
     reported, begun = "", time.monotonic()
     updates = context.kube(target.cluster).watch(
-        API_VERSION,
+        target.api_version,
         target.kind,
         target.namespace or "",
         target.name,
@@ -355,7 +378,7 @@ def await_available(target: FaultTarget, context: ApplyContext, timeout_s: float
     for workload in updates:
         if workload is None:
             return
-        verdict = evaluate_condition(_AVAILABLE, [workload])
+        verdict = evaluate_condition(_READY if target.kind == POD else _AVAILABLE, [workload])
         if verdict.state is WaitState.MET:
             return
         if verdict.state is WaitState.FAILED:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from forge.app.monitor.clusters import Workload, recorded_workloads
@@ -10,7 +10,7 @@ from forge.app.monitor.drift import Drift, item_of
 from forge.app.monitor.polled_value import Result
 from forge.app.monitor.services import LiveService
 from forge.app.monitor.views import Item, ItemHealth, Run
-from forge.plan.faults import FaultMode, FaultTarget, TargetType
+from forge.plan.faults import POD, FaultMode, FaultTarget, TargetType
 from forge.plan.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
 from forge.plan.lifetimes import EXITED
 from forge.plan.objects import ObjectRef
@@ -66,7 +66,8 @@ def items(found: LabObservations) -> Iterator[Item]:
     by_target: dict[str, list[str]] = {}
     for one in found.state.faults:
         by_target.setdefault(str(one.target), []).append(one.name)
-    for item in (*_clusters(found), *_services(found)):
+    listed = [*_clusters(found), *_services(found)]
+    for item in (*listed, *_pods_with_faults(found, {item.id for item in listed})):
         names = tuple(by_target.get(item.id, ()))
         fault = by_name.get(item.id)
         if fault is not None:
@@ -81,6 +82,16 @@ def items(found: LabObservations) -> Iterator[Item]:
             )
         else:
             yield replace(item, faults=names) if names else item
+
+
+def _pods_with_faults(found: LabObservations, listed: Collection[str]) -> Iterator[Item]:
+    """Yield an item for each pod that a fault names. The page otherwise shows only the pod's workload."""
+    for target in dict.fromkeys(fault.target for fault in found.state.faults):
+        if target.kind == POD and str(target) not in listed:
+            parent = f"cluster/{target.cluster}"
+            yield Item(
+                str(target), "workload", target.name, ItemHealth.FAULTED, "", parent=parent, caption=POD
+            )
 
 
 def workload_id(cluster: str, ref: ObjectRef) -> str:

@@ -54,7 +54,7 @@ Targets = Annotated[
     list[str],
     Argument(
         metavar="NAME",
-        help="A service, a cluster, or a workload as CLUSTER[/NAMESPACE]/KIND/NAME.",
+        help="A service, a cluster, or a workload or pod as CLUSTER[/NAMESPACE]/KIND/NAME.",
         autocompletion=names_of("service", "cluster"),
     ),
 ]
@@ -71,7 +71,7 @@ Peers = Annotated[
     Option(
         "--peer",
         metavar="NAME",
-        help="A cluster or service on the other side; repeatable. Defaults to all others.",
+        help="The other side; repeatable. Defaults to all others.",
         autocompletion=names_of("service", "cluster"),
     ),
 ]
@@ -187,23 +187,27 @@ def pause(
 def partition(
     flags: GlobalFlags,
     *,
-    names: Ends,
+    names: Targets,
     peers: Peers = None,
     direction: Way = "both",
+    pod: Pod = None,
     duration: Duration = None,
     timeout: Timeout = TIMEOUT_S,
 ) -> None:
-    """Cut clusters or services off until `fault restore`.
+    """Cut clusters, services or pods off until `fault restore`.
 
     With --peer, only from those. They keep running, and this machine still reaches their ports and API.
     Of an embedded cluster, only traffic to load-balancer addresses and node ports is cut.
+    Workloads and pods need a kind cluster. Their peers are others in that cluster, or CLUSTER/api.
 
     \b
     Examples:
       praxis-forge fault partition east
       praxis-forge fault partition web --peer db --direction out
+      praxis-forge fault partition dev/statefulset/etcd --pod etcd-0
+      praxis-forge fault partition dev/deployment/operator --peer dev/api
     """
-    _inject(flags, names, "partition", timeout, duration, traffic=_traffic(peers, direction))
+    _inject(flags, names, "partition", timeout, duration, traffic=_traffic(peers, direction), pod=pod)
 
 
 @app.command()
@@ -243,13 +247,14 @@ def delay(
 def loss(
     flags: GlobalFlags,
     *,
-    names: Ends,
+    names: Targets,
     percent: Annotated[
         float,
         Option(parser=_percent, metavar="N", help="Share of packets to drop in each direction: 5 or 5%."),
     ],
     peers: Peers = None,
     direction: Way = "both",
+    pod: Pod = None,
     duration: Duration = None,
     timeout: Timeout = TIMEOUT_S,
 ) -> None:
@@ -260,8 +265,10 @@ def loss(
     \b
     Examples:
       praxis-forge fault loss east --percent 5
+      praxis-forge fault loss dev/pod/db-1 --percent 30
     """
-    _inject(flags, names, "loss", timeout, duration, traffic=_traffic(peers, direction, loss=percent / 100))
+    traffic = _traffic(peers, direction, loss=percent / 100)
+    _inject(flags, names, "loss", timeout, duration, traffic=traffic, pod=pod)
 
 
 @app.command("power-loss")

@@ -24,6 +24,7 @@ from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.driver import KindClusters
 from forge.host.clusters.kind.node_logs import read_logs
 from forge.host.clusters.kind.nodes import Node
+from forge.host.clusters.kind.pod_network import KindPodNetwork
 from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.clusters.targets import ClusterTarget
 from forge.host.engine import Engine, EngineError
@@ -270,6 +271,9 @@ class ClusterDrivers:
         except foreign.NodesOutOfReach as reason:
             what = f"cannot reach the nodes of cluster {name}"
             raise OperationFailed("FG0788", what, why=str(reason), changed=False) from None
+
+    def pod_network(self, name: str) -> KindPodNetwork:
+        return KindPodNetwork(*self._node_access(name))
 
     def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
         with _engine_errors(f"cannot pause pods in cluster {name}"):

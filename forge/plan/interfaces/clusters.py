@@ -9,6 +9,7 @@ from typing import Protocol
 
 from forge.plan.facts import ClusterAddresses
 from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.pod_network import PodNetwork
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.live_update import ImageHistory
 from forge.plan.objects import ObjectRef
@@ -135,6 +136,10 @@ class Clusters(Protocol):
 
         It can if they are provably kind's containers on this engine.
         """
+        ...
+
+    def pod_network(self, name: str) -> PodNetwork:
+        """Return the nodes of a KIND or existing cluster. Raises ForgeError if they are out of reach."""
         ...
 
     def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:

@@ -42,7 +42,7 @@ def test_target_name_resolution(text: str, target: FaultTarget) -> None:
     [
         ("", "empty"),
         ("east//sim", "empty"),
-        ("east/pod/sim", "'pod' is not a scalable kind"),
+        ("east/job/sim", "'job' is not a scalable kind"),
         ("east/sim", "write SERVICE"),
         ("a/b/deploy/c/d", "write SERVICE"),
     ],

@@ -22,9 +22,10 @@ from forge.app.faults.targets import (
 from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.app.reconcile.executor import retry_transient
-from forge.plan.faults import Fault, FaultMode, FaultTarget, TargetType
+from forge.plan.faults import POD, Fault, FaultMode, FaultTarget, TargetType
 from forge.plan.interfaces.resource_kind import ApplyContext
-from forge.plan.objects import ObjectRef
+from forge.plan.objects import Object, ObjectRef
+from forge.plan.resources import Driver
 from forge.plan.values import PAUSED, Key, Observed, Phase
 from forge.stack.drift import observe_objects
 
@@ -96,8 +97,25 @@ class HaltingFault(FaultKind):
             raise not_running(name, "it has 0 replicas")
         running = workloads.running_pods(workload, context.adapters.kube(target.cluster))
         fault = Fault(name, self.mode, now(), count, meta["uid"], workloads.generation(workload))
+        if target.kind == POD:
+            self._require_replaceable(context, target, workload)
+            pod = pod or workloads.ANY_POD  # a pod has no replica count, so it is always hit as one pod
         fault = replace(fault, pod=workloads.choose_pod(name, running, pod), had_no_pods=not running)
         return fault, lambda recorded: self.halt_workload(recorded, context.apply_context(name))
+
+    def _require_replaceable(self, context: FaultContext, target: FaultTarget, pod: Object) -> None:
+        """Refuse to end a pod for good. Without an owner, only the kubelet can bring its containers back."""
+        if not self.ends_processes or not workloads.is_unowned_pod(pod):
+            return
+        clusters = context.adapters.clusters
+        has_nodes = clusters.driver(target.cluster) is not Driver.EMBEDDED and not clusters.why_no_nodes(
+            target.cluster
+        )
+        is_restarted = pod["spec"].get("restartPolicy", "Always") != "Never"
+        if self.mode is not FaultMode.KILL or not has_nodes or not is_restarted:
+            why = "it has no owner, so nothing would bring it back"
+            hint = "pause it instead. A kill needs kind's nodes, and a restartPolicy other than Never"
+            raise refusal(f"cannot {self.mode} {target}", why, hint)
 
     def restore(self, fault: Fault, context: RestoreContext) -> None:
         """End the fault, and remove it from the state.

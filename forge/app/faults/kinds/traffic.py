@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 from typing import ClassVar, final
 
+from forge.app.faults import pod_network
 from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
 from forge.app.faults.network import (
     ALL_TRAFFIC,
@@ -15,7 +16,13 @@ from forge.app.faults.network import (
     refused,
     require_shared_networks,
 )
-from forge.app.faults.targets import FaultContext, recorded_key, refuse_other_fault, require_own_cluster
+from forge.app.faults.targets import (
+    FaultContext,
+    parse_target,
+    recorded_key,
+    refuse_other_fault,
+    require_own_cluster,
+)
 from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.app.reconcile.executor import retry_transient
@@ -31,7 +38,7 @@ from forge.spec.links import MAX_DELAY_S
 class TrafficFault(FaultKind):
     """A fault on the links between a service or a cluster and its peers."""
 
-    targets = (TargetType.SERVICE, TargetType.CLUSTER)
+    targets: ClassVar[tuple[TargetType, ...]] = (TargetType.SERVICE, TargetType.CLUSTER)
     settings: ClassVar[tuple[str, ...]] = ("peers", "direction")
     acts_on_traffic = True
 
@@ -122,8 +129,48 @@ def _prepare_links(context: FaultContext, request: FaultRequest, faults: list[Fa
         )
 
 
+class DroppingFault(TrafficFault):
+    """A network fault that only drops packets, which a node's firewall can also do between pods."""
+
+    targets = (*TrafficFault.targets, TargetType.WORKLOAD)
+    settings: ClassVar[tuple[str, ...]] = (*TrafficFault.settings, "pod")
+
+    def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
+        loss = self.impairment(request.traffic).loss
+        injections = []
+        others = []
+        for name in request.names:
+            if parse_target(name).type is TargetType.WORKLOAD:
+                injections.append(pod_network.injection(context, request, name, self.mode, loss))
+            elif request.pod:
+                raise refused(self.mode, f"{name} has no pods", "name a workload, as CLUSTER/KIND/NAME")
+            else:
+                others.append(name)
+        if others:
+            injections += self.injections_outside_pods(context, replace(request, names=tuple(others)))
+        return injections
+
+    def injections_outside_pods(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
+        """Validate the targets that are services or clusters, and return their faults."""
+        return super().injections(context, request)
+
+    def restore(self, fault: Fault, context: RestoreContext) -> None:
+        if fault.pod_traffic:
+            retry_transient(partial(pod_network.restore, fault, context), context.applying)
+        else:
+            super().restore(fault, context)
+
+    def lapse(self, fault: Fault, lab: LabView) -> str:
+        return pod_network.lapse(fault, lab) if fault.pod_traffic else super().lapse(fault, lab)
+
+    def missing_evidence(self, fault: Fault, lab: LabView) -> str:
+        if fault.pod_traffic:
+            return pod_network.missing_evidence(fault, lab)
+        return super().missing_evidence(fault, lab)
+
+
 @final
-class Partition(TrafficFault):
+class Partition(DroppingFault):
     """Cut targets off. A whole cluster is cut off by its driver, and its fault then has no `traffic`."""
 
     mode = FaultMode.PARTITION
@@ -132,7 +179,7 @@ class Partition(TrafficFault):
     def impairment(self, options: TrafficOptions) -> Impairment:  # noqa: ARG002 - it has no values
         return CUT
 
-    def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
+    def injections_outside_pods(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
         injections = []
         through_links = []
         for name in request.names:
@@ -142,7 +189,9 @@ class Partition(TrafficFault):
             else:
                 through_links.append(name)
         if through_links:
-            injections += super().injections(context, replace(request, names=tuple(through_links)))
+            injections += super().injections_outside_pods(
+                context, replace(request, names=tuple(through_links))
+            )
         return injections
 
     def _of_whole_cluster(self, context: FaultContext, key: Key) -> Injection:
@@ -154,7 +203,7 @@ class Partition(TrafficFault):
         )
 
     def restore(self, fault: Fault, context: RestoreContext) -> None:
-        if fault.traffic:
+        if fault.traffic or fault.pod_traffic:
             super().restore(fault, context)
             return
         heal = partial(context.applying.clusters.set_partitioned, fault.target.name, partitioned=False)
@@ -173,6 +222,9 @@ class Delay(TrafficFault):
 
     mode = FaultMode.DELAY
     settings = (*TrafficFault.settings, "by", "jitter")
+    why_no_workloads = (
+        "between pods, Forge uses the node's firewall, which can drop packets but not delay them"
+    )
 
     def impairment(self, options: TrafficOptions) -> Impairment:
         for name, value in (("delay", options.delay_s), ("jitter", options.jitter_s)):
@@ -188,11 +240,11 @@ class Delay(TrafficFault):
 
 
 @final
-class Loss(TrafficFault):
+class Loss(DroppingFault):
     """Drop a share of the packets of targets."""
 
     mode = FaultMode.LOSS
-    settings = (*TrafficFault.settings, "percent")
+    settings = (*DroppingFault.settings, "percent")
 
     def impairment(self, options: TrafficOptions) -> Impairment:
         if not 0 < options.loss <= 1:

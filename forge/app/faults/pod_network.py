@@ -1,0 +1,225 @@
+"""Inject, check and end `partition` and `loss` between the pods of one kind cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from itertools import product
+
+from forge.app.faults import workloads
+from forge.app.faults.kind import FaultRequest, Injection, RestoreContext
+from forge.app.faults.network import refused
+from forge.app.faults.targets import FaultContext, find_workload, not_running, parse_target
+from forge.app.faults.view import LabView
+from forge.app.lab import now
+from forge.errors import ForgeError
+from forge.plan.faults import Direction, Fault, FaultMode, FaultTarget, TargetType, parse
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.pod_network import NodeRoutes, PodNetwork
+from forge.plan.objects import Object
+from forge.plan.pod_traffic import (
+    API_SERVER,
+    PodPlace,
+    PodTraffic,
+    chain_name,
+    pod_change,
+    why_unsupported_proxy,
+)
+from forge.plan.resources import Driver
+from forge.plan.values import Key
+from forge.threads import IMPORT_LOCK
+
+
+def injection(
+    context: FaultContext, request: FaultRequest, name: str, how: FaultMode, loss: float
+) -> Injection:
+    """Find the pods of a target and its peers, and check that the rules will hold. Changes nothing."""
+    target, workload = _located(context, parse_target(name))
+    kube = context.adapters.kube(target.cluster)
+    network = _network_of(context, target, how)
+    only_pod = ""
+    if request.pod:
+        only_pod = workloads.choose_pod(str(target), workloads.running_pods(workload, kube), request.pod)
+    pods = _places(how, str(target), _running(workloads.pods_of(workload, kube), only_pod))
+
+    peers = []
+    peer_pods: list[PodPlace] = []
+    for text in request.traffic.peers:
+        if text == _api_server(target):
+            peers.append(text)
+            continue
+        peer, peer_workload = _located(context, _peer_in_cluster(how, text, target))
+        peers.append(str(peer))
+        peer_pods += _places(how, str(peer), _running(workloads.pods_of(peer_workload, kube)))
+    if peers and _api_server(target) not in peers and len({*pods, *peer_pods}) == 1:
+        raise refused(how, f"the pod {pods[0].name} is on both sides, and no other pod is")
+
+    fault_name = _fault_name(how, request.traffic.direction, target, only_pod, sorted(set(peers)))
+    runs = network.node_runs()
+    traffic = PodTraffic(
+        str(target),
+        tuple(sorted(set(peers))),
+        request.traffic.direction.value,
+        loss,
+        chain_name(context.state.owner.environment_id, fault_name),
+        tuple(pods),
+        tuple(dict.fromkeys(peer_pods)),
+        tuple(_api_endpoints(kube)) if _api_server(target) in peers else (),
+        tuple(sorted({(pod.node, runs.get(pod.node, "")) for pod in pods})),
+    )
+    nodes = network.inspect(traffic)
+    for node in nodes.values():
+        if node.problem:
+            raise refused(how, node.problem)
+    fault = Fault(fault_name, how, now(), pod=only_pod, pod_traffic=traffic)
+    return fault, partial(_apply, network, nodes, is_repeat=context.has_fault(fault_name))
+
+
+def _apply(network: PodNetwork, nodes: Mapping[str, NodeRoutes], fault: Fault, *, is_repeat: bool) -> None:
+    traffic = _traffic_of(fault)
+    network.apply(traffic, nodes)
+    if is_repeat:  # the pods may have moved to other nodes since
+        network.remove(traffic, keep_on=nodes)
+
+
+def apply_again(context: FaultContext, fault: Fault) -> None:
+    """Give an active fault its recorded rules back, after a nested test block has changed them."""
+    network = context.adapters.clusters.pod_network(fault.target.cluster)
+    _apply(network, network.inspect(_traffic_of(fault)), fault, is_repeat=True)
+
+
+def _traffic_of(fault: Fault) -> PodTraffic:
+    if fault.pod_traffic is None:
+        raise TypeError(f"{fault} is not a fault between pods")
+    return fault.pod_traffic
+
+
+def _located(context: FaultContext, target: FaultTarget) -> tuple[FaultTarget, Object]:
+    """Return a target with its namespace filled in, and its object."""
+    workload = find_workload(context, target)
+    return replace(target, namespace=workload["metadata"]["namespace"]), workload
+
+
+def _api_server(target: FaultTarget) -> str:
+    return f"{target.cluster}/{API_SERVER}"
+
+
+def _peer_in_cluster(how: FaultMode, text: str, target: FaultTarget) -> FaultTarget:
+    is_workload = text.count("/") >= 2 and parse_target(text).type is TargetType.WORKLOAD
+    if not is_workload or parse_target(text).cluster != target.cluster:
+        hint = f"name {target.cluster}/KIND/NAME or {_api_server(target)}, or leave --peer out to cut off all"
+        raise refused(how, f"the peer {text} is not a workload or pod of the cluster {target.cluster}", hint)
+    return parse_target(text)
+
+
+def _network_of(context: FaultContext, target: FaultTarget, how: FaultMode) -> PodNetwork:
+    """Return the nodes of the target's cluster. Raises UsageError FG0783 if a call could escape the rules."""
+    with IMPORT_LOCK:
+        import yaml
+
+    clusters = context.adapters.clusters
+    if clusters.driver(target.cluster) is Driver.EMBEDDED:
+        why = f"{target.cluster} is an embedded cluster, whose pods have no network of their own"
+        raise refused(how, why, f"use --runtime docker, or name the whole cluster {target.cluster}")
+    try:
+        network = clusters.pod_network(target.cluster)
+    except ForgeError as error:
+        why = f"Forge cannot reach the nodes of the cluster {target.cluster}: {error.why or error.what}"
+        raise refused(how, why) from None
+    stored = context.adapters.kube(target.cluster).get("v1", "ConfigMap", "kube-system", "kube-proxy")
+    text = ((stored or {}).get("data") or {}).get("config.conf")
+    if reason := why_unsupported_proxy(yaml.safe_load(text) if text else None):
+        raise refused(how, f"in the cluster {target.cluster}, {reason}")
+    return network
+
+
+def _running(pods: Sequence[Object], only_pod: str = "") -> list[Object]:
+    """Return the pods that can send packets. That includes those that are starting or ending."""
+    found = []
+    for pod in pods:
+        status = pod.get("status") or {}
+        is_live = bool(status.get("podIP")) and status.get("phase") in ("Pending", "Running")
+        if is_live and only_pod in ("", pod["metadata"]["name"]):
+            found.append(pod)
+    return found
+
+
+def _places(how: FaultMode, name: str, pods: Sequence[Object]) -> list[PodPlace]:
+    if not pods:
+        raise not_running(name, "none of its pods is running")
+    for pod in pods:
+        if pod["spec"].get("hostNetwork"):
+            why = f"the pod {pod['metadata']['name']} has `hostNetwork`, so its packets look like its node's"
+            raise refused(how, why)
+    return [_place(pod) for pod in pods]
+
+
+def _place(pod: Object) -> PodPlace:
+    meta, status = pod["metadata"], pod["status"]
+    addresses = [one["ip"] for one in status.get("podIPs") or ()] or [status["podIP"]]
+    return PodPlace(meta["namespace"], meta["name"], meta["uid"], pod["spec"]["nodeName"], tuple(addresses))
+
+
+def _api_endpoints(kube: Kube) -> Iterator[tuple[str, int]]:
+    """Yield where the Service `kubernetes` leads. The node has translated a pod's calls to these."""
+    selector = "kubernetes.io/service-name=kubernetes"
+    for group in kube.find("endpointslices.discovery.k8s.io", "default", selector=selector):
+        for endpoint in group.get("endpoints") or ():
+            yield from product(endpoint["addresses"], (port["port"] for port in group["ports"]))
+
+
+def _fault_name(how: FaultMode, way: Direction, target: FaultTarget, pod: str, peers: Sequence[str]) -> str:
+    mode = how.value if way is Direction.BOTH else f"{how}-{way}"
+    subject = f"{target}/{pod}" if pod else str(target)
+    return ":".join(filter(None, (mode, subject, ",".join(peers))))
+
+
+def restore(fault: Fault, context: RestoreContext) -> None:
+    """Remove the rules, and wait until the workloads on both sides are available again."""
+    traffic = _traffic_of(fault)
+    context.applying.clusters.pod_network(fault.target.cluster).remove(traffic)
+    context.journal.remove_fault(fault)
+    if context.faults_remain:  # a replica may stay unready until the last fault has ended
+        return
+    for name in dict.fromkeys((traffic.target, *traffic.peers)):
+        if name != _api_server(fault.target):
+            workloads.await_available(parse(name), context.applying)
+
+
+def lapse(fault: Fault, lab: LabView) -> str:
+    """Return how the rules have stopped covering the fault's pods, or an empty string."""
+    traffic = _traffic_of(fault)
+    cluster = fault.target.cluster
+    if lab.state.resources[Key("cluster", cluster)].stopped:
+        return f"the cluster {cluster} is stopped"
+    try:
+        network = lab.adapters.clusters.pod_network(cluster)
+        for node, run in traffic.node_runs:
+            if network.node_runs().get(node) != run:
+                return f"the node {node} has restarted or stopped"
+        kube = lab.adapters.kube(cluster)
+        peers = [peer for peer in traffic.peers if peer != _api_server(fault.target)]
+        change = pod_change(traffic.pods, _present_pods(kube, [traffic.target], fault.pod))
+        change = change or pod_change(traffic.peer_pods, _present_pods(kube, peers))
+        if not change and network.dropped_packets(traffic) is None:
+            return "its iptables rules were removed"
+    except ForgeError as error:  # `status` must still report a cluster that does not answer
+        return f"it cannot be checked: {error.why or error.what}"
+    return change
+
+
+def _present_pods(kube: Kube, names: Sequence[str], only_pod: str = "") -> list[PodPlace]:
+    places: list[PodPlace] = []
+    for target in map(parse, names):
+        workload = kube.get(target.api_version, target.kind, target.namespace or "", target.name)
+        if workload is not None:
+            places += map(_place, _running(workloads.pods_of(workload, kube), only_pod))
+    return places
+
+
+def missing_evidence(fault: Fault, lab: LabView) -> str:
+    """Return why the fault proves nothing if it has dropped no packet, and otherwise an empty string."""
+    if lab.adapters.clusters.pod_network(fault.target.cluster).dropped_packets(_traffic_of(fault)) != 0:
+        return ""
+    return "it dropped no packet; probes, `kubectl exec` and port forwards bypass a fault between pods"

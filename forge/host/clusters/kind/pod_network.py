@@ -1,0 +1,154 @@
+"""Set and remove the iptables rules of a network fault between pods, on kind's nodes.
+
+forge/plan/pod_traffic.py builds the rules, and explains where they lie.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+
+from forge.errors import OperationFailed
+from forge.host.clusters.kind import nodes
+from forge.host.engine import Engine, EngineError
+from forge.plan.interfaces.pod_network import NodeRoutes
+from forge.plan.pod_traffic import PodRoute, PodTraffic, is_ipv6, rules
+from forge.threads import parallel_map
+
+_WORKERS = 8
+_END_OF_PLUGIN = "--- routes"
+# containerd uses the first configuration in this folder.
+_INSPECT = f"""
+for file in /etc/cni/net.d/*.conf /etc/cni/net.d/*.conflist /etc/cni/net.d/*.json; do
+  [ ! -f "$file" ] || echo "$file"
+done | sort | head -n 1 | xargs -r cat
+echo; echo '{_END_OF_PLUGIN}'
+for address in "$@"; do ip -o route get "$address" || :; done
+"""
+_PLUGIN_TYPE = re.compile(r'"type"\s*:\s*"([^"]+)"')
+_HARMLESS_PLUGINS = {"host-local", "portmap", "bandwidth", "tuning", "loopback"}
+_ROUTE = re.compile(r"(?P<address>\S+) (?:from \S+ )?dev (?P<device>veth\w+) .*\bsrc (?P<source>[0-9a-f.:]+)")
+_DROPPED = re.compile(r"^\s*(\d+)\s+\d+\s+DROP\b", re.MULTILINE)
+_RULES_LOST = "rules lost"
+
+
+class KindPodNetwork:
+    """The PodNetwork interface on the node containers of one kind cluster."""
+
+    def __init__(self, engine: Engine, cluster: str) -> None:
+        self._engine = engine
+        present = nodes.find(engine, cluster).get(cluster, ())
+        self._nodes = {
+            node.name: node for node in present if node.running and node.role != "external-load-balancer"
+        }
+
+    def node_runs(self) -> dict[str, str]:
+        return {name: f"{node.id} {node.started_at}" for name, node in self._nodes.items()}
+
+    def inspect(self, traffic: PodTraffic) -> dict[str, NodeRoutes]:
+        found = parallel_map(lambda node: self._inspect_node(traffic, node), traffic.nodes, _WORKERS)
+        return dict(zip(traffic.nodes, found, strict=True))
+
+    def _inspect_node(self, traffic: PodTraffic, node: str) -> NodeRoutes:
+        if node not in self._nodes:
+            return NodeRoutes({}, f"the node {node} is not running")
+        addresses = _addresses_on(node, traffic)
+        configuration, _, listed = self._run(node, _INSPECT, *addresses).partition(_END_OF_PLUGIN)
+        plugins = set(_PLUGIN_TYPE.findall(configuration)) - _HARMLESS_PLUGINS
+        if plugins != {"ptp"}:
+            names = ", ".join(sorted(plugins - {"ptp"})) or "none"
+            problem = f"the network plugin of the node {node} is {names}, which may bypass iptables"
+            return NodeRoutes({}, f"{problem}; only kind's own (ptp) is supported")
+        routes = {}
+        for line in listed.splitlines():
+            if route := _ROUTE.match(line):
+                routes[route["address"]] = PodRoute(route["device"], route["source"])
+        missing = [address for address in addresses if address not in routes]
+        return NodeRoutes(routes, f"the node {node} has no direct route to {missing[0]}" if missing else "")
+
+    def apply(self, traffic: PodTraffic, nodes: Mapping[str, NodeRoutes]) -> None:
+        def apply_on(node: str) -> None:
+            script = ""
+            for tables in _programs(node, traffic):
+                lines = rules(traffic, nodes[node].routes, for_ipv6=tables == "ip6tables")
+                script += _apply_script(tables, traffic, lines)
+            self._run(node, script)
+
+        parallel_map(apply_on, list(nodes), _WORKERS)
+
+    def remove(self, traffic: PodTraffic, *, keep_on: Collection[str] = ()) -> None:
+        # An interrupted repeat of the fault may have left rules where its pods used to run, so try all nodes.
+        has_ipv6 = any(is_ipv6(address) for pod in traffic.pods for address in pod.addresses)
+        script = _remove_script("iptables", traffic) + (
+            _remove_script("ip6tables", traffic) if has_ipv6 else ""
+        )
+        others = [node for node in self._nodes if node not in keep_on]
+        parallel_map(lambda node: self._run(node, script), others, _WORKERS)
+
+    def dropped_packets(self, traffic: PodTraffic) -> int | None:
+        if not self._nodes.keys() >= set(traffic.nodes):
+            return None
+
+        def counters_of(node: str) -> str:
+            return self._run(node, "".join(_count_script(one, traffic) for one in _programs(node, traffic)))
+
+        counters = "\n".join(parallel_map(counters_of, traffic.nodes, _WORKERS))
+        return None if _RULES_LOST in counters else sum(map(int, _DROPPED.findall(counters)))
+
+    def _run(self, node: str, script: str, *arguments: str) -> str:
+        """Run a script on a node. It comes through stdin, because many pods make it too long for argv."""
+        argv = ("exec", "--interactive", self._nodes[node].id, "sh", "-es", "--", *arguments)
+        try:
+            return self._engine.run(*argv, stdin=script.encode())
+        except EngineError as error:
+            hint = f"inspect it with: {self._engine.runtime} exec {node} iptables -t mangle -S"
+            what = f"cannot manage the firewall of node {node}"
+            raise OperationFailed("FG0789", what, why=error.reason, hint=hint) from None
+
+
+def _addresses_on(node: str, traffic: PodTraffic) -> list[str]:
+    addresses: list[str] = []
+    for pod in traffic.pods:
+        if pod.node == node:
+            addresses += pod.addresses
+    return addresses
+
+
+def _programs(node: str, traffic: PodTraffic) -> list[str]:
+    """Return iptables, ip6tables or both, for the addresses of the target pods on a node."""
+    return sorted(
+        {"ip6tables" if is_ipv6(address) else "iptables" for address in _addresses_on(node, traffic)}
+    )
+
+
+def _apply_script(tables: str, traffic: PodTraffic, lines: list[str]) -> str:
+    """Return a script that fills both chains and links them in one transaction. Naming a chain empties it."""
+    missing_jumps = "".join(
+        f"  {tables} -w -t mangle -C {hook} -j {chain} 2>/dev/null || echo '-I {hook} -j {chain}'\n"
+        for hook, chain in traffic.jumps
+    )
+    chains = [f":{traffic.sent_chain} - [0:0]", f":{traffic.received_chain} - [0:0]"]
+    text = "\n".join(["*mangle", *chains, *lines])
+    return f"jumps=$(\n{missing_jumps})\n{tables}-restore -w --noflush <<END\n{text}\n$jumps\nCOMMIT\nEND\n"
+
+
+def _remove_script(tables: str, traffic: PodTraffic) -> str:
+    """Return a script that unlinks and deletes both chains in one transaction, if the node has them."""
+    chains = (traffic.sent_chain, traffic.received_chain)
+    return (
+        f"present=$({tables} -w -t mangle -S)\n"
+        f'case "$present" in *{traffic.chain}*)\n'
+        f"{tables}-restore -w --noflush <<END\n*mangle\n"
+        + "".join(f":{chain} - [0:0]\n" for chain in chains)
+        + f"$(echo \"$present\" | sed -n 's/^-A \\([A-Z]* -j {traffic.chain}-[A-Z]*\\)$/-D \\1/p')\n"
+        + "".join(f"-X {chain}\n" for chain in chains)
+        + "COMMIT\nEND\nesac\n"
+    )
+
+
+def _count_script(tables: str, traffic: PodTraffic) -> str:
+    checks = [f"-C {hook} -j {chain}" for hook, chain in traffic.jumps]
+    listings = [f"-L {chain} -n -v -x" for chain in (traffic.sent_chain, traffic.received_chain)]
+    return "".join(
+        f"{tables} -w -t mangle {one} 2>/dev/null || echo {_RULES_LOST}\n" for one in checks + listings
+    )

@@ -1,0 +1,46 @@
+"""Interface for dropping the packets of pods on a kind cluster's nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Protocol
+
+from forge.plan.pod_traffic import PodRoute, PodTraffic
+
+
+@dataclass(frozen=True, slots=True)
+class NodeRoutes:
+    """What one node shows about the target pods on it.
+
+    Attributes:
+        routes: The route to each pod address.
+        problem: Why rules on this node would not be reliable, or an empty string.
+    """
+
+    routes: Mapping[str, PodRoute]
+    problem: str = ""
+
+
+class PodNetwork(Protocol):
+    """The nodes of one cluster, as they were when this object was made. Methods raise OperationFailed."""
+
+    def node_runs(self) -> Mapping[str, str]:
+        """Return a text for each running node that changes when the node restarts."""
+        ...
+
+    def inspect(self, traffic: PodTraffic) -> Mapping[str, NodeRoutes]:
+        """Read the routes on each node that has a target pod. Changes nothing."""
+        ...
+
+    def apply(self, traffic: PodTraffic, nodes: Mapping[str, NodeRoutes]) -> None:
+        """Set a fault's rules, in one step on each node. They replace earlier rules of the same fault."""
+        ...
+
+    def remove(self, traffic: PodTraffic, *, keep_on: Collection[str] = ()) -> None:
+        """Remove a fault's rules from all running nodes but *keep_on*. Succeeds if there are none."""
+        ...
+
+    def dropped_packets(self, traffic: PodTraffic) -> int | None:
+        """Count the packets that a fault has dropped. Return None if a node has lost the rules."""
+        ...

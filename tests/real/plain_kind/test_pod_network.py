@@ -1,0 +1,292 @@
+"""Network faults between real pods on two nodes: who can still call whom, and what is left afterwards."""
+
+import json
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from itertools import permutations
+from pathlib import Path
+
+import pytest
+
+from tests.kind.image import TOOLBOX
+from tests.kit.eventually import eventually
+from tests.kit.guides import blocks
+from tests.real.plain_kind.cluster import pod_spec, service, workload
+
+pytestmark = pytest.mark.kind
+
+PROGRAM = Path(__file__).with_name("caller.py").read_text()
+PODS = ("target", "near", "far", "third")
+PORTS = [{"name": name.lower(), "port": 7000, "protocol": name} for name in ("TCP", "UDP")]
+CUT_S, PATIENCE_S = 2, 60
+GUIDE = "docs/guides/forge/pod-faults.md#find-a-stale-read-in-etcd"
+
+
+class Pods:
+    """Four pods. `target` and `near` share the worker, and `third` has no workload."""
+
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.service_addresses = {
+            one["metadata"]["name"]: one["spec"]["clusterIP"] for one in cluster.get("svc", "-A")["items"]
+        }
+        self.look_up()
+
+    def look_up(self):
+        listed = self.cluster.get("pods", "-n", "net")["items"]
+        live = [pod for pod in listed if "deletionTimestamp" not in pod["metadata"]]
+        self.pods = {pod["metadata"]["labels"]["app"]: pod for pod in live}
+
+    def name(self, app):
+        return self.pods[app]["metadata"]["name"]
+
+    def order(self, app, *calls):
+        argv = ("exec", "-i", "-n", "net", self.name(app), "--", "/busybox", "nc", "127.0.0.1", "7001")
+        return json.loads(self.cluster.kubectl(*argv, stdin=json.dumps(calls) + "\n"))
+
+    def paths(self, callee):
+        if callee == "api":
+            return {"Service": ("api_server", self.service_addresses["kubernetes"])}
+        return {
+            "pod address": ("tcp", self.pods[callee]["status"]["podIP"]),
+            "Service": ("tcp", self.service_addresses[callee]),
+            "UDP Service": ("udp", self.service_addresses[callee]),
+            "open connection": ("open_connection", self.service_addresses[callee]),
+        }
+
+    def assert_only_cut(self, *peers):
+        """Every path between `target` and these peers is silent, whichever side calls. All others work."""
+        pairs = [*permutations(PODS, 2), *((caller, "api") for caller in PODS)]
+        expected = {
+            (caller, callee, path): not any({caller, callee} == {"target", peer} for peer in peers)
+            for caller, callee in pairs
+            for path in self.paths(callee)
+        }
+
+        def answers_of(caller):
+            own = [key for key in expected if key[0] == caller]
+            calls = [(*self.paths(key[1])[key[2]], PATIENCE_S if expected[key] else CUT_S) for key in own]
+            return zip(own, self.order(caller, *calls), strict=True)
+
+        with ThreadPoolExecutor() as pool:
+            found = dict(pair for answers in pool.map(answers_of, PODS) for pair in answers)
+        assert found == expected
+
+
+def firewall(cluster):
+    return [cluster.run("docker", "exec", node, "iptables", "-t", "mangle", "-S") for node in cluster.nodes]
+
+
+@pytest.fixture(scope="module")
+def pods(cluster):
+    control_plane, worker = cluster.nodes
+    third = {"name": "third", "labels": {"app": "third"}}
+    on_host = {**pod_spec(PROGRAM, worker, 7000), "hostNetwork": True}
+    cluster.apply(
+        "net",
+        workload("Deployment", "target", pod_spec(PROGRAM, worker, 7000)),
+        workload("Deployment", "near", pod_spec(PROGRAM, worker, 7000)),
+        workload("StatefulSet", "far", pod_spec(PROGRAM, control_plane, 7000)),
+        workload("Deployment", "on-host", on_host),
+        {"apiVersion": "v1", "kind": "Pod", "metadata": third, "spec": pod_spec(PROGRAM, worker, 7000)},
+        *(service(name, name, PORTS) for name in PODS),
+    )
+    found = Pods(cluster)
+    for app in PODS:  # kube-proxy rejects a call until it has seen the Service's endpoint
+        for node in cluster.nodes:
+            command = ("docker", "exec", node, "iptables", "-t", "nat", "-S")
+            rule = f"{found.pods[app]['status']['podIP']}:7000"
+            eventually(lambda: cluster.run(*command), lambda rules: rule in rules, 60)  # noqa: B023
+    found.assert_only_cut()
+    yield found
+    cluster.kubectl("delete", "namespace", "net", "--wait=false")
+
+
+@pytest.fixture
+def forge(cluster, tmp_path):
+    """Forge, attached. In its arguments, `dev` stands for the cluster. `detach` must leave no rule behind."""
+    before = firewall(cluster)
+    attached = cluster.forge(tmp_path / "project")
+    attached("attach", "--kind", cluster.name)
+
+    def run(line, check=0):
+        return attached(*line.replace("dev/", f"{cluster.name}/").split(), check=check)
+
+    run.attached = attached
+    yield run
+    attached("detach")
+    assert firewall(cluster) == before
+
+
+@pytest.mark.parametrize(
+    ("fault", "peers"),
+    [
+        pytest.param("partition dev/deploy/target", ("near", "far", "third", "api"), id="everything"),
+        pytest.param(
+            "partition dev/deploy/target --peer dev/deploy/near --peer dev/sts/far",
+            ("near", "far"),
+            id="peers",
+        ),
+        pytest.param(
+            "partition dev/pod/far-0 --peer dev/deploy/target",
+            ("far",),
+            id="from the other node",
+            marks=pytest.mark.long,
+        ),
+        pytest.param("partition dev/deploy/target --pod any --peer dev/api", ("api",), id="the API server"),
+        pytest.param(
+            "loss dev/deploy/target --percent 100 --peer dev/pod/third",
+            ("third",),
+            id="all lost",
+            marks=pytest.mark.long,
+        ),
+    ],
+)
+def test_a_cut_holds_on_every_path_and_spares_the_others(pods, forge, cluster, fault, peers):
+    before = firewall(cluster)
+    forge(f"fault {fault}")
+    pods.assert_only_cut(*peers)
+    assert "serving" in cluster.kubectl("logs", "-n", "net", "deploy/target")
+    assert [one.get("lapsed") for one in forge.attached.data("status")["faults"]] == [None]
+    assert cluster.get("deploy/target", "-n", "net")["status"]["readyReplicas"] == 1
+    forge("fault restore --all")
+    assert firewall(cluster) == before
+    pods.assert_only_cut()
+
+
+@pytest.mark.parametrize(
+    ("direction", "sender", "receiver"), [("out", "far", "target"), ("in", "target", "far")]
+)
+def test_a_one_way_cut_lets_datagrams_through_the_other_way(pods, forge, direction, sender, receiver):
+    forge(f"fault partition dev/deploy/target --peer dev/sts/far --direction {direction}")
+    for source, sink in ((sender, receiver), (receiver, sender)):
+        assert pods.order(source, ("datagrams", pods.service_addresses[sink], 5, direction)) == [0]
+    eventually(lambda: pods.order(receiver, ("has_heard", direction)) == [True])
+    assert pods.order(sender, ("has_heard", direction)) == [False]
+
+
+def test_loss_drops_its_share(pods, forge):
+    forge("fault loss dev/deploy/target --percent 30")
+    answers = pods.order("far", *[("datagrams", pods.service_addresses["target"], 100)] * 4)
+    assert 130 < sum(answers) < 260  # 70% survive each way, so 196 are expected, give or take 10
+
+
+def test_refusals(pods, forge):
+    for fault, reason in [
+        ("partition dev/deploy/on-host", "hostNetwork"),
+        ("partition dev/deploy/target --peer dev/deploy/on-host", "hostNetwork"),
+        ("partition dev/sts/far --peer dev/sts/far", "on both sides"),
+        ("delay dev/deploy/target --by 1s", "not delay them"),
+        ("stop dev/pod/third", "no owner"),
+    ]:
+        assert reason in " ".join(forge(f"fault {fault}", check=2).stderr.split())
+    assert pods.order("target", ("tcp", pods.service_addresses["far"], PATIENCE_S)) == [True]
+
+
+def pytest_in(forge, source):
+    (forge.attached.folder / "test_it.py").write_text(source)
+    argv = (sys.executable, "-m", "pytest", "-q", "-rfp", "--tb=short", "--durations=4", "-pno:cacheprovider")
+    options = {"cwd": forge.attached.folder, "env": forge.attached.environ, "timeout": 600}
+    return subprocess.run(argv, capture_output=True, text=True, check=False, **options).stdout
+
+
+VERDICTS = """
+def test_nothing_is_sent(lab):
+    with lab.fault.partition("dev/deploy/near", peers="dev/pod/third"):
+        pass
+
+def test_the_peer_is_replaced(lab):
+    with lab.fault.partition("dev/deploy/near", peers="dev/sts/far"):
+        lab.kubectl("dev", "delete", "-n", "net", "pod/far-0")
+"""
+
+
+@pytest.mark.long
+def test_a_block_without_evidence_gets_no_verdict(pods, forge, cluster):
+    output = pytest_in(forge, VERDICTS.replace('"dev', f'"{cluster.name}'))
+    assert "2 failed" in output
+    assert "it dropped no packet" in output
+    assert "the pod far-0 was deleted or replaced" in output
+    pods.look_up()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("point", [1, 2, 3])
+def test_detach_cleans_up_after_a_killed_forge(pods, forge, cluster, point):
+    forge.attached.killed_at(point, "fault", "partition", f"{cluster.name}/deploy/target")
+    forge.attached.killed_at(point, "fault", "restore", "--all")
+    forge("detach")
+    assert pods.order("target", ("tcp", pods.service_addresses["near"], PATIENCE_S)) == [True]
+
+
+@pytest.mark.long
+def test_a_pod_without_a_workload_is_paused_and_killed(pods, forge, cluster):
+    call = ("tcp", pods.pods["third"]["status"]["podIP"])
+    forge("fault pause dev/pod/third")
+    assert pods.order("near", (*call, CUT_S)) == [False]
+    forge("fault restore --all")
+    forge("fault kill dev/pod/third")
+    forge("fault restore --all")
+    assert cluster.get("pod/third", "-n", "net")["status"]["containerStatuses"][0]["restartCount"] == 1
+    assert pods.order("near", (*call, PATIENCE_S)) == [True]
+
+
+def test_a_controller_that_is_cut_off_from_the_api_server_loses_its_lease(cluster, forge):
+    command = [
+        *("kube-controller-manager", "--controllers=ttl", "--secure-port=0"),
+        *("--leader-elect-resource-namespace=operator", "--leader-elect-resource-name=leader"),
+        *("--leader-elect-lease-duration=10s", "--leader-elect-renew-deadline=8s"),
+    ]
+    spec = {"containers": [{"name": "main", "image": TOOLBOX, "command": command}]}
+    rights = ("--clusterrole=cluster-admin", "--serviceaccount=operator:default")
+    cluster.kubectl("create", "clusterrolebinding", "operator", *rights)
+    cluster.apply("operator", workload("Deployment", "operator", spec, replicas=2))
+
+    def holders():
+        leases = cluster.get("leases", "-n", "operator")["items"]
+        return [lease["spec"]["holderIdentity"].partition("_")[0] for lease in leases]
+
+    try:
+        (leader,) = eventually(holders, bool, 120)
+        forge(f"fault partition dev/operator/deploy/operator --pod {leader} --peer dev/api")
+        eventually(holders, lambda found: found != [leader], 120)
+        logs = ("logs", "-n", "operator", leader, "--previous")
+        eventually(
+            lambda: cluster.kubectl(*logs, check=False), lambda text: "leaderelection lost" in text, 120
+        )
+    finally:
+        cluster.kubectl("delete", "namespace", "operator", "--wait=false")
+
+
+@pytest.fixture(scope="module")
+def etcd(cluster):
+    """The guide's three members, from the etcd of the node."""
+    manifest = blocks(GUIDE, "yaml")[0].replace("quay.io/coreos/etcd:v3.6.5", TOOLBOX)
+    (cluster.home / "etcd.yaml").write_text(manifest)
+    script = blocks(GUIDE, "sh")[0].replace("praxis-forge attach --kind dev", "")
+    cluster.run("bash", "-ec", f"cd {cluster.home}\n{script}")
+    yield
+    cluster.kubectl("delete", "statefulset/etcd", "--wait=false")
+
+
+@pytest.mark.usefixtures("etcd")
+def test_the_guide_finds_the_stale_read(cluster, forge):
+    output = pytest_in(forge, blocks(GUIDE, "python")[0].replace('"dev', f'"{cluster.name}'))
+    print(output)  # noqa: T201 - shown with -s and on failure
+    assert "FAILED test_it.py::test_reads_are_never_stale[True]" in output
+    assert "PASSED test_it.py::test_reads_are_never_stale[False]" in output
+    assert "not linearizable" in output
+
+
+@pytest.mark.long
+@pytest.mark.usefixtures("etcd")
+def test_a_sweep_cuts_off_each_member_only_on_request(cluster, forge):
+    probe = f"kubectl --kubeconfig={cluster.env['KUBECONFIG']} get --raw /readyz"
+    quick = ("--hold=2s", "--rest=1s", "--rate=2", "--recovery=5s", "--request-timeout=20s")
+    sweep = ("fault", "sweep", "--report=../report", f"--command={probe}", *quick)
+    assert "partition:etcd" in forge.attached(*sweep, "etcd", "--skip=pause:*", check=None).stdout
+    forge.attached(*sweep, "partition:*/statefulset/etcd")
+    report = json.loads((forge.attached.folder.parent / "report/sweep.json").read_text())
+    rows = [(row["name"].rpartition("/")[2], row["outcome"]) for row in report["faults"]]
+    assert rows == [(f"etcd-{n}", "unaffected") for n in range(3)]
