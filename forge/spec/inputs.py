@@ -53,6 +53,23 @@ def substitute_inputs(root: Node, environ: Mapping[str, str]) -> tuple[dict[str,
     return used, findings
 
 
+def substitute_in_path(root: Node, path: ScalarNode, environ: Mapping[str, str]) -> dict[str, str]:
+    """Substitute inputs in the path of a file that must be read before the rest. Returns the values used.
+
+    Raises ValueError with a SchemaViolation if an input is undeclared, unset or secret.
+    """
+    declared = {one.name: one for one in _declared(root, environ)}
+    for name in _names(path):
+        if not _has_value(name, declared):
+            raise ValueError(_input_error(name, declared, ()))
+        if declared[name].is_secret:
+            raise ValueError(_exposed(name, ()))
+    used = {name: declared[name].value or "" for name in _names(path)}
+    if used:
+        _substitute(path, used)
+    return used
+
+
 def _declared(root: Node, environ: Mapping[str, str]) -> Iterator[_Input]:
     node = at(root, _DECLARED)
     for item in node.items if isinstance(node, ListNode) else ():

@@ -133,7 +133,7 @@ def load_bytes(
     choice: ComposeChoice = NO_CHOICE,
 ) -> Loaded:
     """Load a configuration, called `file` in messages. Without `files`, referenced files are not checked."""
-    root, documents, faults = read_tree(data, file, files or NoFiles(), read_compose, choice)
+    root, documents, faults = read_tree(data, file, files or NoFiles(), read_compose, choice, environ=environ)
     inputs, unfilled = substitute_inputs(root, environ or {})
     quote_env_values(root)
     expand_port_ranges(root)
@@ -167,6 +167,8 @@ def read_tree(
     files: Files,
     read_compose: ComposeReader | None = None,
     choice: ComposeChoice = NO_CHOICE,
+    *,
+    environ: Mapping[str, str] | None = None,
 ) -> tuple[Node, dict[str, Document], list[YamlProblem]]:
     """Parse and expand a configuration. Returns its tree, its files and the YAML faults that were not fatal.
 
@@ -199,7 +201,7 @@ def read_tree(
         )
         documents = reader.documents()
         root = expand([document.root for document in documents.values()])
-        return root, reader.inline_kind_configs(root) | documents, faults
+        return root, reader.inline_kind_configs(root, environ or {}) | documents, faults
     except ReuseError as error:
         place = Place(file_name(file, error.span.file), error.span.line, error.span.column)
         shown = Excerpt(error.shown, 1, len(error.shown)) if error.shown else None

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 
 from forge.spec.compose.choice import (
@@ -82,18 +82,25 @@ class IncludeReader:
                 return ComposeRequest(self._with_override(siblings))
         return None
 
-    def inline_kind_configs(self, expanded: Node) -> dict[str, Document]:
+    def inline_kind_configs(self, expanded: Node, environ: Mapping[str, str]) -> dict[str, Document]:
         """Replace each path under `kindConfig` by the content of its file. Returns those files."""
         with IMPORT_LOCK:  # it imports the models, which `first_project` must not wait for
+            from forge.spec.inputs import substitute_in_path
             from forge.spec.reuse.paths import rebase
 
-        documents = {}
+        documents: dict[str, Document] = {}
+        used: dict[str, str] = {}
         for cluster, path in kind_config_paths(expanded):
-            if re.search(r"^/|\n|\$\{env:", path.text):
+            try:
+                used |= substitute_in_path(expanded, path, environ)
+            except ValueError as error:
+                (wrong,) = error.args
+                raise ReuseError(wrong.code, wrong.message, path.span, wrong.help) from None
+            if re.search(r"^/|\n|^$", path.text):
                 help_ = "write the configuration as a mapping, or name a file such as kind.yaml"
-                raise ReuseError("FG0150", "expected a relative path without inputs", path.span, help_)
+                raise ReuseError("FG0150", "expected a relative path", path.span, help_)
             name = self._name(path)
-            documents[name] = self.parse(self._read(name, path), name)
+            documents[name] = replace(self.parse(self._read(name, path), name), variables=dict(used))
             cluster.entries["kindConfig"] = finish(documents[name].root, self.budget)
             rebase(cluster.entries["kindConfig"], (), ("kindConfig",))
         return documents

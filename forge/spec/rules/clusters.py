@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from ipaddress import IPv4Network
 
+from forge.spec.flat_network import networking
 from forge.spec.model import Cluster, Environment, LoadBalancer
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
@@ -63,6 +64,32 @@ def node_counts_take_effect(environment: Environment, source: Source) -> Iterato
         elif (cluster.kind_config or {}).get("nodes"):
             message = "nodes is ignored because kindConfig.nodes is set"
             yield source.warning("FG0125", message, path, help="list every node in kindConfig.nodes only")
+
+
+def metallb_has_addresses(environment: Environment, source: Source) -> Iterator[Problem]:
+    """Warn about a cluster with IPv6 Services, because the pool that Forge gives MetalLB is IPv4."""
+    spec = environment.spec
+    balancer = spec.network.load_balancer if spec.network else None
+    for index, cluster in enumerate(spec.clusters):
+        family = networking(cluster).get("ipFamily")
+        if family not in ("ipv6", "dual"):
+            continue
+        has_pool = balancer.type == "metallb" if balancer else _has_pool_step(cluster, environment)
+        if has_pool:
+            services = "its LoadBalancer Services" if family == "ipv6" else "its IPv6 LoadBalancer Services"
+            message = f'MetalLB gets only IPv4 addresses in cluster "{cluster.name}", so {services} get none'
+            at: Path = ("spec", "clusters", index, "kindConfig", "networking", "ipFamily")
+            fix = "use ipFamily: ipv4, or set network.loadBalancer.type: none and install your own pool"
+            yield source.warning("FG0983", message, at, help=fix)
+
+
+def _has_pool_step(cluster: Cluster, environment: Environment) -> bool:
+    for name in cluster.stacks:
+        stack = environment.spec.stacks.get(name)
+        for step in stack.steps if stack else ():
+            if any(leaf.type == "metallb-auto-pool" for leaf in step.leaves()):
+                return True
+    return False
 
 
 def subnet_is_large_enough(environment: Environment, source: Source) -> Iterator[Problem]:
