@@ -19,6 +19,7 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Any
 
+import yaml
 from dotenv.parser import parse_stream
 from python_on_whales import DockerClient
 
@@ -177,6 +178,11 @@ def _config(
         done = run([*program, *flags])
         if done.returncode == 0:
             return done.stdout, done.stderr
+        if "types.SSHKey" in done.stderr:  # Compose cannot print the path of a build's SSH key as JSON
+            at = flags.index("--format") + 1
+            done = run([*program, *flags[:at], "yaml", *flags[at + 1 :]])
+            if done.returncode == 0:
+                return json.dumps(yaml.safe_load(done.stdout), default=str), done.stderr
         version = run([*program, "version", "--short"])
         if version.returncode == 0 and not version.stdout.startswith("1."):
             done.check_returncode()

@@ -1,8 +1,8 @@
 """Container images: pulled or built before they are needed, and never removed.
 
 An image is rebuilt when its Containerfile, arguments, target or context files (after .dockerignore) change,
-or an image that it is built from, and when its tag no longer names what this lab built.
-Files under `liveUpdate` are added as a layer instead (see forge/plan/live_update.py).
+or an additional context or an image that it is built from, and when its tag no longer names what this lab
+built. Files under `liveUpdate` are added as a layer instead (see forge/plan/live_update.py).
 The embedded runtime maps images to commands instead (see service.py).
 """
 
@@ -23,8 +23,17 @@ from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.live_update import EVERYTHING, rules_for
 from forge.plan.platforms import platform_of
-from forge.plan.resources import BuildRecipe, ImageResource, LiveRule, LiveSources, PullPolicy, Secret
+from forge.plan.resources import (
+    BuildCredential,
+    BuildRecipe,
+    ImageResource,
+    LiveRule,
+    LiveSources,
+    PullPolicy,
+    Secret,
+)
 from forge.plan.values import Change, Desired, Key, Need, Observed
+from forge.spec.build_sources import BuildContext
 from forge.spec.images import Build, Image, LiveUpdateRule, declared_name, qualify
 from forge.spec.model import Environment
 from forge.threads import IMPORT_LOCK
@@ -65,7 +74,7 @@ def _refuse_cycles(images: tuple[Desired, ...]) -> None:
             "FG0711",
             "these images are built from each other",
             why=" -> ".join(key.name for key in error.args[1]),
-            hint="change the FROM or `COPY --from` of one of them",
+            hint="change the FROM, `COPY --from` or additional context of one of them",
             changed=False,
         ) from None
 
@@ -99,13 +108,23 @@ def _recipe(reference: str, build: Build, context: PlanContext) -> BuildRecipe:
         file=None if build.file is None else _path(build.file, context),
         args={name: Secret(value) for name, value in build.args.items()},
         target=build.target,
+        contexts=tuple(
+            (name, _source(one, context)) for name, one in sorted(build.additional_contexts.items())
+        ),
+        secrets=tuple(_credential(one.id, one.file, one.value, context) for one in build.secrets),
+        ssh=tuple(_credential(one.id, one.path, None, context) for one in build.ssh),
     )
     if context.files is None:
         return recipe
     rules = tuple(map(_live_rule, build.live_update))
     digest, mapped, others = _hash_files(build, rules, context.files)
     build_file = _build_file(build, context.files)
-    parents = tuple(parent for parent in build_file.parents if qualify(parent) != qualify(reference))
+    parents = tuple(parent for parent in _parents(build, build_file) if qualify(parent) != qualify(reference))
+    for folder in sorted(build.context_folders.values()):
+        folder_digest, _, found = _hash_files(Build(context=folder), (), context.files)
+        digest = hashlib.sha256(f"{digest}{folder_digest}".encode()).hexdigest()[:LENGTH]
+        prefix = posixpath.relpath(context.files.path(folder), context.files.path(build.context))
+        others |= {posixpath.normpath(f"{prefix}/{path}"): inner for path, inner in found.items()}
     inputs = {path: _short_hash(inner, context.key) for path, inner in (others | mapped).items()}
     recipe = replace(recipe, digest=digest, parents=parents, inputs=inputs)
     if not rules:
@@ -113,6 +132,27 @@ def _recipe(reference: str, build: Build, context: PlanContext) -> BuildRecipe:
     without_files = replace(recipe, live=LiveSources(rules, {}, ""))
     other_inputs = keyed_hash(fingerprint(ImageResource(reference, build=without_files)), context.key)
     return replace(recipe, live=LiveSources(rules, mapped, other_inputs, copies=build_file.copies))
+
+
+def _source(additional: BuildContext, context: PlanContext) -> str:
+    """Spell an additional context as the builder's `--build-context` does."""
+    if additional.path is not None:
+        return _path(additional.path, context)
+    return additional.url or f"docker-image://{additional.image}"
+
+
+def _credential(name: str, path: str | None, value: str | None, context: PlanContext) -> BuildCredential:
+    if path is not None and not path.startswith("/"):
+        path = _path(path, context)
+    return BuildCredential(name, path, None if value is None else Secret(value))
+
+
+def _parents(build: Build, build_file: BuildFile) -> list[str]:
+    """Return the images that the build uses. An additional context replaces the image of its name."""
+    replaced = set(map(qualify, build.additional_contexts))
+    parents = [parent for parent in build_file.parents if qualify(parent) not in replaced]
+    parents += [one.image for one in build.additional_contexts.values() if one.image]
+    return list(dict.fromkeys(parents))
 
 
 def _build_file(build: Build, files: Files) -> BuildFile:
@@ -191,7 +231,10 @@ def _in_context(build: Build, files: Files, folders: Sequence[Path]) -> list[str
 
 def sends_state(build: Build, files: Files) -> bool:
     """Whether the build can copy the lab's state, with its keys, into the image."""
-    return not all(map(_ignored(build, files).excludes, _state_paths(build, files)[:1]))
+    for one in (build, *(Build(context=folder) for folder in build.context_folders.values())):
+        if not all(map(_ignored(one, files).excludes, _state_paths(one, files)[:1])):
+            return True
+    return False
 
 
 def _ignored(build: Build, files: Files) -> DockerIgnore:

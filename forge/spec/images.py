@@ -10,6 +10,7 @@ from typing import Annotated, Any, Literal, Self
 
 from pydantic import AfterValidator, BeforeValidator, Field, WithJsonSchema, model_validator
 
+from forge.spec.build_sources import BuildContext, BuildSecret, BuildSsh, ContextName
 from forge.spec.fields import (
     AbsolutePath,
     ContainerVariable,
@@ -140,6 +141,24 @@ class Build(SpecModel):
         default=(),
         description="Paths whose edits reach the image without a build; other changes build in full.",
     )
+    additional_contexts: Mapping[ContextName, BuildContext] = Field(
+        default_factory=dict,
+        exclude_if=not_,
+        description="Further folders and images, by the name that the build file uses.",
+    )
+    secrets: tuple[BuildSecret, ...] = Field(
+        default=(),
+        exclude_if=not_,
+        description="Secrets that the build may mount. They stay out of the image.",
+    )
+    ssh: tuple[BuildSsh, ...] = Field(
+        default=(), exclude_if=not_, description="SSH agents and keys that the build may use."
+    )
+
+    @property
+    def context_folders(self) -> dict[str, str]:
+        """The additional contexts that are folders, by name."""
+        return {name: one.path for name, one in self.additional_contexts.items() if one.path is not None}
 
 
 class Image(SpecModel):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -17,8 +17,9 @@ from forge.host import command
 from forge.host.command import CommandResult
 from forge.host.engine import Engine, EngineError
 from forge.host.engine.errors import redact
+from forge.host.images.build_flags import build_flags
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.resources import BuildRecipe, ImageResource
+from forge.plan.resources import BuildRecipe, ImageResource, Secret
 from forge.spec.images import qualify
 
 _FILE_NAMES: Final = ("Containerfile", "Dockerfile")
@@ -28,17 +29,23 @@ _STEP_WIDTH = 80
 
 
 def build_image(engine: Engine, image: ImageResource, progress: Progress, cancel: Cancel) -> str:
-    """Build the image and return its id. Raises OperationFailed FG0711, ToolMissing FG0717."""
+    """Build the image and return its id. Raises OperationFailed FG0711, ToolMissing FG0717 or FG0982."""
     reference, recipe = image.reference, image.build
     if recipe is None:
         raise ValueError(f"image {reference} has no build recipe")
     _require_client(engine)
     argv = engine.argv("build", "--tag", reference, "--file", str(containerfile(reference, recipe)))
     env = {**engine.client_environ(), **{name: value.reveal() for name, value in recipe.args.items()}}
+    flags = build_flags(reference, recipe)
+    argv += flags.argv
+    env |= flags.env
+    masked = [*recipe.args.values(), *flags.masked]
     if engine.is_podman:
         argv += ["--tag", qualify(reference)]  # Podman files a short name under localhost/; kind does not
     else:
         env["DOCKER_BUILDKIT"] = "1" if has_buildx(engine) else "0"
+        if flags.argv and env["DOCKER_BUILDKIT"] == "0":
+            raise _needs_buildx(reference)
         env["BUILDKIT_PROGRESS"] = "plain"
         # The containerd store keeps BuildKit's timestamped attestation, so each build would have a new id.
         env["BUILDX_NO_DEFAULT_ATTESTATIONS"] = "1"
@@ -50,15 +57,15 @@ def build_image(engine: Engine, image: ImageResource, progress: Progress, cancel
     argv += ["--no-cache"] if recipe.no_cache else []
     report = step_reporter(progress)
     result = command.run(
-        [*argv, recipe.context], env, None, lambda line: report(redact(line, recipe.args.values())), cancel
+        [*argv, recipe.context], env, None, lambda line: report(redact(line, masked)), cancel
     )
     if result.code is None:
         raise Interrupted("FG0720", f"the build of image {reference!r} was interrupted", signal_number=2)
     if result.code:
-        raise _build_failed(reference, result, recipe)
+        raise _build_failed(reference, result, masked)
     if image_id := engine.image_id(reference):
         return image_id
-    raise _build_failed(reference, result, recipe, "the build succeeded, but the engine has no such image")
+    raise _build_failed(reference, result, masked, "the build succeeded, but the engine has no such image")
 
 
 def containerfile(reference: str, recipe: BuildRecipe) -> Path:
@@ -101,9 +108,9 @@ def step_reporter(progress: Progress) -> Callable[[str], None]:
 
 
 def _build_failed(
-    reference: str, result: CommandResult, recipe: BuildRecipe, why: str = ""
+    reference: str, result: CommandResult, masked: Sequence[Secret], why: str = ""
 ) -> OperationFailed:
-    lines = [redact(line, recipe.args.values()) for line in result.lines[-_ERROR_LINES:]]
+    lines = [redact(line, masked) for line in result.lines[-_ERROR_LINES:]]
     errors = [line for line in lines if line.lower().startswith("error")]
     return OperationFailed(
         "FG0711",
@@ -112,6 +119,16 @@ def _build_failed(
         hint="see the build output; any previous image is unchanged",
         changed=False,
         detail=(result.pasteable, *lines),
+    )
+
+
+def _needs_buildx(reference: str) -> ToolMissing:
+    return ToolMissing(
+        "FG0982",
+        f"image {reference!r} needs Docker's buildx plugin",
+        why="Docker's older builder has no additional contexts, secrets or SSH",
+        hint="install the package docker-buildx or docker-buildx-plugin",
+        changed=False,
     )
 
 

@@ -14,6 +14,7 @@ from forge.plan.resources.credentials import (
 )
 from forge.plan.resources.fields import HASHED_IF_SET, NOT_HASHED, Secret
 from forge.plan.resources.images import (
+    BuildCredential,
     BuildRecipe,
     ImageResource,
     LiveRule,
@@ -47,6 +48,7 @@ __all__ = [
     "NOT_HASHED",
     "AuthorityResource",
     "BalancerResource",
+    "BuildCredential",
     "BuildRecipe",
     "ClusterResource",
     "CopiedFile",

@@ -61,6 +61,20 @@ class LiveSources:
 
 
 @dataclass(frozen=True, slots=True)
+class BuildCredential:
+    """A secret or an SSH key that a build may mount.
+
+    Attributes:
+        path: The absolute path of its file. An SSH key without one stands for the user's agent.
+        value: The content of a secret that has no file.
+    """
+
+    id: str
+    path: str | None = None
+    value: Secret | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class BuildRecipe:
     """Inputs of an image build.
 
@@ -71,6 +85,8 @@ class BuildRecipe:
         parents: The images that it is built from.
         inputs: A short hash of each file, by its path from the context, to name those that have changed.
         no_cache: This build runs every instruction again.
+        contexts: The name of each additional context, and its source as `--build-context` spells it.
+        secrets, ssh: They are no inputs, just as they are none for the builder's cache.
     """
 
     context: str
@@ -82,6 +98,9 @@ class BuildRecipe:
     parents: tuple[str, ...] = field(default=(), repr=False, metadata=NOT_HASHED)
     inputs: Mapping[str, str] = field(default_factory=dict, repr=False, compare=False, metadata=NOT_HASHED)
     no_cache: bool = field(default=False, metadata=NOT_HASHED)
+    contexts: tuple[tuple[str, str], ...] = field(default=(), metadata=HASHED_IF_SET)
+    secrets: tuple[BuildCredential, ...] = field(default=(), metadata=NOT_HASHED)
+    ssh: tuple[BuildCredential, ...] = field(default=(), metadata=NOT_HASHED)
 
 
 @dataclass(frozen=True, slots=True)

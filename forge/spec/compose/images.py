@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+import re
 from collections.abc import Iterable
 
 from forge.spec.compose.project import Fields, Project, lab_name
@@ -46,7 +47,8 @@ def root_of_builds(entries: Iterable[Fields]) -> str:
     levels = 0
     for entry in entries:
         build = entry.get("build", {})
-        for path in (build.get("context", ""), build.get("file", "")):
+        folders = [one.get("path", "") for one in build.get("additionalContexts", {}).values()]
+        for path in (build.get("context", ""), build.get("file", ""), *folders):
             levels = max(levels, path.split("/").count(".."))
     return "/".join([".."] * levels)
 
@@ -81,4 +83,52 @@ def _build(name: str, project: Project) -> Fields:
         fields["args"] = {key: value for key, value in build["args"].items() if value is not None}
     if "target" in build:
         fields["target"] = build["target"]
-    return fields
+    further = {
+        "additionalContexts": _additional_contexts(name, project),
+        "secrets": _secrets(name, project),
+        "ssh": list(map(_ssh_key, build.get("ssh", ()))),
+    }
+    return fields | {key: value for key, value in further.items() if value}
+
+
+def _additional_contexts(name: str, project: Project) -> Fields:
+    contexts: Fields = {}
+    for key, source in project.section("services")[name]["build"].get("additional_contexts", {}).items():
+        path = ("services", name, "build", "additional_contexts", key)
+        service = source.removeprefix("service:")
+        if posixpath.isabs(source):
+            contexts[key] = {"path": project.relative(source)}
+        elif source.startswith("docker-image://"):
+            contexts[key] = {"image": source.removeprefix("docker-image://")}
+        elif source.startswith("service:") and service in project.section("services"):
+            contexts[key] = {"image": image_name(service, project)}
+        elif source.startswith("service:"):
+            project.refuse(path, f"the service {service} is not active")
+        elif re.match("(https?|git|ssh)://|git@", source):
+            contexts[key] = {"url": source}
+        else:
+            project.refuse(path, "it is not a folder, an image, a service or a URL")
+    return contexts
+
+
+def _secrets(name: str, project: Project) -> list[Fields]:
+    """An unset variable is only a warning, because the lab needs the secret only when it builds."""
+    secrets = []
+    for use in project.section("services")[name]["build"].get("secrets", ()):
+        declared = project.section("secrets")[use["source"]]
+        secret_id = use.get("target") or use["source"]
+        variable = declared.get("environment", "")
+        if declared.get("file"):
+            secrets.append({"id": secret_id, "file": declared["file"]})
+        elif project.variables.get(variable):
+            secrets.append({"id": secret_id, "value": project.variables[variable]})
+        elif variable:
+            message = f"the build of {name} gets no secret {secret_id}, because {variable} is unset or empty"
+            project.warn(("secrets", use["source"], "environment"), message, "export it, or set it in .env")
+    return secrets
+
+
+def _ssh_key(entry: str) -> Fields:
+    """Compose prints `default` for the agent, and `ID: PATH` or `ID=PATH` for a key."""
+    key_id, *path = re.split("=|: ", entry, maxsplit=1)
+    return {"id": key_id, "path": path[0]} if any(path) else {"id": key_id}

@@ -55,7 +55,8 @@ SUPPORTED = {
         "network_mode platform profiles pull_policy restart scale security_opt stop_grace_period tmpfs "
         f"ulimits user {' '.join(RENAMED)}"
     ),
-    "services.*.build": "args context dockerfile target",
+    "services.*.build": "additional_contexts args context dockerfile ssh target",
+    "services.*.build.secrets": "source target",
     "services.*.configs": "gid mode source target uid",
     "services.*.depends_on.*": "condition required",
     "services.*.deploy": "replicas restart_policy.condition restart_policy.max_attempts",
@@ -76,6 +77,7 @@ IGNORED = {
     "": "version",
     "services.*": "annotations attach develop logging pull_refresh_after",
     "services.*.build": "cache_from cache_to labels no_cache no_cache_filter provenance pull sbom tags",
+    "services.*.build.secrets": "gid mode uid",
     "services.*.depends_on.*": "restart",
     "services.*.deploy": (
         "endpoint_mode labels mode placement resources.reservations.cpus restart_policy.delay "

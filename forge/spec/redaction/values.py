@@ -89,6 +89,8 @@ def _is_secret(key: str, path: Path, *, is_secret_step: bool) -> bool:
     """Whether *key*, in the mapping at `path`, holds a secret."""
     if key == "env" or (key == "args" and path[-1:] == ("build",)) or (key == "data" and is_secret_step):
         return True
+    if key == "value" and path[-3:-1] == ("build", "secrets"):
+        return True
     if key == "stdin" or (*path[-2:-1], key) in (("files", "content"), ("patches", "patch")):
         return True
     if key.startswith("x-") and path != ("spec", "stacks"):  # may anchor an env block

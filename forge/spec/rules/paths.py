@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from forge.spec.files import Files, Found, escapes_root
+from forge.spec.images import Build
 from forge.spec.model import Environment
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
@@ -100,6 +101,7 @@ def used_paths(environment: Environment) -> Iterator[PathReference]:
                 yield PathReference((*at, "liveUpdate", number, "source"), source)
             if image.build.file is not None:
                 yield PathReference((*at, "file"), image.build.file, text=True)
+            yield from _further_build_paths(image.build, at)
     balancer = spec.network.load_balancer if spec.network else None
     if balancer and balancer.manifest and balancer.manifest.path is not None:
         yield PathReference(("spec", "network", "loadBalancer", "manifest", "path"), balancer.manifest.path)
@@ -108,6 +110,18 @@ def used_paths(environment: Environment) -> Iterator[PathReference]:
             yield PathReference(
                 ("spec", "certificates", "leaves", index, "directory"), leaf.directory, made=True
             )
+
+
+def _further_build_paths(build: Build, path: Path) -> Iterator[PathReference]:
+    """Yield the additional contexts, secret files and SSH keys. An absolute path may lie anywhere."""
+    for name, folder in build.context_folders.items():
+        yield PathReference((*path, "additionalContexts", name, "path"), folder)
+    for index, secret in enumerate(build.secrets):
+        if secret.file is not None and not secret.file.startswith("/"):
+            yield PathReference((*path, "secrets", index, "file"), secret.file, text=True)
+    for index, key in enumerate(build.ssh):
+        if key.path is not None and not key.path.startswith("/"):
+            yield PathReference((*path, "ssh", index, "path"), key.path)
 
 
 def _service_paths(service: Service, path: Path) -> Iterator[PathReference]:

@@ -115,7 +115,7 @@ def test_each_unsupported_key_is_refused_by_name_at_its_line(make):
         + """\
     mac_address: "02:42:ac:11:00:02"
     network_mode: none
-    build: {context: ., ssh: [default]}
+    build: {context: ., network: none}
     volumes: [{type: volume, source: v, target: /v, volume: {subpath: s}}]
     logging: {driver: syslog}
 volumes:
@@ -128,7 +128,7 @@ volumes:
     assert found == [
         ("FG0157", 4, "services.a.mac_address"),
         ("FG0157", 5, "services.a.network_mode"),
-        ("FG0157", 6, "services.a.build.ssh"),
+        ("FG0157", 6, "services.a.build.network"),
         ("FG0157", 7, "services.a.volumes.volume.subpath"),
         ("FG0157", 10, "volumes.v.driver_opts"),
     ]

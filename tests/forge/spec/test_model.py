@@ -45,7 +45,7 @@ spec:
         directory: .forge/runtime/web
         secrets: [{cluster: east, name: web-tls, namespace: web, labels: {a: b}, annotations: {c: d}}]
   images:
-    - {name: web, build: {context: src, file: src/Containerfile, args: {V: "1"}, target: run, liveUpdate: [{source: a, target: /a, restart: [service/web], exclude: ["**/*.scss"], reload: [service/web], signal: SIGHUP, ignoreRuns: true}]}, pull: never, process: [web, -v], load: [east]}
+    - {name: web, build: {context: src, file: src/Containerfile, args: {V: "1"}, target: run, additionalContexts: {a: {path: src}, b: {image: base}, c: {url: "https://example.test/c.git"}}, secrets: [{id: a, file: /a}, {id: b, value: c}], ssh: [{id: a, path: /key}], liveUpdate: [{source: a, target: /a, restart: [service/web], exclude: ["**/*.scss"], reload: [service/web], signal: SIGHUP, ignoreRuns: true}]}, pull: never, process: [web, -v], load: [east]}
     - {name: api, load: all, platform: linux/amd64, push: x.test/api}
   registry:
     image: registry:3

@@ -8,7 +8,8 @@ import pytest
 
 from forge.errors import OperationFailed
 from forge.host.images import build
-from forge.plan.resources import BuildRecipe
+from forge.host.images.build_flags import build_flags
+from forge.plan.resources import BuildCredential, BuildRecipe, Secret
 
 
 @pytest.mark.parametrize(
@@ -59,3 +60,16 @@ def test_buildkit_is_used_if_its_plugin_works(docker, tmp_path: Path, monkeypatc
     plugin.touch(mode=0o755)
     plugin.write_text("""#!/bin/sh\necho '{"SchemaVersion": "0.1.0", "Vendor": "test"}'""" if works else "")
     assert build.has_buildx(docker) is works
+
+
+def test_a_secrets_value_travels_in_the_environment() -> None:
+    recipe = BuildRecipe("/app", secrets=(BuildCredential("npm", value=Secret("canary")),))
+    flags = build_flags("app", recipe)
+    assert flags.argv == ["--secret", "id=npm,env=FORGE_BUILD_SECRET_0"]
+    assert flags.env == {"FORGE_BUILD_SECRET_0": "canary"}
+
+
+def test_a_missing_secret_file_is_named(tmp_path: Path) -> None:
+    recipe = BuildRecipe("/app", secrets=(BuildCredential("npm", str(tmp_path / "gone")),))
+    with pytest.raises(OperationFailed, match=r"secret npm needs the file .*gone"):
+        build_flags("app", recipe)
