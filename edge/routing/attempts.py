@@ -30,7 +30,7 @@ class AttemptBudget:
         return replace(self, tried=(*self.tried, stable_id))
 
     def renewed(self, forgiven: Collection[str], until: float) -> AttemptBudget:
-        """Return the budget after a wait in the queue, during which the *forgiven* may have recovered."""
+        """Return the budget after a wait in the queue. The *forgiven* candidates may be tried again."""
         still_failed = tuple([each for each in self.tried if each not in forgiven])
         return replace(self, tried=still_failed, until=until)
 

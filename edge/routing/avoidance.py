@@ -1,4 +1,4 @@
-"""Turn the servers' states into the candidates that one request avoids.
+"""Decide which candidates a request must avoid, given the health of their servers.
 
 This is where money is protected: a client must not be able to force traffic to a paid provider. After a
 failure, we pay only once a probe or another tenant confirms it, or when neither is available to check. Load
@@ -17,19 +17,20 @@ from edge.routing.snapshot import Route
 from grid.contract.overlay import Candidate
 
 StableIds = tuple[str, ...]
-"""Some of a route's candidates. `+` joins two such sets."""
+"""A set of a route's candidates, as stable IDs. `+` joins two sets."""
 
 
 @dataclass(slots=True)
 class _Troubles:
-    """A route's candidates by what one request knows against them.
+    """A route's candidates, grouped by the kind of problem that this request knows of.
 
-    unable: failing or down.
-    failing_own: of those, the own servers that fail although they are up.
-    busy: has lately refused requests for its load.
-    unconfirmed: this tenant met such a failure there, and the request could still go there.
-    unproven: may have failed. It is unconfirmed, awaiting a probe, or behind a circuit that requests opened.
-    shedding: has declined this request, or is busy and has not been tried for it.
+    unable: The server is failing or down.
+    failing_own: The subset of `unable` that is our own, and is reachable but failing.
+    busy: The server has recently refused requests because of its load.
+    unconfirmed: This tenant met a failure there that nothing has confirmed, and the request has not tried it.
+    unproven: The server may have failed: the failure is unconfirmed, a probe is pending, or its circuit is
+        open.
+    shedding: The server has declined this request, or is busy and has not been tried for it.
     """
 
     unable: StableIds = ()
@@ -53,7 +54,7 @@ def is_own(candidate: Candidate, route: Route) -> bool:
 
 
 def suspects(route: Route, registry: HealthRegistry) -> StableIds:
-    """Return the candidates that take no work until the gateway's probe has been answered."""
+    """Return the candidates that get no requests until the gateway's own probe has been answered."""
     servers = registry.troubled
     troubled = [each.stable_id for each in route.candidates if each.stable_id in servers]
     return tuple([key for key in troubled if servers[key].holds_requests])
@@ -105,16 +106,16 @@ def exclusions(
 def dead_ends(
     route: Route, query: RouteQuery, policy: SelectionPolicy, registry: HealthRegistry, now: float
 ) -> StableIds:
-    """Return the candidates that a refused request may not or need not try."""
+    """Return the candidates to which a refused request must not move: forbidden, failing or down ones."""
     forbidden = exclusions(route, query, policy, registry, now)[-1]
     return forbidden + _find_troubles(route, query, registry, now).unable
 
 
 def _may_still_work(troubles: _Troubles, query: RouteQuery, policy: SelectionPolicy) -> StableIds:
-    """Return the candidates whose trouble is no reason to pay.
+    """Return the candidates whose problem is too weak a reason to fall back to a paid API.
 
-    Load is no reason either, unless the operator lets it spill. For least-request, `_only_load_would_pay`
-    covers that case.
+    High load is also too weak, unless the operator allows spilling. With least-request selection,
+    `_only_load_would_pay` covers that case.
     """
     if _is_least_request(query) or policy.spills_outside:
         return troubles.unproven
@@ -122,7 +123,7 @@ def _may_still_work(troubles: _Troubles, query: RouteQuery, policy: SelectionPol
 
 
 def _is_least_request(query: RouteQuery) -> bool:
-    """Return whether selection goes by load. No other spread is given a view of it."""
+    """Return whether candidates are chosen by load. Only least-request selection gets a view of the load."""
     return query.load is not None
 
 
@@ -166,8 +167,8 @@ def _paid_in_place_of(
 ) -> StableIds:
     """Return the third parties that would get the request only because an own candidate is *avoided*.
 
-    They are those that rank below an own candidate that is not *unable*. One that ranks above all of them is
-    the operator's first choice anyway.
+    These are the third parties that rank below an own candidate that is not *unable*. One that ranks above
+    all own candidates is the operator's first choice anyway.
     """
     if not avoided:
         return ()
@@ -185,9 +186,9 @@ def _paid_in_place_of(
 
 
 def _third_parties_to_skip(route: Route, query: RouteQuery, troubles: _Troubles) -> StableIds:
-    """Return all third parties once a server has declined the request, and otherwise the busy ones.
+    """Return the third parties to avoid: all if a server has declined the request, or else the busy ones.
 
-    Selection no longer sees a server that has declined, and so might pay.
+    Selection no longer sees a server that has declined, and so might wrongly move on to a paid API.
     """
     third_parties = [each.stable_id for each in route.candidates if each.may_be_external]
     if query.declined:
@@ -198,7 +199,7 @@ def _third_parties_to_skip(route: Route, query: RouteQuery, troubles: _Troubles)
 def _only_load_would_pay(
     route: Route, query: RouteQuery, policy: SelectionPolicy, troubles: _Troubles
 ) -> bool:
-    """Return whether the own candidates that work are all busy, and the operator lets no load spill."""
+    """Return whether all working own servers are busy, and load may not spill to a paid API."""
     if not _is_least_request(query) or policy.spills_outside:
         return False
     has_free_own = has_own(route, without=(*query.tried, *troubles.unable, *troubles.busy), policy=policy)

@@ -44,7 +44,7 @@ class BindingLimits:
 
 @dataclass(slots=True)
 class Binding:
-    """An affinity key, its candidate and the time of its last use, and of its last write to a store."""
+    """One session's binding: its affinity key, its candidate, and when it was last used and last shared."""
 
     key: bytes
     stable_id: str

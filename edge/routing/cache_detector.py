@@ -1,6 +1,6 @@
-"""Judge whether a server has a prefix cache, by the hits that were expected of it.
+"""Detect whether a server has a prefix cache, by comparing expected and actual cache hits.
 
-A server that gets no credit still gets some repeated prompts by chance, and so can show that it caches again.
+A server that seems to have none still gets some repeated prompts by chance, and so can prove otherwise.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _TIMED_HIT_SHARE: Final = 0.75
 
 
 class PrefixCacheDetector:
-    """One server's recent hits and misses. score: above 0 if they speak for a cache, below 0 if against."""
+    """Tracks one server's recent cache hits and misses. A `score` above 0 suggests that it has a cache."""
 
     __slots__ = ("has_reports", "score")
 
@@ -28,7 +28,7 @@ class PrefixCacheDetector:
         self.has_reports = False
 
     def add_report(self, saved_share: float) -> None:
-        """Note the share of an expected saving that the server reported as cached."""
+        """Record the share of the expected cache hit that the server reported as cached."""
         self.has_reports = True
         if saved_share < _MISS_SHARE:
             self._add_miss()
@@ -36,7 +36,7 @@ class PrefixCacheDetector:
             self.score = _BEST_SCORE
 
     def add_timing(self, saved_share: float) -> None:
-        """Note the share of an expected saving that the wait for a first event suggests."""
+        """Record the share of the expected cache hit that the time to the first event suggests."""
         if saved_share < _MISS_SHARE:
             self._add_miss()
         elif saved_share >= _TIMED_HIT_SHARE:
@@ -47,10 +47,11 @@ class PrefixCacheDetector:
 
 
 def without_cache(records: Mapping[str, PrefixCacheDetector]) -> set[str]:
-    """Return those of one model's servers whose cache is off, or far too small.
+    """Return the servers of one model whose prefix cache is off, or far too small.
 
-    They are usually set up alike. So if their misses add up, only those that have shown a cache keep credit.
-    Otherwise only reports can single out a server, because another edge's prompts distort its waits.
+    A model's servers are usually set up alike. So if their misses add up, every server that has not shown a
+    cache is returned. Otherwise only a server's own reports count against it, because another edge's prompts
+    distort its timings.
     """
     total = sum([record.score for record in records.values()])
     if total <= _NO_CACHE_SCORE:

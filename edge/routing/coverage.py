@@ -50,7 +50,7 @@ def coverage(
 
 
 def coverage_by_model(snapshot: Snapshot, policy: SelectionPolicy = ANYWHERE) -> tuple[Covered, ...]:
-    """Count each capability's candidates for `/status`, in overlay order, up to the size that it may have."""
+    """Count each capability's candidates for `/status`, in overlay order, up to that page's size limit."""
     routes = list(snapshot.routes.values())
     if len(routes) > MAX_CANDIDATES:  # the operator looks for those that lack a cluster
         routes = sorted(routes, key=lambda route: not route.unconfigured)[:MAX_CANDIDATES]

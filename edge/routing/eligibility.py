@@ -65,7 +65,7 @@ def _takes_overflow(candidate: Candidate) -> bool:
 
 
 def _groups(new: Candidates, overflow: Candidates, tiered: bool) -> Groups:
-    """Return the open groups, each with the overflow candidates of its tier, and then those on their own."""
+    """Return the groups of equal candidates: open ones with their tier's overflow, then overflow alone."""
     open_, closed = _by_tier(new, tiered), _by_tier(overflow, tiered)
     return (*(group + closed.get(key, ()) for key, group in open_.items()), *closed.values())
 
@@ -81,7 +81,7 @@ def _by_tier(candidates: Candidates, tiered: bool) -> dict[object, Candidates]:
 
 
 def _own_groups(new: Candidates, overflow: Candidates, tiered: bool) -> Groups:
-    """Leave out providers outside the grid, unless Grid prefers them for another reason than load."""
+    """Like `_groups`, but without outside providers, unless Grid prefers them regardless of load."""
     own = tuple(each for each in new if not each.may_be_external)
     own_overflow = tuple(each for each in overflow if not each.may_be_external)
     if not own and not own_overflow:
@@ -120,7 +120,10 @@ def fresh_first(candidates: Candidates) -> Candidates:
 
 
 def ramped(candidates: Candidates, draw: int) -> Candidates:
-    """Keep the open candidates whose ramp exceeds *draw* (0 to 99), or else those that are furthest along."""
+    """Apply the failback ramp: keep the open candidates whose `ramp_percent` exceeds *draw* (0 to 99).
+
+    If there is none, keep those whose ramp is furthest along.
+    """
     new = fresh_first(open_to_new(candidates))
     least = min(draw + 1, max(each.ramp_percent for each in new))
     return tuple(each for each in new if each.ramp_percent >= least)

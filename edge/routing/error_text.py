@@ -1,4 +1,4 @@
-"""Read what a model server's error says about the server.
+"""Classify a model server's error by its status and text, for example as overload or a client's mistake.
 
 vLLM, SGLang   503 with "queue is full" or a prefill backlog, or an error event in a 200 stream
 Ollama         503 "server busy, please try again.  maximum pending requests exceeded"
@@ -7,8 +7,8 @@ Anthropic      529 or an error event, with the type `overloaded_error`
 
 An empty account is 402 at OpenRouter and DeepSeek, 400 at Anthropic, and 429 `insufficient_quota` at OpenAI.
 
-In other words, a shut account is still noticed by its status: 401, 402, 403 or lasting 429s. A 400 in other
-words looks like a client's mistake, which `edge.routing.health` leaves to a probe.
+If a vendor uses a wording that is not known here, a closed account is still noticed by its status: 401, 402,
+403 or lasting 429s. A 400 with an unknown wording looks like a client's mistake, and a probe decides.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ def _bad_request_result(status: int, text: bytes, request_body: bytes | bytearra
 
 
 def says_model_is_gone(text: bytes, request_body: bytes | bytearray) -> bool:
-    """Return whether an error opens with the lack of the model, as llama.cpp's 400 does."""
+    """Return whether an error begins by saying that the model is missing, as llama.cpp's 400 does."""
     return not blames_a_field(text) and _says(_MODEL_IS_GONE, text, request_body)
 
 
@@ -109,7 +109,7 @@ def may_lack_path(status: int, text: bytes) -> bool:
 
 
 def _says(wording: re.Pattern[bytes], text: bytes, request_body: bytes | bytearray) -> bool:
-    """Return whether *text* has that wording, other than as an echo of the request."""
+    """Return whether *text* matches the pattern, unless the match merely echoes the client's request."""
     found = wording.search(text)
     if found is None:
         return False
@@ -120,7 +120,7 @@ def _says(wording: re.Pattern[bytes], text: bytes, request_body: bytes | bytearr
 
 
 def event_result(event: bytes) -> Result:
-    """Classify an error that came with a good status, in an event or as the body."""
+    """Classify an error that arrived with status 200, in a stream's event or as the body."""
     code = _CODE.search(event)
     if code is not None:
         return status_result(int(code[1]), event)

@@ -1,20 +1,21 @@
-"""The gateway's one judgement of each server, as a state machine over the evidence of its attempts.
+"""Track the health of each server, as a state machine that is driven by the outcomes of requests.
 
     serving   gets work
     busy      works, but sheds load; others are preferred, and it is no reason to pay a third party
     failing   is reachable, but cannot serve the model
     down      cannot be reached
 
-A client's request can cause an error or a long silence at a sound server. Such evidence only makes the server
-suspect, and the gateway's own probe decides. Where no probe can be sent, it counts once several tenants have
-met it. Until then the state does not change, and only the tenant that met it prefers other servers. If the
-gateway has no other tenant, nothing more can be learned, so that tenant may go to a paid API too.
+A client's request can cause an error or a long silence at a healthy server. Such an outcome only makes the
+server suspect, and the gateway's own probe decides. If no probe can be sent, the failure counts once several
+tenants have met it. Until then the state does not change, and only the tenant that met it prefers other
+servers. If the gateway has no other tenant, nothing more can be learned, so that tenant may use a paid API.
 
-A refusal that blames the request, such as a 400, starts a probe of its route. If that is refused in the same
-words, however it is put, the server is failing there. It may still want something that only its clients know,
-so unless the probe used to pass, they go on trying it. A request that is refused as such a trial moves on.
+Repeated refusals that blame the request, such as a 400, start a probe of that route. If every variant of the
+probe is refused in the same words, the server is failing on that route. The server may just need something
+that only its clients know. So unless the probe used to pass, clients' requests still try it from time to
+time, and move on to another server if they are refused.
 
-A server that has claimed to be busy for a while, with nothing running there, is suspect as well.
+A server that has claimed to be busy for a while, with no request running there, is suspect as well.
 
 A server that is not serving is avoided for a while. Then a probe or one request tries it again. A price
 changes these rules only where no probe is possible. Times are monotonic seconds.
@@ -39,7 +40,7 @@ _ABANDONED_IN_A_ROW: Final = 3
 _REFUSED_IN_A_ROW: Final = 3
 _MAX_ROUTES: Final = 64
 TO_A_PROBE: Final = " to a probe"
-"""Ends the cause of a failure that the gateway's own probe met."""
+"""The suffix of a failure's cause if the gateway's own probe met it."""
 
 
 class State(StrEnum):
@@ -81,7 +82,7 @@ class AttemptReport:
     is_priced: this server already has a price, so a paid fallback is allowed even without a probe.
     is_external: the server is a third party's.
     path: the route.
-    wording: that of a refusal that blames the request; empty if it cannot be about the server.
+    wording: the normalized text of a refusal that blames the request; empty if it cannot be about the server.
     """
 
     result: Result
@@ -101,9 +102,9 @@ class AttemptReport:
 
 @dataclass(slots=True)
 class UnconfirmedFailure:
-    """One tenant's reason to prefer other servers: it met a failure that nothing has confirmed yet.
+    """A failure that one tenant has met and nothing has confirmed. That tenant prefers other servers.
 
-    is_final: no other tenant could confirm it and no probe refute it, so for this tenant it is failing.
+    is_final: No other tenant or probe can confirm or refute it, so for this tenant the server is failing.
     """
 
     since: float
@@ -161,7 +162,10 @@ class ServerHealth:
 
     @property
     def holds_requests(self) -> bool:
-        """Whether requests should wait for the probe. Clients' mistakes or an old error are too weak."""
+        """Whether requests should wait for the probe.
+
+        Suspicion from clients' mistakes is too weak for that.
+        """
         if self.suspicion is None:
             return False
         return self.suspicion not in (Result.ABANDONED, Result.REFUSED, Result.CIRCUIT_OPEN)
@@ -171,11 +175,11 @@ class ServerHealth:
         return self._routes.setdefault(path if path in self.good_paths else b"", RouteRecord())
 
     def refuses_another_route(self, path: bytes) -> bool:
-        """Whether its failure is that of routes that used to work, and says nothing about *path*."""
+        """Whether the server fails only on other routes that used to work, so that *path* may still work."""
         return bool(self.refusals) and path not in self.refusals and self.good_paths.issuperset(self.refusals)
 
     def is_known_to_refuse(self, result: Result, wording: bytes, tenant: str | None) -> bool:
-        """Whether a refusal only repeats what is known, so that its request was a trial."""
+        """Whether a refusal only repeats the server's known failure, so that the request may move on."""
         if result is Result.REFUSED:
             return wording in self.refusals.values()
         return self._failure is not None or tenant in self._witnesses
@@ -193,7 +197,7 @@ class ServerHealth:
         return failure
 
     def observe(self, report: AttemptReport, now: float) -> None:
-        """Take any outcome of a client's request but an answer, which is `progress`."""
+        """Update the state for a client's request that got no good answer. Answers go to `progress`."""
         result = report.result
         self.is_circuit_open = result is Result.CIRCUIT_OPEN
         self._count_refusal(report, now)
@@ -219,7 +223,10 @@ class ServerHealth:
             self._observe_no_answer(report, now)
 
     def progress(self, sent_at: float, now: float, *, is_complete: bool, path: bytes = b"") -> None:
-        """Note a good answer or its start. One that was asked for before a failure does not undo it."""
+        """Update the state for a good answer, or its start.
+
+        A request from before a failure does not undo it.
+        """
         self.progress_at = now
         self.is_circuit_open = False
         self._abandoned = 0
@@ -263,7 +270,7 @@ class ServerHealth:
             self.clear("passed a probe")
 
     def refuses_everybody(self, report: AttemptReport, now: float) -> None:
-        """Take it as failing at a route, but keep away only the tenants that it has just refused there."""
+        """Mark the server as failing on a route, but keep away only the tenants that it has just refused."""
         self._avoid(State.FAILING, report, now, 0.0)
         if report.wording not in self.refusals.values():
             self._note_refusal(report)
@@ -275,7 +282,7 @@ class ServerHealth:
         tenants.clear()
 
     def probe_failed(self, failure: AttemptReport, now: float) -> None:
-        """Take the failure of the gateway's own probe, which no client can have caused."""
+        """Update the state for a failure of the gateway's own probe, which no client can have caused."""
         if failure.result is Result.REFUSED:
             self._probe_refused(failure, now)
             return
@@ -305,7 +312,7 @@ class ServerHealth:
         }
 
     def start_trial(self, now: float, tenant: str | None = None) -> None:
-        """Hold other requests back while one tries an avoided server."""
+        """Keep other requests away while one request tries an avoided server again."""
         failure = self.unconfirmed.get(tenant)
         if failure is not None:
             failure.until = max(failure.until, now + min(failure.avoid_s, _MAX_TRIAL_S))
@@ -338,7 +345,7 @@ class ServerHealth:
             self.refusals[report.path] = report.wording
 
     def _forget_failure(self, path: bytes) -> None:
-        """An answer at *path* refutes everything but the refusals of other routes that used to work."""
+        """Forget the recorded failures after an answer at *path*, except the refusals on other routes."""
         self.refusals.pop(path, None)
         if self.refuses_another_route(path):
             return
@@ -362,13 +369,13 @@ class ServerHealth:
             self._run.add(now)
 
     def _refuses_everything(self, report: AttemptReport, now: float) -> bool:
-        """Return whether a refusal that blames load is no longer believed."""
+        """Return whether the server has claimed overload for so long, while idle, that it must be broken."""
         if report.result not in (Result.SHED, Result.UNAVAILABLE) or report.may_be_working:
             return False
         return self._run.is_long(now)
 
     def _observe_bad_request(self, report: AttemptReport, now: float) -> None:
-        """Ask for a probe after several in a row, since the server may be refusing everybody."""
+        """Count a refusal that blames the request. Several in a row start a probe, as all may be refused."""
         if not report.wording:
             return
         route = self.route(report.path)
@@ -385,7 +392,7 @@ class ServerHealth:
             self.suspicion = self.suspicion or Result.REFUSED
 
     def _probe_refused(self, failure: AttemptReport, now: float) -> None:
-        """Leave the judgement to clients' requests, since this server has never accepted the probe."""
+        """Leave the decision to clients' requests, since this server has never accepted the probe."""
         self.suspicion = None
         self.route(failure.path).probe_refused_at = now
         if self.refuses_another_route(failure.path):
@@ -396,7 +403,10 @@ class ServerHealth:
         self.refuses_probes = True
 
     def _observe_refused_account(self, report: AttemptReport, now: float) -> None:
-        """A client's header can cause a 401, and its output limit a 402, so get a second opinion if any."""
+        """Handle a 401 or a lack of credit. If a probe or another tenant can confirm it, wait for that.
+
+        One client's header can cause a 401, and its output limit a 402.
+        """
         if report.can_probe or not report.is_only_tenant:
             self._suspect(report, now, _AFTER_SILENCE_S)
         else:
@@ -410,7 +420,7 @@ class ServerHealth:
             self._suspect(report, now, BRIEFLY_S)
 
     def _observe_open_circuit(self, report: AttemptReport, now: float) -> None:
-        """The breaker keeps away the further errors that would call for a probe, so ask for one now."""
+        """Ask for a probe now, because an open circuit hides the errors that would start one."""
         if not report.can_probe or self.suspicion is not None or self.state is State.FAILING:
             return
         has_recent_news = now - max(self.progress_at, self._probed_at) < _AFTER_ERRORS_S
@@ -442,7 +452,7 @@ class ServerHealth:
             self.suspicion = Result.ABANDONED
 
     def _suspect(self, report: AttemptReport, now: float, avoid_s: float) -> None:
-        """Take a failure that the request itself may have caused."""
+        """Record a failure that the request itself may have caused, and so needs confirmation."""
         if not report.can_probe:
             self._witnesses[report.tenant] = report.cause
         is_final = (report.is_only_tenant or report.is_priced) and not report.can_probe

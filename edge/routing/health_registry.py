@@ -16,9 +16,9 @@ class HealthRegistry:
     """The servers' states, which outlive a reload. Call `publish` after changing one.
 
     troubled: the servers that are suspect or not serving. While it is empty, routing ignores the registry.
-    tenants: the first two whose requests were judged, which tells whether there are several.
+    tenants: the first two tenants seen, which is enough to tell whether there are several.
     open_requests: the cluster of each request, oldest first, for the spreads that do not track load.
-    on_change: told each change of state once, with the previous state.
+    on_change: called once for each change of state, with the previous state.
     """
 
     def __init__(self) -> None:
@@ -91,7 +91,7 @@ class HealthRegistry:
                 self.publish(key, server)
 
     def avoided_as(self, key: str, now: float) -> State:
-        """Return the state for which new requests avoid a server; SERVING if they do not."""
+        """Return the state that makes new requests avoid a server, or SERVING if they do not avoid it."""
         server = self.troubled.get(key)
         if server is None or now >= server.avoid_until:
             return State.SERVING

@@ -78,7 +78,7 @@ def _with_room(group: Sequence[Candidate], view: LoadView, slow_after_s: float) 
 
 
 def _own_that_may_have_room(groups: Groups, view: LoadView, slow_after_s: float) -> list[Candidate]:
-    """Return the candidates inside the grid that would have room, but for a single late stream."""
+    """Return the own candidates that would have room if one late stream did not count as a queue."""
     found: list[Candidate] = []
     for group in groups:
         found += [
@@ -90,7 +90,7 @@ def _own_that_may_have_room(groups: Groups, view: LoadView, slow_after_s: float)
 def _with_room_or_moving_queue(
     group: Sequence[Candidate], view: LoadView, slow_after_s: float
 ) -> list[Candidate]:
-    """Return those with room, and those whose long queue moves: a cached prompt may be worth it."""
+    """Return the candidates with room, and those with a moving queue, which a cached prompt may justify."""
     return [each for each in group if view.has_room(each, slow_after_s) or view.advances(each, slow_after_s)]
 
 

@@ -1,4 +1,4 @@
-"""What one gateway sees of its backends: requests in flight, waiting prompts, slow first tokens and refusals.
+"""The current load of this gateway's backends: open requests, waiting prompts and slow first tokens.
 
 Grid's figures are seconds old, and these are current. Times are monotonic seconds.
 """
@@ -75,7 +75,7 @@ class Backend:
         return waited_s > slow_after_s and waited_s > _SLOW_FACTOR * self.usual_s
 
     def busy_until(self) -> float:
-        """Return when its last request is likely to end, or 0 if none is open."""
+        """Return when the backend's last request is likely to end, or 0 if none is open."""
         return self.last_sent_at + self.stream_s if self.open else 0.0
 
     def is_streaming(self, stable_id: str) -> bool:
@@ -83,12 +83,18 @@ class Backend:
         return any(attempt.streams_for == stable_id for attempt in self.open)
 
     def has_proven_queue(self, now: float, slow_after_s: float) -> bool:
-        """Return whether the canary is late too. One late stream may only have a long prompt."""
+        """Return whether a second stream, the canary, is late too.
+
+        One late stream may just have a long prompt.
+        """
         canary = self.current_canary(now)
         return canary is not None and now - canary.sent_at > slow_after_s
 
     def current_canary(self, now: float) -> ActiveAttempt | None:
-        """Return the waiting canary. It expires, ever more slowly, since its prompt may be long as well."""
+        """Return the canary stream if it is still waiting and has not expired.
+
+        The canary's prompt may be long as well, so it expires, and each further canary lasts longer.
+        """
         canary = self.canary
         if canary is None or canary not in self.unanswered:
             return None
@@ -97,7 +103,10 @@ class Backend:
 
 
 class Load:
-    """The backends of one filter, by key. `on_room` is told the duration of each request that ends."""
+    """The load of one filter's backends, by key.
+
+    `on_room` is called with the duration of each ended request.
+    """
 
     def __init__(self) -> None:
         self._backends: dict[str, Backend] = {}
@@ -178,12 +187,12 @@ class ActiveAttempt:
             backend.unanswered[self] = None
 
     def count_for_model(self, stable_id: str) -> None:
-        """Also count it for its model alone, at a server whose models have different ceilings."""
+        """Also count this attempt for its model alone, at a server whose models have different ceilings."""
         self._model_count = self._load.backend(stable_id)
         self._load.count(self._model_count, 1)
 
     def count_prompt(self, estimate: PromptEstimate) -> None:
-        """Queue the tokens that the backend lacks, until the first event."""
+        """Add the prompt's uncached tokens to the backend's prefill queue, until the first event arrives."""
         backend = self._backend
         held = estimate.send_to(backend.key)
         if estimate.size < _MIN_COUNTED_BYTES:
@@ -196,7 +205,7 @@ class ActiveAttempt:
         self._load.publish_tokens(backend)
 
     def learn(self, prompt_tokens: int, cached_tokens: int | None, now: float) -> None:
-        """Correct the backend's estimates by its usage. Counts that it did not report are 0 and None."""
+        """Correct the backend's estimates from its reported usage. Unreported counts are 0 and None."""
         if self._prefill is not None:
             self._backend.profile.learn(self._prefill, prompt_tokens, cached_tokens, now)
 
@@ -210,7 +219,7 @@ class ActiveAttempt:
         return self._load.in_flight(backend) > backend.in_flight or next(iter(backend.open), self) is not self
 
     def answered(self, now: float) -> None:
-        """Note the first event. Streams that it overtook are slow for their own reasons, not queued."""
+        """Record the first event. Earlier streams that still wait are slow by themselves, and not queued."""
         backend = self._backend
         backend.answered_at = now
         self._answered_at = now
@@ -231,7 +240,7 @@ class ActiveAttempt:
             self._load.on_room(now - self.sent_at)
 
     def back_off(self, now: float) -> None:
-        """End an attempt without offering its slot at once: the backend is full, or may be dying."""
+        """End an attempt without offering its slot at once, because the backend is full or may be dying."""
         self._leave(now, now + _FULL_S)
 
     def _leave(self, now: float, full_until: float) -> None:

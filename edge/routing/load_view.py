@@ -55,21 +55,21 @@ class LoadView:
         return self._is_below_limits(candidate, backend) and not backend.is_backed_up(self.now, slow_after_s)
 
     def may_have_room(self, candidate: Candidate, slow_after_s: float) -> bool:
-        """Like `has_room`, but one late stream is not enough to deny it."""
+        """Like `has_room`, but a queue counts only if a second stream is late too."""
         backend = self.backend(candidate)
         return self._is_below_limits(candidate, backend) and not backend.has_proven_queue(
             self.now, slow_after_s
         )
 
     def advances(self, candidate: Candidate, slow_after_s: float) -> bool:
-        """Like `has_room`, but a queue is no obstacle while first tokens keep coming."""
+        """Like `has_room`, but a queue does not count as long as first tokens keep arriving."""
         backend = self.backend(candidate)
         if not self._is_below_limits(candidate, backend):
             return False
         return self.now - backend.answered_at < slow_after_s
 
     def pressure(self, candidate: Candidate) -> float:
-        """Return its requests per unit of weight. Load that only Grid sees counts as further requests."""
+        """Return the candidate's open requests per unit of weight, plus the load that only Grid sees."""
         in_flight = self.load.in_flight(self.backend(candidate))
         return ((in_flight + 1) * FULL_PERCENT / candidate.load_percent - 1) / candidate.weight
 
@@ -88,7 +88,12 @@ class LoadView:
         )
 
     def _is_at_ceiling(self, candidate: Candidate, backend: Backend, ceiling: int) -> bool:
-        """A lower ceiling counts only its own model, or a busier one would keep it full for ever."""
+        """Return whether a backend has reached a candidate's ceiling on concurrent requests.
+
+        If a server's models have different ceilings, each counts only its own model's requests. Otherwise a
+        busier
+        model would keep it full forever.
+        """
         at_server = self.load.in_flight(backend)
         if not self.server_ceilings or candidate.cluster not in self.server_ceilings:
             return at_server >= ceiling

@@ -11,7 +11,10 @@ Json = dict[str, Any]
 
 
 class ResponseReader:
-    """Takes a reply in pieces. A stream may carry notifications first, and may stay open afterwards."""
+    """Parses an MCP reply piece by piece.
+
+    A stream may carry notifications first, and stay open afterwards.
+    """
 
     def __init__(self, *, is_stream: bool) -> None:
         self._is_stream = is_stream

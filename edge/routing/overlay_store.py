@@ -77,7 +77,10 @@ class OverlayStore:
 
     @property
     def unconfigured(self) -> int:
-        """The number of candidates without a cluster. A replaced configuration lingers, so take the best."""
+        """The number of candidates without a configured cluster.
+
+        A replaced configuration lingers during a reload, so this is the lowest count of all views.
+        """
         return min((view.snapshot.unconfigured for view in self._views if view.snapshot), default=0)
 
     def was_offered(self, model: str, now: float) -> bool:

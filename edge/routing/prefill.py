@@ -30,7 +30,7 @@ class PrefillQueue:
         self.tokens += prefill.tokens
 
     def finish(self, prefill: Prefill, now: float) -> None:
-        """Note a stream's first event."""
+        """Record a stream's first event, which shows that its prompt and all earlier ones are prefilled."""
         if prefill not in self._waiting:
             return
         if next(iter(self._waiting)) is prefill:
@@ -47,7 +47,7 @@ class PrefillQueue:
         self.tokens = self.tokens - prefill.tokens if self._waiting else 0.0
 
     def expire(self, now: float) -> None:
-        """Drop the requests without a stream whose time has passed."""
+        """Drop the non-streaming requests whose estimated prefill time has passed."""
         while self._waiting:
             oldest = next(iter(self._waiting))
             done_at = self._turn_began_at + oldest.tokens * self._profile.token_s

@@ -1,6 +1,6 @@
-"""Cut a prompt into blocks, and name each by a keyed hash of all the text up to its end.
+"""Cut a prompt into blocks, and identify each by a keyed hash of all the text up to its end.
 
-Two prompts thus have the same keys as far as they open alike. Blocks grow with their offset, so a prompt of a
+Two prompts thus share keys for their common prefix. Blocks grow with their offset, so a prompt of a
 megabyte has about 60 and a match is known to within an eighth. Only the hashes leave this module.
 """
 
@@ -54,7 +54,7 @@ def read_prompt(secret: AffinitySecret, scope: str, model: str, body: bytes | by
 
 
 def _block_ends(parts: list[bytes]) -> list[int]:
-    """Place each end by the text before it alone, so that a longer prompt repeats them."""
+    """Return the offsets at which blocks end. Each depends only on earlier text, so longer prompts match."""
     ends: list[int] = []
     start = 0
     block_end = _MIN_BLOCK_BYTES

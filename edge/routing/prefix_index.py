@@ -26,7 +26,10 @@ _REUSE_GAIN: Final = 4.0
 
 
 class Reuse:
-    """How often recent prompts of one size repeated an earlier one. It starts out hopeful."""
+    """Tracks how often recent prompts of one size repeated an earlier one.
+
+    It starts by assuming that they do.
+    """
 
     __slots__ = ("_hope", "_repeats", "_requests")
 
@@ -41,7 +44,7 @@ class Reuse:
         self._requests = self._requests * _REUSE_MEMORY + 1.0
 
     def trust(self) -> float:
-        """Return how far to expect the next prompt to be shared, from 0 to 1."""
+        """Return the expectation, from 0 to 1, that other requests will share the next prompt."""
         return min(1.0, self._hope + _REUSE_GAIN * self._repeats / self._requests)
 
 
@@ -83,7 +86,7 @@ class _Recent:
 
 
 class PrefixIndex:
-    """What one worker knows of its backends' caches."""
+    """One worker's estimate of which prompt blocks are in which backend's cache."""
 
     def __init__(self) -> None:
         self._last_backend: dict[bytes, str] = {}
@@ -108,7 +111,7 @@ class PrefixIndex:
         return held
 
     def popular_blocks(self, prompt: Prompt, model: str, servers: int) -> int:
-        """Return how many opening blocks are in too many of *model*'s requests to go to one of *servers*."""
+        """Return how many leading blocks are too common in *model*'s requests for a single server."""
         least = max(float(_MIN_POPULAR_REQUESTS), _POPULAR_SHARE * self._requests(model) / servers)
         blocks = 0
         for key in prompt.keys:
@@ -129,7 +132,10 @@ class PrefixIndex:
         return self._recent.uses.get(key, 0) + self._older.uses.get(key, 0)
 
     def reuse(self, prompt: Prompt) -> Reuse:
-        """Return the record of prompts of about this size: documents may repeat while chats do not."""
+        """Return the repeat statistics for prompts of about this size.
+
+        Documents may repeat while chats do not.
+        """
         size_class = prompt.size.bit_length() // 2
         found = self._reuse.get(size_class)
         if found is None:
@@ -151,7 +157,7 @@ class PrefixIndex:
 
 
 def _opening_in(blocks: set[bytes], keys: list[bytes]) -> int:
-    """Return how many of *keys* are in *blocks*, which has none without those before it."""
+    """Return how many leading *keys* are in *blocks*. A block is there only if all before it are."""
     low = 0
     high = len(keys)
     while low < high:

@@ -13,14 +13,14 @@ from edge.routing.prefix_index import PrefixIndex
 
 
 class PromptEstimate:
-    """A request of which only the size is known. All sizes are bytes.
+    """A prompt of which only the size is known, and the base class of `PrefixEstimate`. Sizes are bytes.
 
-    held: by backend, how much of the prompt it probably holds if it has a cache.
-    cacheless: the backends that seem to have none.
-    popular: the opening that so many requests share that several servers need it.
-    needs_copy: a smaller share of the servers holds that opening than of the requests has it.
-    home_key: hashes to the request's home; None if it has none.
-    trust: from 0 to 1, how likely it is that other requests share the rest of the prompt.
+    held: For each backend, how much of the prompt it probably has cached.
+    cacheless: The backends that seem to have no prefix cache.
+    popular: The length of the prefix that so many requests share that several servers need it.
+    needs_copy: Too few servers hold that prefix for its share of the requests.
+    home_key: The key that hashes to the request's home server, or None.
+    trust: From 0 to 1, how likely it is that other requests share the rest of the prompt.
     """
 
     def __init__(self, size: int) -> None:
@@ -37,7 +37,7 @@ class PromptEstimate:
         return self.held.get(backend, 0)
 
     def refresh(self) -> None:
-        """Look the prompt up again, after a wait during which others were sent."""
+        """Look the prompt up again after a wait in the queue, during which other prompts were sent."""
 
 
 class PrefixEstimate(PromptEstimate):

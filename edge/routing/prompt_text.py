@@ -1,7 +1,7 @@
 """Read a request's prompt as bytes, in the order in which a server's chat template would put it.
 
 Cache marks, Claude Code's billing line and the JSON's layout make no difference to a server's cache, so they
-are left out. Apart from `prefix`, because mypyc cannot compile a Struct.
+are left out. This is separate from `prefix.py`, because mypyc cannot compile a msgspec Struct.
 """
 
 from __future__ import annotations

@@ -37,14 +37,17 @@ class Waiter(Protocol):
     def is_gone(self) -> bool: ...
 
     def claim(self, now: float) -> bool:
-        """Take a candidate's slot, or learn that none can serve. Return False to go on waiting."""
+        """Try to take a slot at a candidate.
+
+        Return True on success or if none can serve, and False to wait.
+        """
 
     def leave(self, now: float, *, claimed: bool) -> None:
-        """Continue the request, which is refused unless it has *claimed*."""
+        """Resume the request after its wait. It is refused unless *claimed* is true."""
 
 
 class FairQueue:
-    """The flows in the order of their turns, each with its oldest waiter first."""
+    """A queue in which flows take turns. Within a flow, the oldest request goes first."""
 
     def __init__(self) -> None:
         self.length = 0
@@ -52,7 +55,7 @@ class FairQueue:
         self._flows: dict[FlowKey, list[Waiter]] = {}
 
     def admit(self, flow: FlowKey, waiter: Waiter, limit: int, now: float) -> bool:
-        """Add a new request, unless its flow is far behind. At the *limit*, another flow may give way."""
+        """Queue a new request, or return False. At the *limit*, a longer flow may lose its newest request."""
         own = self._flows.get(flow, [])
         if own and _has_used_half_its_time(own[0], now):
             return False
@@ -69,8 +72,9 @@ class FairQueue:
         return True
 
     def _gives_way_to(self, flow: FlowKey) -> FlowKey | None:
-        """Return the longest flow of the tenant with the most requests, or else of *flow*'s own tenant.
+        """Return the flow that must give up a place for *flow*, or None.
 
+        That is the longest flow of the tenant with the most requests, or else of *flow*'s own tenant.
         Either must lead by two or more. With a lead of one, taking a place would only swap the two counts.
         """
         by_tenant: Counter[str] = Counter()
@@ -92,7 +96,7 @@ class FairQueue:
         return len(self._flows.get(flow, []))
 
     def put(self, flow: FlowKey, waiter: Waiter) -> None:
-        """Add a request by its age. One that was admitted before needs no second admission."""
+        """Insert a request in order of arrival, without checking the queue's limits."""
         insort(self._flows.setdefault(flow, []), waiter, key=attrgetter("arrived_at"))
         self.models[flow.model] += 1
         self.length += 1

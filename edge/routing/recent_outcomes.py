@@ -1,4 +1,4 @@
-"""What the latest requests met at each candidate, for `/status`.
+"""The outcomes of the latest requests at each candidate, for `/status`.
 
 It records the results that the health registry gets, and by model the 5xx responses that the gateway made
 itself, such as at a spending cap. Those count against each candidate of the model. Times are Unix seconds.
@@ -83,7 +83,10 @@ class RecentOutcomes:
     def note_no_answer(
         self, key: str, result: Result, cause: str, now: float, listed_at: float, *, is_troubled: bool
     ) -> None:
-        """Note any other result. is_troubled: the server's health is in doubt after it."""
+        """Record a request that got no answer.
+
+        *is_troubled* says whether the server's health is now in doubt.
+        """
         if result is Result.ABANDONED and not is_troubled:
             return
         if result is Result.REFUSED and cause in _ABOUT_THE_BODY:

@@ -1,4 +1,4 @@
-"""What a server has refused since its last answer: the evidence that it may be refusing everybody.
+"""Count a server's refusals since its last answer, as evidence that it may be refusing every request.
 
 `edge.routing.health` draws the conclusions. Times are monotonic seconds.
 """
@@ -40,18 +40,18 @@ class RefusalRun:
 
 
 def wording(status: int, text: bytes) -> bytes:
-    """Reduce an error to what is the same each time: no IDs or times, nor the path that a 404 may name."""
+    """Normalize an error for comparison, by removing IDs, times, and the path that a 404 may quote."""
     words = [] if status == 404 else _WORD.findall(text[:_COMPARED_BYTES])
     return b" ".join([b"%d" % status, *[word for word in words if not _DIGIT.search(word)]])
 
 
 class RouteRecord:
-    """What clients have met at one route of a server since its last answer there.
+    """The errors and refusals at one route of a server, since its last answer there.
 
     Attributes:
         errors: The errors that blamed the server.
         refusals: The refusals that blamed the request, since the last probe.
-        wording: That of the last such refusal.
+        wording: The normalized text of the last such refusal.
         tenants: Who met the errors, or the refusals in that wording.
         probe_refused_at: When it last refused a probe in this way.
     """

@@ -48,7 +48,7 @@ class StoredResponse:
 
 
 def provider_tag(candidate: Candidate) -> bytes:
-    """Identify a provider across its models, since a conversation may change the model."""
+    """Return the tag of a candidate's provider. It ignores the model, as a conversation may change that."""
     return cluster_tag(candidate.site, candidate.cluster_names[0])
 
 
@@ -71,7 +71,7 @@ class ResponseIdCodec:
         return (kind[0] if kind else "item") + ITEM_MARK + self._seal(stored, [lp(tenant.encode()), b"item"])
 
     def decode(self, public_id: str, tenant: str) -> StoredResponse | None:
-        """Return None for an ID that was not issued to *tenant*."""
+        """Decrypt a response ID, or return None if it was not issued to *tenant*."""
         return self._open(public_id, [lp(tenant.encode())]) if public_id.startswith(PREFIX) else None
 
     def decode_item(self, public_id: str, tenant: str) -> StoredResponse | None:

@@ -26,7 +26,7 @@ _FILL_MEMORY_S: Final = 120.0
 
 
 class Prefill:
-    """One attempt's uncached tokens.
+    """The estimated prefill work of one attempt: its uncached tokens.
 
     size, held: the prompt's bytes, and those that the server holds if it has a cache.
     took_s: how long the tokens took once their turn had come, or 0 if that is unknown.
@@ -65,11 +65,11 @@ class ServerProfile:
         return now - self._measured_at < _SPEED_VALID_S
 
     def has_other_senders(self, now: float) -> bool:
-        """Return whether it has lately held a prompt that came from another edge or worker."""
+        """Return whether the server has recently had a prompt cached that another edge or worker had sent."""
         return now - self._foreign_hit_at < _FOREIGN_HIT_VALID_S
 
     def fill(self, now: float) -> float:
-        """Return the tokens that this worker has lately added to its cache."""
+        """Return the tokens that this worker has recently added to the server's cache."""
         age_s = max(0.0, now - self._filled_at)
         return self._fill * math.exp(-age_s / _FILL_MEMORY_S)
 
@@ -82,7 +82,7 @@ class ServerProfile:
         return Prefill(tokens, size, held, is_stream)
 
     def learn_from_wait(self, prefill: Prefill) -> None:
-        """Tell a hit from a miss by a stream's first event, unless the server will report it."""
+        """Infer a cache hit or miss from the time to the first event, unless the server reports it."""
         if self.reports_cache or prefill.took_s <= 0 or not self._was_measured():
             return
         total = prefill.size * self.tokens_per_byte
@@ -115,7 +115,7 @@ class ServerProfile:
             self._measure_speed(total - expected, prefill.took_s, now)
 
     def _was_too_fast(self, tokens: float, took_s: float) -> bool:
-        """Return whether *tokens* that this worker never sent there must have been cached."""
+        """Return whether a prefill was so fast that *tokens*, which this worker never sent, were cached."""
         if tokens < _MIN_SAMPLE_TOKENS or not self._was_measured():
             return False
         return 0 < took_s < tokens * self.token_s * _LIKELY_HIT_SHARE

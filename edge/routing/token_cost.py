@@ -1,4 +1,4 @@
-"""Price equal candidates by the prompt tokens that a request would wait for at each.
+"""Estimate the cost of equal candidates, as the prompt tokens that a request would wait for at each.
 
     cost = (tokens ahead + own uncached tokens + a penalty for leaving a cached copy) x (1 + requests / 8)
            + 100 x requests
@@ -94,7 +94,7 @@ def _savings(
 
 
 def _is_only_sender(backends: list[Backend], now: float) -> bool:
-    """Return whether a hit on another edge's or worker's prompt would have shown, and none has."""
+    """Return whether this worker seems to be the only one that sends prompts to these backends."""
     has_reports = False
     for backend in backends:
         if backend.profile.has_other_senders(now):
@@ -104,9 +104,9 @@ def _is_only_sender(backends: list[Backend], now: float) -> bool:
 
 
 def _with_cache_room(home: int, candidates: Sequence[Candidate], backends: list[Backend], now: float) -> int:
-    """Replace a home that has had clearly more than its share of new text, since hashing is uneven.
+    """Return the home server, or the emptiest one if the home has had clearly more than its share of text.
 
-    Most prompts keep their home, so that a second edge is soon noticed.
+    Hashing is uneven, so this is needed. Most prompts keep their home, so that a second edge is soon noticed.
     """
     fills = [backends[at].profile.fill(now) / each.weight for at, each in enumerate(candidates)]
     mean_fill = sum(fills) / len(fills)
@@ -135,7 +135,7 @@ def _held(backend: Backend, estimate: PromptEstimate) -> int:
 
 
 def _slowness(backends: list[Backend], now: float) -> list[float]:
-    """Return each backend's time for a token against the fastest one's; 1 if it is unknown or close."""
+    """Return each backend's time per token relative to the fastest one's, or 1 if it is unknown or close."""
     times = [each.profile.token_s if each.profile.has_recent_speed(now) else 0.0 for each in backends]
     measured = [each for each in times if each > 0]
     if not measured:

@@ -25,13 +25,14 @@ from forge.plan.runtimes import traits_of
 from forge.plan.values import Allocation
 
 ENGINE_PREFIX = 22
-"""A /22 holds 250 nodes, 250 services and 25 pools of 20. Docker's default networks are /16s, and only
-about thirty of those exist.
+"""The prefix length of a lab's subnet on a container engine.
+
+A /22 holds 250 nodes, 250 services and 25 pools of 20. Docker's default of /16 allows only about 30 networks.
 """
 
 _ENGINE_RANGE = IPv4Network("10.64.0.0/10")
 _SERVICE_RANGE = IPv4Network("10.96.0.0/12")
-"""kubeadm's default for Services, of which kind takes the first /16. A node cannot reach a host in it."""
+"""kubeadm's default range for Services. A lab's subnet must avoid it, or nodes could not reach the lab."""
 _LOOPBACK_BLOCKS = range(16, 255)
 """Second octets of loopback ranges. Those below 16 are left to the system (127.0.0.1, 127.0.1.1)."""
 
@@ -272,8 +273,9 @@ def _subnet_full(what: str, why: str, hint: str) -> UsageError:
 
 
 def _candidates(request: AllocationRequest) -> Iterator[IPv4Network]:
-    """Yield candidate subnets, starting at a hash of the lab's name so the choice is stable and rarely
-    collides.
+    """Yield the candidate subnets, starting at a hash of the lab's name.
+
+    The same lab therefore gets the same subnet each time, and two labs rarely try the same one first.
     """
     if traits_of(request.runtime).uses_loopback:
         blocks: Iterable[IPv4Network] = [IPv4Network(f"127.{x}.0.0/16") for x in _LOOPBACK_BLOCKS]

@@ -1,4 +1,4 @@
-"""Present an attachment as a lab, so that faults, sweeps, logs and the page work on it unchanged. No I/O.
+"""Present an attachment as a lab, so that faults, sweeps, logs and `ui` work on it unchanged. No I/O.
 
 These values are only for reading. The planner never gets them: `load_desired_state` refuses an attachment.
 """
@@ -75,7 +75,7 @@ def container_fingerprint(container_id: str) -> str:
 
 
 def desired_resources(attachment: Attachment) -> dict[Key, Desired]:
-    """Return the parts as desired resources, from which `status` takes their health checks and ports."""
+    """Return an attachment's parts as desired resources, for the health checks and ports of `status`."""
     desired = {}
     if attachment.is_cluster:
         for key in (Key("cluster", attachment.name), workloads_key(attachment.name)):

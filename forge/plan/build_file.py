@@ -1,4 +1,4 @@
-"""Read what a Containerfile builds on, and what it does with the files of its context."""
+"""Parse a Containerfile, to find its parent images and the context files that it copies or runs on."""
 
 from __future__ import annotations
 
@@ -28,7 +28,11 @@ class BuildFile:
 
 
 def read_build_file(text: str, args: Mapping[str, str], target: str | None) -> BuildFile:
-    """Return no inputs for a file that cannot be read. Every edit then builds, and the engine judges it."""
+    """Return the parent images and copied files of a Containerfile's *target* stage.
+
+    If the file cannot be parsed, the result is empty. Every edit then causes a full build, and the engine
+    reports the syntax error.
+    """
     try:
         parsed = parse_dockerfile_ast(text)
         return _Stages(parsed.instructions, parsed.escape_token, args).inputs_of(target)
@@ -41,7 +45,7 @@ class _Stage:
     """What one stage of a Dockerfile has declared so far.
 
     Attributes:
-        copies: By the line and source of each, the commands that have run since.
+        copies: For the line and source of each COPY, the RUN instructions that come after it.
     """
 
     variables: dict[str, str] = field(default_factory=dict)

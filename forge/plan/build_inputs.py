@@ -11,7 +11,10 @@ from forge.plan.values import Desired, Key, Observed, Plan
 
 
 def changed_inputs_text(image: Observed) -> str:
-    """No file is named if only an argument has changed, or an earlier release built the image."""
+    """Return the plan's reason for rebuilding an image, with the changed files if they are known.
+
+    They are unknown if only a build argument changed, or if an earlier release built the image.
+    """
     if not image.changed_inputs:
         return "its build inputs changed"
     return f"its build inputs changed: {list_files(image.changed_inputs)}"

@@ -39,13 +39,13 @@ def _rough_duration(seconds: float) -> str:
 
 
 def issuers(name: str, parents: Mapping[str, str | None]) -> Iterator[str]:
-    """Yield the authorities above one, ending with its root."""
+    """Yield the chain of certificate authorities above the named one, ending with the root."""
     while parent := parents.get(name):
         yield (name := parent)
 
 
 def path_lengths(parents: Mapping[str, str | None]) -> dict[str, int]:
-    """Return the number of levels of authorities below each one."""
+    """Return, for each certificate authority, the number of levels of authorities below it."""
     lengths = dict.fromkeys(parents, 0)
     for name in parents:
         for level, issuer in enumerate(issuers(name, parents), 1):

@@ -1,7 +1,7 @@
 """Refuse a command that is meant for another Compose project than the lab's.
 
-Under Compose, another project name means other containers and volumes. Here that takes `--name`. So a lab
-records the name under which it came up, and commands compare it with the one that they mean.
+Under Compose, another project name means other containers and volumes. In Forge, that needs `--name`.
+So a lab records the project name with which it started, and each command compares that with its own.
 """
 
 from __future__ import annotations
@@ -15,7 +15,11 @@ from forge.spec.compose.project import lab_name
 
 
 def require_project(running: str, wanted: str, other_way: str) -> None:
-    """Raise UsageError FG0405 if both names are known and differ. *other_way* ends the hint."""
+    """Raise UsageError FG0405 if the lab's project name and the command's are both known, and differ.
+
+    Args:
+        other_way: An alternative to `--name`, which the error's hint suggests.
+    """
     if running and wanted and wanted != running:
         raise UsageError(
             "FG0405",

@@ -31,7 +31,7 @@ def with_compose_names(desired: Mapping[Key, Desired], names: Mapping[str, str])
 
 
 def is_shared(held: Collection[str]) -> bool:
-    """Whether a volume that holds the data of these names is one that an earlier release has left shared."""
+    """Return True if an earlier release has used a volume under several, or unknown, Compose names."""
     return len(held) != 1 or UNKNOWN_NAME in held
 
 

@@ -1,4 +1,4 @@
-"""Spell a service's container settings as flags of `docker create`, which Podman shares.
+"""Translate a service's container settings into flags of `docker create`, which Podman accepts too.
 
 The flags are hashed into stored fingerprints, so their spelling and order must not change.
 """
@@ -46,7 +46,10 @@ _FLAGS = {
 
 
 def container_flags(settings: ContainerSettings) -> tuple[str, ...]:
-    """Return the settings that Forge only passes on. Each is one word, so no value can become a flag."""
+    """Return the flags for the settings that Forge passes to the engine unchanged.
+
+    Each flag and its value form one argument, so that no value can be mistaken for a flag.
+    """
     flags = []
     for field, flag in _FLAGS.items():
         for value in _values(getattr(settings, field)):

@@ -1,4 +1,4 @@
-"""Decide whether a build only copies a file of its context, or may also derive something from it."""
+"""Decide whether a build only copies a context file, or whether a RUN may also process it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class RunCommand:
     """A RUN instruction.
 
     Attributes:
-        words: Those of its script that may be paths or patterns.
+        words: The words of its script that may be paths or patterns.
     """
 
     line: int
@@ -51,7 +51,11 @@ class ContextCopy:
         return not self.source or DockerIgnore(((self.source, True),)).excludes(path)
 
     def feeds_a_command(self, path: str) -> bool:
-        """Whether a command evidently reads this file. That it follows the folder's COPY is no evidence."""
+        """Return True if a later RUN instruction probably reads this file.
+
+        That is so if the file is copied by name, is a dependency list, or appears in the RUN's script.
+        A RUN that merely follows the COPY of the file's folder does not count.
+        """
         if not self.runs:
             return False
         is_copied_by_name = not self.holds(posixpath.dirname(path))
@@ -60,7 +64,7 @@ class ContextCopy:
 
 
 def why_it_needs_a_build(path: str, copies: Iterable[ContextCopy], mapped_places: int) -> str:
-    """Return nothing if it is enough to write the file to the places that `liveUpdate` maps."""
+    """Return why a changed file needs a full build, or "" if a live update of the file is enough."""
     holding = [copy for copy in copies if copy.holds(path)]
     if not holding:
         return f"no COPY of {path} was found"

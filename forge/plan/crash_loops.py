@@ -1,7 +1,7 @@
-"""Tell a slow crash loop from unrelated exits, by how long a program's last runs took. No I/O.
+"""Detect a slow crash loop from the durations of a program's last runs. No I/O.
 
-A framework may load for many seconds before it crashes, so most looks find it running. A sound program exits
-too: until its database is up, and whenever that restarts. Only a length of run that repeats is a pattern.
+A framework may load for many seconds before it crashes, so most checks find it running. A healthy program
+also exits now and then, for example until its database is up. So only a repeated run duration counts.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ def crash_period_s(runs: Sequence[EndedRun], *, is_only_last_known: bool) -> flo
 
     Args:
         runs: Oldest first.
-        is_only_last_known: As in a pod's status. That run then stands for those before it.
+        is_only_last_known: Only the last run is on record, as in a pod's status. Earlier runs are then
+            assumed to have been as long.
     """
     lengths = [run.seconds for run in runs[-_REGULAR_RUNS:]]
     if len(lengths) < (1 if is_only_last_known else 2):
@@ -33,7 +34,7 @@ def crash_period_s(runs: Sequence[EndedRun], *, is_only_last_known: bool) -> flo
 
 
 def survival_s(period_s: float, min_uptime_s: float) -> float:
-    """Return the uptime which shows that a crash loop has ended."""
+    """Return how long a program must stay up to show that its crash loop has ended."""
     if 2 * period_s <= min_uptime_s:
         return min_uptime_s
     return _MARGIN * period_s + min_uptime_s

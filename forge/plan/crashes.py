@@ -1,4 +1,4 @@
-"""Tell the services that crashed from those that Forge stopped or restarted."""
+"""Distinguish the services that crashed from those that Forge stopped or restarted."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class ServiceRun:
 
     @property
     def is_dead(self) -> bool:
-        """Whether it is down although nobody asked for that."""
+        """Whether the service is down, although no command or fault has stopped it."""
         if self.is_held or self.has_full_disk or self.live.phase is Phase.STOPPED:
             return False
         if self.live.detail == REPEAT_FAILED:
@@ -43,7 +43,7 @@ def unexplained_exits(before: Mapping[str, ServiceRun], after: Mapping[str, Serv
 
 
 def crashes(before: Mapping[str, ServiceRun], after: Mapping[str, ServiceRun]) -> dict[str, str]:
-    """Return what happened to each service that crashed between two moments."""
+    """Return a phrase such as "exited with 1" for each service that crashed between two observations."""
     found = {}
     for name, run in after.items():
         earlier = before.get(name)

@@ -52,7 +52,7 @@ def is_resized(live: Observed, desired: Desired) -> bool:
 def with_retention(
     live: Observed, owner: Owner, desired: Desired | None, record: Recorded | None
 ) -> Observed:
-    """Return a named volume's observation, with whether `down` keeps it and whose it is.
+    """Return a named volume's observed state, with its owner and with whether `down` keeps it.
 
     A lab gets a new id after `down`. So it adopts a volume that an earlier lab of the same name has kept.
     A volume's fingerprint is its `keep` setting: KEEP or DISPOSABLE.
@@ -71,12 +71,12 @@ def with_retention(
 
 
 UNKNOWN_NAME = ""
-"""Stands for the names that a volume had under Compose before its record began."""
+"""A placeholder for the Compose names that a volume had before Forge began to record them."""
 
 
 @dataclass(frozen=True, slots=True)
 class VolumeClaims:
-    """What speaks against deleting a kept volume with `down -v`.
+    """The facts that can prevent `down -v` from deleting a kept volume.
 
     Attributes:
         declared: The volumes that the lab's files use now. As with Compose, no others are deleted.
@@ -84,7 +84,7 @@ class VolumeClaims:
         external: Those that a Compose file calls `external`.
         own_ids: The ids of this folder's present and earlier labs.
         other_users: Who else uses a volume, by its name on the engine.
-        other_names: The further volumes of Compose whose data a volume holds, by the lab's name for it.
+        other_names: For each of the lab's volumes, the other Compose volumes whose data it holds too.
     """
 
     declared: Collection[str]
@@ -95,7 +95,7 @@ class VolumeClaims:
     other_names: Mapping[str, Collection[str]]
 
     def why_spared(self, volume: Observed) -> str:
-        """Return why a volume stays, or "" if it may go."""
+        """Return why `down -v` must keep a volume, or "" if it may delete it."""
         name = volume.key.name
         if name in self.external:
             return "it is `external`"

@@ -1,4 +1,4 @@
-"""The policy that a plan's deletions pass. It decides; forge/delete.py acts.
+"""Decide which deletions a command may make. forge/delete.py carries them out.
 
 A command makes one policy. The policy refuses a whole plan before anything changes, and is asked again before
 each single deletion, because some values exist only during a run.
@@ -21,7 +21,7 @@ DOWN: Final = "down"
 CLUSTER_DELETE: Final = "cluster delete"
 POWER_LOSS: Final = "fault power-loss"
 SWEEP: Final = "a sweep's renewal"
-"""It is given only what the sweep itself has created; see forge/sweep/renewal.py."""
+"""The policy name of a sweep's reset. The sweep deletes only what it created; see forge/sweep/renewal.py."""
 _EXIST_TO_DELETE: Final = frozenset({DOWN, CLUSTER_DELETE, POWER_LOSS, SWEEP})
 
 
@@ -45,7 +45,7 @@ class Deletion:
 
 
 class NotAnnounced(UsageError):
-    """`up` met data that its plan did not name. The next plan must name it."""
+    """Raised when `up` is about to delete data that its plan did not warn about. The next plan will."""
 
     def __init__(self, name: str) -> None:
         super().__init__(
@@ -79,11 +79,14 @@ class DeletionPolicy:
 
     @property
     def discards_layers(self) -> bool:
-        """Whether a container's own layer is disposable, as it is to `docker compose watch`."""
+        """Whether the files that a container wrote outside its volumes may be lost, as in `compose watch`."""
         return self.command == SAVE
 
     def admit(self, plan: Plan) -> DeletionPolicy:
-        """Return the policy for this plan. Raises UsageError FG0874 if the command may not run it."""
+        """Check a whole plan, and return a policy that allows the data losses that the plan announces.
+
+        Raises UsageError FG0874 if the plan deletes data and this command may not.
+        """
         losing = [action.change for action in plan.actions if action.change.data_loss]
         if self.discards_layers:
             losing = [change for change in losing if not change.layer_files]
@@ -101,7 +104,11 @@ class DeletionPolicy:
         return self.command in _EXIST_TO_DELETE or (self.may_lose_data and is_announced)
 
     def check(self, deletion: Deletion) -> None:
-        """Return if the deletion may happen. Raises NotOurs FG0876, or UsageError FG0874 or FG0875."""
+        """Check that one deletion is allowed.
+
+        Raises NotOurs FG0876 if the lab does not own the resource, and UsageError FG0874 or FG0875 for its
+        data.
+        """
         if not deletion.is_ours and not deletion.is_requested:
             raise NotOurs(
                 "FG0876", f"{deletion.name} was not deleted", why="this lab did not make it", changed=False

@@ -100,7 +100,7 @@ def _skip_deleted_clusters(changes: dict[Key, Change], observed: Mapping[Key, Ob
 
 
 def _loses_contents(verb: Verb, cluster: Observed | None) -> bool:
-    """Whether a cluster's objects go with it, and so need no removal of their own.
+    """Return True if a cluster's objects disappear with it, and so need not be removed one by one.
 
     An `existing` cluster still needs its cleanup, unless the lab brought it up and it is gone.
     """
@@ -183,7 +183,7 @@ def _describe_owner(live: Observed, owner: Owner) -> str:
 
 
 def change_of(desired: Desired, found: Observed | None, recorded: Recorded | None) -> Change:
-    """Return what a resource needs by itself, whatever happens to those that it follows."""
+    """Return the change that one resource needs, without regard to changes of its dependencies."""
     key = desired.key
     if found is None:
         return _missing(desired, recorded)
@@ -204,7 +204,7 @@ def change_of(desired: Desired, found: Observed | None, recorded: Recorded | Non
 
 
 def _unowned(desired: Desired, found: Observed, recorded: Recorded | None) -> Change:
-    """Plan an image that is already present: keep it if it is pulled, or this lab's current build."""
+    """Return the change for an image that already exists: keep it, unless this lab must build it again."""
     key = desired.key
     if not desired.in_place:
         return Change(Verb.KEEP, key, "present")
@@ -276,7 +276,10 @@ def _propagate_replacements(
 
 
 def _propagate_updates(wanted: Mapping[Key, Desired], changes: dict[Key, Change]) -> None:
-    """Mark resources for update, transitively, when one that they follow changes. A WAIT is not a change."""
+    """Mark a resource for update when a resource in its `follows` changes, transitively.
+
+    A WAIT does not count as a change.
+    """
     waiting = True
     while waiting:
         waiting = False
@@ -309,7 +312,7 @@ def _recheck_health(
 def _note_swapped_volumes(
     wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed], changes: dict[Key, Change]
 ) -> None:
-    """Say so when a service will find other data at a path where it has a volume now."""
+    """Add a note to the plan when a service gets another volume at a path, and so will not see its data."""
     named = {live.id for key, live in observed.items() if is_named_volume(key)}
     for key, desired in wanted.items():
         if isinstance(desired.resource, ServiceResource) and key in observed:
@@ -321,7 +324,7 @@ def _note_swapped_volumes(
 
 
 def _note_abandoned_volumes(observed: Mapping[Key, Observed], changes: dict[Key, Change]) -> None:
-    """Say so when a removal leaves volumes that only a resource of the same name would get again."""
+    """Add a note to the plan when a removed resource leaves data that a renamed one would not get."""
     lasting = {live.id for key, live in observed.items() if is_named_volume(key) or live.kept}
     for key in [key for key, change in changes.items() if change.verb is Verb.REMOVE]:
         for target, volume in observed[key].volumes.items():

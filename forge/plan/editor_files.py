@@ -1,4 +1,4 @@
-"""Recognize the swap, lock and backup files that editors leave beside a source. They are no edit."""
+"""Recognize the swap, lock and backup files that editors create, so that they do not count as edits."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Find the services that exited between two looks at a lab, for those who follow its logs. No I/O."""
+"""Find the services that exited between two observations of a lab, for `logs --follow`. No I/O."""
 
 from __future__ import annotations
 

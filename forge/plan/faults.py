@@ -48,7 +48,7 @@ class FaultMode(StrEnum):
 
     @property
     def outcome(self) -> str:
-        """The state that it leaves its target in."""
+        """A word for the state of this fault's target, such as "paused"."""
         outcomes = {
             "stop": "stopped",
             "kill": "stopped",
@@ -85,7 +85,7 @@ class Traffic:
 
     @property
     def paths(self) -> dict[tuple[Key, Key], Impairment]:
-        """By (sender, receiver)."""
+        """The impairment of each affected direction, by (sender, receiver)."""
         sent = [(self.target, peer) for peer in self.peers if self.direction is not Direction.IN]
         received = [(peer, self.target) for peer in self.peers if self.direction is not Direction.OUT]
         return dict.fromkeys((*sent, *received), self.impairment)
@@ -245,7 +245,7 @@ class Fault:
 
 
 def with_fault(faults: Iterable[Fault], new: Fault) -> tuple[Fault, ...]:
-    """Add a fault. A workload that is faulted twice keeps its original replica count."""
+    """Return *faults* with a new one. A workload that is faulted twice keeps its original replica count."""
     kept = {fault.name: fault for fault in faults}
     old = kept.get(new.name)
     if old is not None and old.uid == new.uid and old.container == new.container:
@@ -314,7 +314,7 @@ def with_faults_restored(
 
 
 def _restoring_in_service(fault: Fault, desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
-    """End the fault of a service that kept running, once its volumes exist and before their users start."""
+    """Return the desired resources that end a disk fault, after its volumes exist and before their use."""
     mounted = tuple(Need(volume) for volume in fault.volumes if volume in desired)
     wanted = {fault.key: Desired(fault.key, fault.name, "", None, needs=mounted)}
     for key, one in desired.items():
@@ -326,7 +326,10 @@ def _restoring_in_service(fault: Fault, desired: Mapping[Key, Desired]) -> dict[
 def with_other_faults_kept(
     faults: Iterable[Fault], desired: Mapping[Key, Desired], only: Collection[Key]
 ) -> dict[Key, Desired]:
-    """Keep the services of a partial run from ending the faults of what they depend on."""
+    """Drop the services' dependencies on anything that another fault holds down.
+
+    Otherwise `service start web` would also start `db`, and so end a fault that the user did not name.
+    """
     held = {fault.key for fault in faults}.difference(only)
     wanted = dict(desired)
     if not only or not held:
@@ -345,7 +348,7 @@ def with_other_faults_kept(
 
 
 def with_fault_causes(faults: Iterable[Fault], changes: Iterable[Change]) -> tuple[Change, ...]:
-    """Name the fault as the cause of each change that restores one."""
+    """Set the fault as the cause of each change that restores one, for display in the plan."""
     ended = {fault.key: fault for fault in faults}
     return tuple(
         Change(Verb.START, change.key, ended[change.key].cause)

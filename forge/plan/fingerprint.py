@@ -44,7 +44,7 @@ def fingerprint(resource: Resource | LabResource) -> str:
 
 
 def keyed(item: T, key: bytes) -> T:
-    """Key the hashes of *item* that may cover a secret. Those that are keyed already stay as they are."""
+    """Return *item* with an HMAC in place of each plain hash that may cover a secret."""
     if item.key.traits.keyed_field == "fingerprint" and item.fingerprint:
         return replace(item, fingerprint=keyed_hash(item.fingerprint, key))
     if item.key.traits.keyed_field == "id" and not isinstance(item, Desired):
@@ -53,7 +53,7 @@ def keyed(item: T, key: bytes) -> T:
 
 
 def has_other_key(item: Observed | Recorded | None, key: bytes) -> bool:
-    """Whether its hash cannot be compared, because the key was lost."""
+    """Return True if an item's hash was made with a key that has since been lost, and cannot be compared."""
     value = None if item is None else item.id if item.key.traits.keyed_field == "id" else item.fingerprint
     return value is not None and "-" in value and not value.startswith(_prefix(key))
 

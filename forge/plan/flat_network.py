@@ -19,7 +19,7 @@ from forge.spec.flat_network import RANGE_FIELDS, given_ranges
 from forge.spec.model import Cluster
 
 _POOLS = {"podSubnet": ("10.128.0.0", 16, 96), "serviceSubnet": ("10.224.0.0", 20, 256)}
-"""First address, prefix length and count. They avoid lab subnets and kind's defaults."""
+"""The first address, prefix length and number of the ranges. They avoid lab subnets and kind's defaults."""
 
 
 def ranges_of(cluster: Cluster, allocated: Mapping[str, str]) -> dict[str, str]:
@@ -61,7 +61,7 @@ def allocate_ranges(
 
 
 def _free_range(cluster: str, name: str, used: Sequence[IPv4Network], taken: Collection[str]) -> IPv4Network:
-    """Search from a hash of the cluster's name, so that the list's order rarely matters."""
+    """Return a free range. The search starts at a hash of the cluster's name, so order rarely matters."""
     first, prefix, count = _POOLS[name]
     base = IPv4Network(f"{first}/{prefix}")
     start = int.from_bytes(hashlib.sha256(cluster.encode()).digest()[:4], "big")
@@ -106,7 +106,7 @@ def _refuse_overlap(
 def with_routes(
     desired: Mapping[Key, Desired], only: tuple[Key, ...], running: Collection[Key]
 ) -> tuple[Mapping[Key, Desired], tuple[Key, ...]]:
-    """Extend a partial run by the routes to and from its clusters, without adding any cluster to it.
+    """Add the routes to and from a partial run's clusters to that run, without adding further clusters.
 
     `running` has the recorded resources that no fault has stopped.
     """

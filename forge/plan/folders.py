@@ -1,4 +1,4 @@
-"""The user's own folders that services can write. No I/O."""
+"""Describe the user's own folders to which services can write. No I/O."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class FolderWriter:
 
 
 def writable_sources(service: Service) -> list[str]:
-    """Return the paths that a service runs in or mounts for writing, as forge.yaml spells them."""
+    """Return the paths that a service runs in or mounts for writing, as they are written in forge.yaml."""
     sources = [volume.source for volume in service.volumes if volume.source and not volume.read_only]
     if not service.image:
         sources.append(LAB_FOLDER)

@@ -1,4 +1,4 @@
-"""List host ports, and pick the automatic ones. The state records those, so they survive replacements."""
+"""List a lab's host ports, and pick the automatic ones, which the state then records for reuse."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from forge.spec.model import Environment
 from forge.spec.services import PortMapping, Service
 
 AUTOMATIC = range(20_000, 30_000)
-"""Below NodePorts and the kernel's ephemeral range, where an outgoing connection could take the port."""
+"""The range of automatic host ports.
+
+It lies below NodePorts and the kernel's ephemeral range, where an outgoing connection could take a port.
+"""
 ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - the documented default
 
 
@@ -31,7 +34,7 @@ def forward_binding(forward: Forward, allocated: Mapping[str, int]) -> PortBindi
 
 
 def host_ports(spec: Environment, allocated: Mapping[str, int]) -> Iterator[tuple[Key, PortBinding]]:
-    """Yield every port of this machine that the lab listens on, with the resource that does."""
+    """Yield every host port on which the lab listens, with the key of the resource that listens."""
     for service in spec.spec.services:
         for binding in port_bindings(service, allocated):
             yield Key("service", service.name), binding

@@ -35,7 +35,7 @@ class DockerIgnore:
         return cls(tuple((_normalize(line), line[0] != "!") for line in lines if line and line[0] != "#"))
 
     def excludes(self, path: str) -> bool:
-        """Whether the build does not see *path*, which is relative to the context."""
+        """Return True if the rules exclude *path*, which is relative to the build context."""
         return next((excludes for pattern, excludes in self.rules if _matches(pattern, path)), False)
 
     def excludes_tree(self, folder: str) -> bool:

@@ -25,7 +25,7 @@ class Impairment:
         return self.loss == 1
 
     def then(self, other: Impairment) -> Impairment:
-        """Combine two that a packet meets in a row."""
+        """Return the combined effect on a packet that meets this impairment, and then *other*."""
         if self.is_cut or other.is_cut:
             return CUT
         return Impairment(

@@ -1,4 +1,7 @@
-"""Derive a cluster's KIND configuration from forge.yaml. Malformed parts are passed on for kind to report."""
+"""Derive a cluster's KIND configuration from forge.yaml.
+
+Malformed parts are passed on unchanged, so that kind itself reports them.
+"""
 
 from __future__ import annotations
 
@@ -66,7 +69,7 @@ def with_absolute_mounts(config: Mapping[str, Any], root: str, state_dir: str) -
 
 
 def mount_targets(config: Mapping[str, Any]) -> list[PurePosixPath]:
-    """Return the paths in its nodes that `extraMounts` cover."""
+    """Return the paths inside the nodes at which `extraMounts` mounts something."""
     targets = []
     for node in _entries(config, "nodes"):
         for mount in _entries(node, "extraMounts"):

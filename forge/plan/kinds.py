@@ -1,7 +1,7 @@
-"""What planning and scheduling need to know about each kind of resource.
+"""The traits of each kind of resource, which planning and scheduling need.
 
-The traits are here and not in the kinds' modules because a key alone must answer them: `down` has no
-forge.yaml, and the public `diff` and `order` take no catalog.
+They are here, and not in the kinds' own modules, because they must be known from a key alone: `down` has no
+forge.yaml, and the public functions `diff` and `order` get no catalog.
 """
 
 from __future__ import annotations
@@ -13,18 +13,20 @@ from typing import Literal
 
 @dataclass(frozen=True, slots=True)
 class KindTraits:
-    """How the resources of one kind relate to others.
+    """How the resources of one kind relate to other resources.
 
     Attributes:
-        place: Where they are observed. One in a `cluster` has that cluster's name first, and goes with it.
-        is_cluster: It contains such resources.
-        in_sequence: Those of one cluster are applied in a row, and may take over each other's objects.
-        used_by: Kinds that are removed before it.
-        adopted_by: Kinds that may take over its objects, and so are applied before it is removed.
+        place: Where they are observed. In a `cluster`, a resource's name begins with the cluster's, and it is
+            deleted together with that cluster.
+        is_cluster: The kind is a cluster, and so contains such resources.
+        in_sequence: The resources of one cluster are applied in order, and may take over each other's
+            objects.
+        used_by: The kinds that must be removed before this one.
+        adopted_by: The kinds that may take over its objects, and so are applied before it is removed.
         is_storage: Only `down` deletes it, and a later lab may reuse it.
-        data_loss: What its deletion loses, as a phrase.
-        has_gates: Its dependents wait for a condition after it is applied.
-        keyed_field: The hash that may cover a secret, and so is keyed with the lab's key.
+        data_loss: A phrase for the data that its deletion destroys, such as "deletes its key".
+        has_gates: Its dependents wait for a condition, such as `healthy`, after it is applied.
+        keyed_field: The field whose hash may cover a secret, and so is keyed with the lab's key.
     """
 
     place: Literal["host", "disk", "cluster", "process", "network"] | None = None
@@ -64,7 +66,7 @@ TRAITS: Mapping[str, KindTraits] = {
     "forward": KindTraits("process"),
     "link": KindTraits("network"),
 }
-"""By kind, in the order that plans list them."""
+"""The traits of each kind, in the order in which plans list the kinds."""
 
 NO_TRAITS = KindTraits()
-"""Of a fault, and of a kind that this release does not know."""
+"""The traits of a fault, and of any kind that this release does not know."""

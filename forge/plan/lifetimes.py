@@ -2,7 +2,7 @@
 
 The code alone says nothing: a migration ends with 0, and so does PostgreSQL after `docker stop`. So a service
 is a job if forge.yaml says so (its `Lifetime`), or if it ended during the `up` that started it (`left_as` in
-its record). If that `up` left it running, Forge does not know, and says which line would settle it.
+its record). If that `up` left it running, Forge cannot tell, and asks the user to set `job` in forge.yaml.
 
 Like `docker compose up -d`, a plain `up` repeats a one-off that nothing waits for, and only warns if that
 fails. `status` and `up --wait` report the failure, unless `job: true` says that the first run was enough.
@@ -30,7 +30,11 @@ IF_A_JOB = "if it is meant to end, give it `job: true` in forge.yaml"
 
 
 def with_exit_judged(live: Observed, lifetime: Lifetime, record: Recorded | None) -> Observed:
-    """Mark a server that exited with 0 as failed, and a service that may be one with EXITED."""
+    """Reinterpret a service's exit according to whether it is a server or a job.
+
+    A server that exited with 0 becomes FAILED. A service that may be either gets the detail EXITED. A one-off
+    that had succeeded before, and has now failed, gets the detail REPEAT_FAILED.
+    """
     if live.phase is Phase.FAILED and record is not None and record.is_repeat:
         return live if lifetime is Lifetime.SERVER else replace(live, detail=REPEAT_FAILED)
     if live.phase is not Phase.COMPLETED:
@@ -45,12 +49,12 @@ def with_exit_judged(live: Observed, lifetime: Lifetime, record: Recorded | None
 
 
 def has_succeeded(live: Observed) -> bool:
-    """Whether a service has exited, and its last run or the one that this repeated ended with 0."""
+    """Return True if a service exited with 0, or failed only when repeating a run that had succeeded."""
     return live.phase is Phase.COMPLETED or live.detail == REPEAT_FAILED
 
 
 def starts_again(desired: Desired) -> bool:
-    """Whether `up` starts it after any exit, as `docker compose up` does."""
+    """Return True if `up` starts this service again after any exit, as `docker compose up` does."""
     is_of_compose = isinstance(desired.resource, ServiceResource) and desired.resource.compose_defaults
     return is_of_compose and desired.start and desired.lifetime is not Lifetime.JOB
 
@@ -63,14 +67,19 @@ def with_due_services(
     *,
     is_whole_up: bool,
 ) -> dict[Key, Observed]:
-    """Mark the completed services that a run starts again as failed, so that the plan starts them.
+    """Return *observed*, with each completed service that must run again marked as failed.
+
+    The planner starts failed services, so this makes it repeat them.
 
     Args:
-        observed: What the run is about.
-        desired: The same resources, as they should be.
-        recorded: Their records.
-        named: What the command names. Such a service always runs, and so does a server that it may need.
-        is_whole_up: Unlike a save, a test, a sweep or the end of a fault, it repeats Compose's one-offs.
+        observed: The live state of the resources in this run.
+        desired: The desired state of the same resources.
+        recorded: Their records in the state.
+        named: The resources on the command line. A named service always runs, and so does a server that it
+            may need.
+        is_whole_up: The command is a plain `up`, which repeats Compose's one-offs. `up --watch`, tests,
+            sweeps
+            and restores do not.
     """
     marked = dict(observed)
     for key, live in observed.items():
@@ -83,11 +92,11 @@ def with_due_services(
 
 
 def is_repeat(desired: Desired, live: Observed, record: Recorded, verb: Verb) -> bool:
-    """Whether a run finds an unchanged Compose one-off that has succeeded before.
+    """Return True if this service is an unchanged Compose one-off that has already succeeded once.
 
     Args:
-        live: As the run found it, with its exit judged.
-        verb: What the run does to it.
+        live: Its observed state, after `with_exit_judged`.
+        verb: The change that the plan has for it.
     """
     if record.is_repeat and verb is Verb.KEEP and desired.lifetime is Lifetime.JOB:
         return True  # `job: true` came after the repeat
@@ -99,7 +108,7 @@ def is_repeat(desired: Desired, live: Observed, record: Recorded, verb: Verb) ->
 
 
 def completed_services(observed: Mapping[Key, Observed], records: Mapping[Key, Recorded]) -> set[str]:
-    """Name the services that were seen to complete, and never to listen."""
+    """Return the names of the services that have completed without ever listening on a port."""
     names = set()
     for key, record in records.items():
         if key.kind != "service" or record.has_listened or record.resume:

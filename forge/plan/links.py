@@ -90,13 +90,13 @@ def decode(settings: str) -> LinkResource:
 
 
 def impairment(stored: Iterable[float]) -> Impairment:
-    """Read the stored tuple of an impairment as numbers, because they become part of commands."""
+    """Build an impairment from its stored tuple. Each value must be a number, as it ends up in commands."""
     delay_s, jitter_s, loss, rate = map(float, stored)
     return Impairment(delay_s, jitter_s, loss, int(rate))
 
 
 def short_name(end: Key, ends: Iterable[Key]) -> str:
-    """The name of a cluster or service, with its kind only if one of the other kind shares it."""
+    """Return a cluster's or service's name, prefixed by its kind only if another end has the same name."""
     return str(end) if any(other.name == end.name and other != end for other in ends) else end.name
 
 

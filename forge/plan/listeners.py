@@ -1,4 +1,4 @@
-"""What follows from the ports on which a service really listens. No I/O."""
+"""Derive addresses and warnings from the ports on which a service really listens. No I/O."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ class Listener:
     Attributes:
         port: The port that the program asked for.
         address: Where the socket really is.
-        entrance: Where a program of this machine best reaches it: localhost if that leads to it.
+        entrance: The best address for clients on this machine, which is localhost if that leads to the
+            socket.
         outsider: The program outside the lab that holds this port on the machine's localhost, if any.
         is_outsider_a_lab: That program only passes the port on to a service or pod of an embedded lab.
         misled: The services that have connected to the outsider.
@@ -40,7 +41,7 @@ def unserved(service: ServiceResource, listeners: Collection[Listener]) -> list[
 
 
 def unpublished(published: Collection[PortBinding], listeners: Collection[Listener]) -> list[PortBinding]:
-    """Return where this machine reaches each port of a service that is not published."""
+    """Return a binding for each unpublished port of a service, with the address that reaches it."""
     known = {port.container for port in published if port.protocol == "tcp"}
     found = []
     for listener in listeners:
@@ -62,7 +63,7 @@ def reachable_ports(
     *,
     has_image: bool,
 ) -> tuple[PortBinding, ...]:
-    """Return the published ports that lead to the service at *address*, and then its other ports."""
+    """Return the published ports that lead to the service. Without an image, add its unpublished ones."""
     served = {listener.address for listener in listeners}
     ports = [port for port in published if port.protocol != "tcp" or (address, port.container) in served]
     if not has_image:
@@ -71,7 +72,7 @@ def reachable_ports(
 
 
 def main_port(ports: Sequence[PortBinding], preferred: Sequence[str]) -> PortBinding | None:
-    """Choose the port that a service's bare name means, or return None if the user must say.
+    """Choose the port that `lab.address(name)` means, or return None if the user must pick one.
 
     Args:
         ports: Where the service is reached.
@@ -86,12 +87,12 @@ def main_port(ports: Sequence[PortBinding], preferred: Sequence[str]) -> PortBin
 
 @dataclass(frozen=True, slots=True)
 class OutsiderUse:
-    """Who has connected to the program that holds a service's port on this machine's localhost.
+    """The clients that have connected to an outside program which holds a service's port on localhost.
 
     Attributes:
-        by_test: The process of the test or the sweep.
-        by_unknown_client: Some process, which may be the test's `curl`, or a stranger.
-        are_parallel_copies: That program is another lab, and this lab's service has clients too.
+        by_test: The process of the test or the sweep has connected to it.
+        by_unknown_client: Another process has, which may be the test's `curl`, or unrelated.
+        are_parallel_copies: The outside program is another lab, and this lab's service has clients too.
     """
 
     by_test: bool = False
@@ -104,7 +105,7 @@ def is_test_misled(use: OutsiderUse) -> bool:
 
 
 def mix_up(listeners: Collection[Listener]) -> str:
-    """Say who has talked to another program in place of this service, or return ""."""
+    """Describe which services have reached an outside program instead of this service, or return ""."""
     for listener in listeners:
         if listener.misled:
             clients = ", ".join(f"service/{name}" for name in listener.misled)
@@ -113,7 +114,7 @@ def mix_up(listeners: Collection[Listener]) -> str:
 
 
 def port_warnings(service: ServiceResource, listeners: Collection[Listener]) -> Iterator[str]:
-    """Name the addresses at which this machine would expect the service, and does not reach it."""
+    """Yield a warning for each port at which this machine would expect the service, but cannot reach it."""
     by_port = {listener.port: listener for listener in listeners}
     for listener in by_port.values():
         # Copies of a lab run side by side, each at the addresses that `up` prints.

@@ -17,10 +17,10 @@ from forge.plan.ignore import DockerIgnore
 from forge.plan.resources import LiveRule, LiveSources
 
 MOST_UPDATES = 50
-"""Each update is a layer, and Docker allows an image 125."""
+"""The most live updates before a full build. Each adds a layer, and Docker allows 125 in an image."""
 
 STOP_GRACE_S = 2.0
-"""The time that a service gets to end. As PID 1, a program without a handler ignores SIGTERM."""
+"""How long a service gets to end for a live update. As PID 1, a program may ignore SIGTERM."""
 
 EVERYTHING = ("*",)
 
@@ -30,7 +30,7 @@ class ImageVersion:
     """One version of an image. Nodes may know it by another id than the engine.
 
     Attributes:
-        restart: Patterns such as `deployment/web-*`, for the users that must restart to get it.
+        restart: Patterns such as `deployment/web-*`, for the services and workloads that must restart for it.
     """
 
     id: str
@@ -47,7 +47,10 @@ class ImageHistory:
     versions: tuple[ImageVersion, ...]
 
     def needed_by(self, user: str, image_id: str) -> str:
-        """Return the id of the newest version up to *image_id* that concerns a user, such as `service/db`."""
+        """Return the id of the version that a service or workload, such as `service/db`, must be running.
+
+        That is the newest version, up to *image_id*, whose changes require a restart of that *user*.
+        """
         is_node_id = all(version.id != image_id for version in self.versions)
         is_reached = False
         for version in reversed(self.versions):
@@ -94,7 +97,10 @@ def pending_update(history: ImageHistory | None, sources: LiveSources, image_id:
 
 
 def reload_signals(changed: Iterable[str], rules: Sequence[LiveRule], user: str) -> set[str] | None:
-    """Return the signals that make a user reload the changed files; None if it restarts or ignores them."""
+    """Return the signals that make a service or workload reload the changed files.
+
+    Returns None if it must restart instead, or if the files do not concern it.
+    """
     concerning = set()
     for path in changed:
         concerning |= {rule for rule in rules_for(path, rules) if concerns(rule.restart, user)}
@@ -104,7 +110,7 @@ def reload_signals(changed: Iterable[str], rules: Sequence[LiveRule], user: str)
 
 
 def needed_build(history: ImageHistory, sources: LiveSources) -> str:
-    """Say why an edit of only mapped files takes a full build; empty if it does not."""
+    """Return why an edit of files that `liveUpdate` maps still needs a full build, or ""."""
     if history.other_inputs != sources.other_inputs:
         return ""
     for path in changed_files(history, sources):
@@ -120,7 +126,7 @@ def changed_files(history: ImageHistory, sources: LiveSources) -> tuple[str, ...
 
 
 def rules_for(path: str, rules: Sequence[LiveRule]) -> list[LiveRule]:
-    """Return the rules that map a path of the build context: those with the longest source that holds it."""
+    """Return the live-update rules for a path of the build context. The longest matching source wins."""
     holding = [rule for rule in rules if _contains_path(rule.source, path)]
     if any(DockerIgnore.parse("\n".join(rule.exclude)).excludes(path) for rule in holding if rule.exclude):
         return []

@@ -1,4 +1,4 @@
-"""Describe the data that each change of a plan deletes. The policy lets nothing else be lost."""
+"""Describe the data that each change of a plan deletes. The deletion policy allows only these losses."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _KINDS_WITH_DATA: Final = frozenset(
     }
 )
 _RENDERING_STEPS: Final = ("-template-file", "-kubeconfig")
-"""How the keys end of the steps whose files the next `up` can write again."""
+"""The key suffixes of the steps whose output files the next `up` can generate again."""
 _SHOWN_FILES: Final = 3
 
 
@@ -29,8 +29,8 @@ class Loss:
     """Data that a change deletes.
 
     Attributes:
-        name: That of the thing, as in `Deletion`.
-        phrase: For the plan's line.
+        name: The name of the deleted resource, object or file, as in `Deletion`.
+        phrase: The text that the plan shows for the loss.
         is_conditional: It is lost only if a value that the run computes turns out to differ.
         layer_files: The files, if they are in a container's own layer.
     """
@@ -62,7 +62,10 @@ def undo_name(output: StepOutput) -> str:
 
 
 def output_loss(step: Key, output: StepOutput) -> Loss | None:
-    """Describe what is lost when a step gives up an output. Forge cannot repeat what a command did."""
+    """Return the loss from removing a step's output, or None if the next `up` can make it again.
+
+    A file that a command wrote counts as a loss, and so does running an undo command.
+    """
     if output.is_undo:
         return Loss(undo_name(output), "its undo command may delete data")
     if output.kind == FILE and not step.name.endswith(_RENDERING_STEPS):
@@ -71,9 +74,10 @@ def output_loss(step: Key, output: StepOutput) -> Loss | None:
 
 
 def has_layers(runtime: str) -> bool:
-    """Whether a service's files outside its mounts are known to be in no volume.
+    """Return True if a service's files outside its mounts are only a container's disposable layer.
 
-    The embedded runtime keeps no anonymous volumes and reads no VOLUME, so a database may be among them.
+    That is not so on the embedded runtime. It has no anonymous volumes and ignores VOLUME, so those files may
+    include a database.
     """
     return traits_of(runtime).runs_images
 
@@ -86,7 +90,7 @@ def list_files(paths: Sequence[str]) -> str:
 
 
 def service_loss(change: Change, files: Iterable[str], runtime: str) -> Loss | None:
-    """Describe the *files* that a service wrote outside its mounts, which go with its container."""
+    """Return the loss of the *files* that a service wrote outside its mounts, or None if there are none."""
     paths = tuple(sorted(files))
     if not paths:
         return None
@@ -103,7 +107,10 @@ def service_loss(change: Change, files: Iterable[str], runtime: str) -> Loss | N
 
 
 def resource_loss(key: Key, live: Observed) -> Loss | None:
-    """Describe what goes with a whole resource. A cluster gets its id only once its creation has finished."""
+    """Return the data loss from deleting a whole resource, or None if it holds no data.
+
+    A cluster whose creation never finished has no id yet, and holds none.
+    """
     is_unfinished_cluster = key.traits.is_cluster and not live.id
     if not key.traits.data_loss or live.kept or is_unfinished_cluster:
         return None
@@ -116,7 +123,7 @@ def with_losses(
     recorded: Mapping[Key, Recorded],
     found: Mapping[Key, Iterable[Loss]],
 ) -> Iterator[Change]:
-    """Mark the changes that delete data. *found* has the losses that only a look at the lab can tell."""
+    """Add its data losses to each change. *found* has the losses that were found by inspecting the lab."""
     for change in changes:
         key = change.key
         losses = list(found.get(key, ()))

@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 _PROXIES = ("http_proxy", "https_proxy", "all_proxy")
 _LOOPBACK = ("localhost", "127.0.0.1")
 _LISTED_PER_POOL = 64
-"""A variable's length is limited, and a load balancer hands out its lowest addresses first."""
+"""The number of addresses of each load-balancer pool to list in `no_proxy`.
+
+A variable's length is limited, and a load balancer hands out its lowest addresses first.
+"""
 
 
 def lab_hosts(spec: Environment, allocation: Allocation) -> tuple[str, ...]:
@@ -39,7 +42,7 @@ def lab_hosts(spec: Environment, allocation: Allocation) -> tuple[str, ...]:
 
 
 def exemptions(env: Mapping[str, str], hosts: Sequence[str]) -> dict[str, str]:
-    """Return `no_proxy` in both spellings, with *hosts* added; nothing unless *env* names a proxy.
+    """Return `no_proxy` and `NO_PROXY` with *hosts* added, or nothing if *env* sets no proxy.
 
     A proxy that is itself part of the lab is meant to see the lab's traffic.
     """

@@ -22,7 +22,7 @@ STORE: Final = PurePosixPath("/var/lib/containerd")
 
 
 def tag_for(base_id: str, references: Collection[str]) -> str:
-    """Name the cached image of one node image and one set of loads.
+    """Return the tag of the cached node image for a base image and a set of loaded images.
 
     The set is part of the name, so that no node has an image that forge.yaml does not load into it.
     """
@@ -32,9 +32,10 @@ def tag_for(base_id: str, references: Collection[str]) -> str:
 
 
 def only_with_loads(desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
-    """Keep a cluster off its cached node image unless the run includes all its loads, which check that image.
+    """Stop a cluster from using its cached node image if the run does not include all of its image loads.
 
-    After `cluster create`, a pod would otherwise run whichever version the cache holds.
+    The loads are what updates a stale cache. After `cluster create`, a pod would otherwise run whichever
+    version of an image the cache holds.
     """
     result = dict(desired)
     for key, one in desired.items():

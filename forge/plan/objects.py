@@ -9,9 +9,9 @@ FIELD_MANAGER = "praxis-forge"
 """The field manager of every write to a Kubernetes API."""
 
 _SELF_DELETING = "ttl:watched"
-"""Stands in `ObjectRef.fields` for a Job that deletes itself, which is exempt from drift detection."""
+"""The value of `ObjectRef.fields` for a Job that deletes itself, which is exempt from drift detection."""
 _SELF_DELETING_UNWATCHED = "ttl"
-"""The same, from a release that did not record how such a Job ended."""
+"""The same marker as written by older releases, which did not record how such a Job ended."""
 
 Object: TypeAlias = dict[str, Any]
 """A Kubernetes object as decoded JSON."""
@@ -31,9 +31,9 @@ class ObjectRef:
         fields: Hash of the field set that Forge manages, empty if the server does not report it. Another
             writer that changes a managed field takes it over and so changes the hash; writes to other fields
             do not.
-        defaulted: Its step named no namespace.
-        ignored, placeholders: JSON Pointers of the fields that anyone, and that a controller, may change
-            without causing drift.
+        defaulted: Its step named no namespace, so the default one was used.
+        ignored: JSON Pointers of the fields that anyone may change without causing drift.
+        placeholders: JSON Pointers of the fields that only a controller may change without causing drift.
         field_sets: The `fieldsV1` of its writer, in a ref that was just observed. The state omits them.
     """
 
@@ -92,7 +92,7 @@ class ObjectRef:
 
 @dataclass(frozen=True, slots=True)
 class CommandEdit:
-    """What the command of an `exec` step did to an object that a step had applied.
+    """A change that an `exec` step's command made to an object that another step had applied.
 
     Attributes:
         applied_by: The key of that step.
@@ -130,7 +130,7 @@ class Chart(NamedTuple):
 UNDO = "undo"
 FILE = "file"
 FOUND_FILE = "found-file"
-"""A file that a step names as its output, but that was there before it. It is never deleted."""
+"""The kind of an output file that existed before its step ran. Forge never deletes such a file."""
 
 
 class StepOutput(NamedTuple):

@@ -14,7 +14,7 @@ from forge.plan.values import Key
 
 KIND: Final = "run"
 _LONGEST_STEM = 48
-"""With its suffix, the name must still be a host name."""
+"""The longest part of a service's name in a one-off's name, which must remain a valid host name."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -71,7 +71,11 @@ def removal_order(changes: Iterable[Change], made_at: Mapping[Key, float]) -> tu
 
 
 def _removed_first(active: Mapping[Key, Change]) -> list[Need]:
-    """Return the services that the plan removes, unless an undo command may need them until its end."""
+    """Return the removals of services that new services must wait for, to take over their ports.
+
+    The list is empty if the plan also removes a cluster or a step, whose undo command may need those
+    services.
+    """
     removed = [key for key, change in active.items() if change.verb is Verb.REMOVE]
     if any(key.cluster is not None or key.traits.is_cluster for key in removed):
         return []

@@ -9,7 +9,7 @@ MANAGED = "dev.praxis.forge/managed"
 ENVIRONMENT = "dev.praxis.forge/environment"
 ENVIRONMENT_ID = "dev.praxis.forge/environment-id"
 APPLIED_BY = "dev.praxis.forge/resource"
-"""Annotation with the key of the step that last applied an object. Only that step may delete it."""
+"""The annotation with the key of the step that last applied an object. Only that step may delete it."""
 CRD_OF = "dev.praxis.forge/crd-of"
 """Annotation with the `namespace/name` of the Helm release whose `crds/` an object came from."""
 

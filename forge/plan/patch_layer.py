@@ -1,4 +1,4 @@
-"""Decide what the layer of a live update holds, from the changed files and what the image has now.
+"""Compute the image layer of a live update, from the changed files and the image's current content.
 
 A layer must never leave old code running. So a change is refused unless the image holds the file's previous
 content at the mapped path, which proves that the build only copies it.
@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 
 
 class NeedsBuild(Exception):
-    """A change cannot be made by a layer. The message says why."""
+    """Raised if a change needs a full build instead of a live update. The message says why."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +140,7 @@ def _require_plain_copy(
 
 
 def _bytecode_of(path: str, children: Mapping[str, list[str]]) -> list[str]:
-    """List a Python file's bytecode, which may be of the kind that is used without a look at the source."""
+    """List a Python file's .pyc files. Python may use such a file without checking that it is current."""
     if not path.endswith(".py"):
         return []
     folder, name = posixpath.split(path.removesuffix("py"))
@@ -167,7 +167,11 @@ def _nearest_directory(path: str, image: Mapping[str, ImageFile]) -> ImageFile:
 
 
 def _unwanted_directories(changes: Sequence[FileChange]) -> set[str]:
-    """Return those that the source has lost, and a deleted module's packages: Python imports empty ones."""
+    """Return the directories to delete once they are empty.
+
+    These are the directories that are gone from the source, and the parents of a deleted Python module,
+    because Python would import an empty directory as a package.
+    """
     found: set[str] = set()
     for change in changes:
         if change.content is None:
@@ -179,7 +183,7 @@ def _unwanted_directories(changes: Sequence[FileChange]) -> set[str]:
 def _with_emptied_directories(
     deleted: set[str], written: Collection[str], children: Mapping[str, list[str]], removable: Collection[str]
 ) -> list[str]:
-    """Delete a *removable* directory whole once its last file goes."""
+    """Return the paths to delete, with a *removable* directory in place of its files if all of them go."""
     in_use = {parent for path in written for parent in parents(path)}
     gone = set(deleted)
     for path in deleted:

@@ -9,19 +9,19 @@ from enum import Enum, auto
 from forge.plan.readiness import Cause, State, Verdict
 
 PATIENCE_S = 60.0
-"""The wait for a program that the run has changed. No back-off of Docker's is longer."""
+"""How long to wait for a program that this run has changed. It covers Docker's longest back-off."""
 SHORT_PATIENCE_S = 10.0
-"""The wait for a program that the run has left alone."""
+"""How long to wait for a program that this run has not changed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Expectation:
-    """What a run expects of a program.
+    """How long a run waits for a program, and what happens if the program does not become ready.
 
     Attributes:
-        is_required: It must become ready, and has until the timeout.
-        may_fail: Otherwise it is only named.
-        repair_s: If an operator manages it, the time that this gets to mend it, once all else has come up.
+        is_required: The program must become ready, and has until the run's timeout.
+        may_fail: If false, print a warning instead of failing.
+        repair_s: The time that an operator gets to fix the program, after everything else has come up.
     """
 
     patience_s: float = PATIENCE_S
@@ -32,11 +32,11 @@ class Expectation:
 
 @dataclass(frozen=True, slots=True)
 class Clock:
-    """Moments of a wait, in Unix seconds.
+    """The points in time that decide whether a wait goes on, in Unix seconds.
 
     Attributes:
-        quiet_at: From then on, nothing new has come up that a crashing program may have lacked.
-        installed_at: Likewise for a missing image or executable, which only a command can supply.
+        quiet_at: When the last thing came up that a crashing program may have been missing.
+        installed_at: The same for a missing image or executable, which only a command can supply.
         other_started_at: When the newest of the lab's other ready programs started.
     """
 
@@ -49,7 +49,7 @@ class Clock:
 
 
 class Decision(Enum):
-    """What a wait does next about one program. GIVE_UP names it as not ready, without failing the run."""
+    """The next step of a wait for one program. GIVE_UP warns that it is not ready, but the run succeeds."""
 
     DONE = auto()
     WAIT = auto()
@@ -99,5 +99,5 @@ def _decide_down(verdict: Verdict, expected: Expectation, clock: Clock) -> Decis
 
 
 def may_still_start(verdict: Verdict, decision: Decision) -> bool:
-    """Whether a program that crashes for lack of this one should be given more time."""
+    """Return True if this program may still come up, so that its crashing dependents deserve more time."""
     return decision is Decision.WAIT or (decision is Decision.GIVE_UP and verdict.cause is Cause.CREATING)

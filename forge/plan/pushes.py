@@ -1,4 +1,7 @@
-"""Decide which pushed images are up to date. A registry may need a login, so the records stand in for it."""
+"""Decide which pushed images are up to date.
+
+This uses Forge's own records, because querying a registry may need a login.
+"""
 
 from __future__ import annotations
 

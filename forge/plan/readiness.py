@@ -1,8 +1,7 @@
 """Judge whether a service or workload is ready, from what was observed of its containers.
 
-This is the only place that decides it. A program is ready only on evidence: whatever is not known to have
-failed, and has not been seen to work, is not ready. Where no wait could bring that evidence, it is not
-judged, which fails nothing.
+This is the only place that decides it. A program is ready only once it has been seen to work. If no amount
+of waiting could show that, the program is "not judged", which does not fail the run.
 """
 
 from __future__ import annotations
@@ -16,15 +15,18 @@ from forge.plan.crash_loops import SLOW_START_S, crash_period_s, survival_s
 from forge.plan.values import EndedRun, Observed, Phase
 
 MIN_UPTIME_S = 4.0
-"""Enough for an interpreter to import an application, and for a kubelet to report its exit."""
+"""How long a program without a probe must stay up to count as ready.
+
+It is enough for an interpreter to import an application, and for a kubelet to report an exit.
+"""
 SETTLE_S = 0.4
 """The uptime after which dependents may start. A program that cannot start exits much sooner."""
 _MAX_LOST_UPTIMES = 7
-"""Limits the wait for a program that is always busy on an overloaded machine."""
+"""The most time that waiting for a CPU can add to a wait, in multiples of the minimum uptime."""
 MAX_RESTARTS = 3
-"""Restarts after which a service that is down again keeps exiting."""
+"""The number of restarts after which a service that is down again counts as being in a crash loop."""
 _RECENT_S = 600.0
-"""How long repeated restarts are named. A kubelet forgets them after as long."""
+"""How long after its start a program's earlier restarts are reported. A kubelet forgets them then too."""
 
 
 class State(StrEnum):
@@ -67,8 +69,8 @@ class ContainerState:
     Attributes:
         phase: PRESENT until it first starts.
         detail: Why it does not run, or why its probe fails.
-        started_at: That of its current or last run, in Unix seconds.
-        restarts: Those that followed an exit of its own.
+        started_at: The start of its current or last run, in Unix seconds.
+        restarts: The number of restarts after it exited by itself.
         builds: The image ids that it may run, if the lab builds its image.
         cpu_wait_s: How long it has waited for a free CPU, which does not count as staying up.
         ended_runs: The last runs before its restarts, oldest first, as far as its runtime remembers them.
@@ -94,8 +96,8 @@ class Verdict:
     """Whether a program is ready, and if not, why.
 
     Attributes:
-        pod, started_at: Those of the container that the reason is about.
-        remark: What the user should know, although it fails nothing.
+        pod, started_at: The pod and the start time of the container that the reason describes.
+        remark: A warning for the user, which does not fail the run.
         is_judged: False if nothing shows whether it works. Its cause is then NONE.
         is_at_work: It runs, so its outcome is still open: after a crash, or as a Job that is not awaited.
         is_slow_crash: It is down after a run that was long enough to count as ready.
@@ -123,11 +125,11 @@ class Verdict:
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """A service or workload.
+    """The observed state of a service or workload, as input for `judge`.
 
     Attributes:
-        containers: Those of its current revision.
-        controller: What it still lacks as a whole, such as replicas.
+        containers: The containers of its current revision.
+        controller: The verdict on the workload as a whole, for example that replicas are missing.
         reloaded_at: When its containers last got new files, in Unix seconds.
     """
 
@@ -141,7 +143,7 @@ def not_judged(remark: str = "") -> Verdict:
 
 
 def are_judged(verdicts: Collection[Verdict]) -> bool:
-    """Whether some part of a whole is judged, and no other is named as a doubt."""
+    """Return True if at least one part was checked, and no unchecked part has a warning."""
     has_doubt = any(verdict.remark and not verdict.is_judged for verdict in verdicts)
     return not has_doubt and any(verdict.is_judged for verdict in verdicts)
 
@@ -149,10 +151,10 @@ def are_judged(verdicts: Collection[Verdict]) -> bool:
 def judge(
     program: Program, now: float = 0.0, min_uptime_s: float = 0.0, crashes_since: float = math.inf
 ) -> Verdict:
-    """Return the worst that holds of the program or one of its containers.
+    """Decide whether a program is ready. The result is the worst verdict on it or any of its containers.
 
     Args:
-        crashes_since: The runs that began after this Unix time count against a container that runs again.
+        crashes_since: Only crashes of runs that began after this Unix time count as a crash loop.
     """
     verdicts = []
     for container in program.containers:
@@ -183,7 +185,7 @@ def _of_pod(verdict: Verdict, pod: str) -> Verdict:
 
 
 def _judge_restarts(container: ContainerState, uptime_s: float, min_uptime_s: float, since: float) -> Verdict:
-    """A running container that has crashed repeatedly must outlast its earlier runs.
+    """Judge a running container that has crashed repeatedly: it must outlast its earlier runs.
 
     An exit with 0 is no crash here, since many workers end after some time to be started afresh.
     """
@@ -255,7 +257,7 @@ def _judge_running(container: ContainerState, uptime_s: float, min_uptime_s: flo
 
 
 def service_state(live: Observed) -> ContainerState:
-    """Describe a service, without its health check. Pass it through `with_exit_judged` first."""
+    """Convert an observed service into input for `judge`. Call `with_exit_judged` on it first."""
     return ContainerState(
         live.phase,
         detail=live.detail,

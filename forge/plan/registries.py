@@ -29,7 +29,10 @@ log: {{level: warn}}
 storage: {{filesystem: {{rootdirectory: {_STORAGE}}}}}
 http: {{addr: ":{_PORT}"}}
 """
-"""Expiry cannot delete anything without `storage.delete`, so a cache keeps its images until it is cleared."""
+"""The configuration of a registry container.
+
+It lacks `storage.delete`, so expiry deletes nothing, and a cache keeps its images until it is cleared.
+"""
 
 _SERVE = f"""\
 trap 'exit 0' TERM
@@ -68,7 +71,8 @@ class LocalRegistry:
     def route(self, reference: str) -> RegistryRoute:
         """Return an image's references in this registry, for the host and for the nodes.
 
-        The repository starts with the image's own registry, so that equal paths of two stay apart.
+        The repository starts with the image's own registry, so that images with the same path in two
+        registries do not collide.
         """
         host, _, path = qualify(reference).partition("/")
         name = f"{_repository(host)}/{path}"
@@ -98,7 +102,10 @@ def local_registry(spec: Environment, allocation: Allocation) -> LocalRegistry |
 
 
 def node_hosts(spec: Environment, cluster: str, allocation: Allocation) -> dict[str, str]:
-    """Return a cluster's hosts.toml by registry. A node tries the local registry, the cache, the upstream."""
+    """Return the hosts.toml of each registry, for a cluster's nodes.
+
+    A node tries the local registry first, then the cache, and then the upstream registry.
+    """
     entries: dict[str, list[str]] = {}
     if local := local_registry(spec, allocation):
         for name in ("localhost", "127.0.0.1"):

@@ -39,7 +39,7 @@ class RestartTrigger:
 
 
 class RestartKind(Enum):
-    """From the quickest to the one that always works."""
+    """The ways to get changed inputs into a workload, from the quickest to the one that always works."""
 
     RELOAD = auto()
     IN_PLACE = auto()
@@ -76,7 +76,7 @@ def with_restarts(changes: Mapping[Key, Change], triggers: Iterable[RestartTrigg
 
 
 def with_causes(changes: Mapping[Key, Change], triggers: Sequence[RestartTrigger]) -> dict[Key, Change]:
-    """Add to the cause of each update what it restarts, and why."""
+    """Extend the cause of each update with the programs that it restarts, and the reason."""
     result = dict(changes)
     for key, change in changes.items():
         if change.verb is Verb.UPDATE:

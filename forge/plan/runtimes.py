@@ -1,4 +1,4 @@
-"""What a runtime can do. The planner asks this instead of comparing the runtime's name."""
+"""The capabilities of each runtime. The planner checks these instead of comparing the runtime's name."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class RuntimeTraits:
             directly.
         has_load_balancer: Its clusters serve LoadBalancer Services without MetalLB.
         shapes_in_kernel: Links and network faults need the kernel's traffic control.
-        driver: What makes its clusters.
+        driver: The driver that creates its clusters.
     """
 
     runs_images: bool
@@ -48,8 +48,5 @@ _EMBEDDED = RuntimeTraits(
 
 
 def traits_of(runtime: str) -> RuntimeTraits:
-    """Return what a runtime can do.
-
-    Docker and Podman are alike.
-    """
+    """Return the capabilities of a runtime. Docker and Podman have the same ones."""
     return _EMBEDDED if runtime == "embedded" else _ENGINE

@@ -47,7 +47,7 @@ def schedule(
     observed: Mapping[Key, Observed],
     reloaded_images: Sequence[Key] = (),
 ) -> tuple[Action, ...]:
-    """Return the actions with their tasks, in dependency order. The last waits for the whole lab."""
+    """Return the actions with their restarts and waits, in dependency order. The last one awaits the lab."""
     scheduled = []
     last_task: dict[Key, Need] = {}
     everything = []

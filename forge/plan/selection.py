@@ -1,4 +1,4 @@
-"""Narrow a lab to the resources that a command names, and what those need. No I/O."""
+"""Narrow a lab to the resources that a command names, and their dependencies. No I/O."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from forge.plan.values import Condition, Desired, Key
 
 @dataclass(frozen=True, slots=True)
 class Reach:
-    """How far a partial run goes.
+    """Which resources a partial run, such as `up SERVICE`, includes.
 
     Attributes:
         with_dependencies: Also start the services that the named ones depend on.
@@ -27,7 +27,7 @@ WHOLE_REACH = Reach()
 
 
 def select(resources: Mapping[Key, Desired], named: Collection[Key], reach: Reach) -> dict[Key, Desired]:
-    """Return the resources of a partial run, which start whatever their `autoStart` says."""
+    """Return the named resources and their dependencies, all set to start regardless of `autoStart`."""
     available = dict(resources)
     if not reach.with_dependencies:
         for key in named:

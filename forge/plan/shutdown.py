@@ -10,14 +10,14 @@ from forge.plan.values import Action, Desired, Key, Need, Verb
 from forge.spec.rules.graph import without_cycles
 
 Dependencies = Mapping[Key, Collection[Key]]
-"""For each service, those in its `dependsOn`."""
+"""For each service, the services in its `dependsOn`."""
 
 
 def dependents_among(ending: Collection[Key], dependencies: Dependencies) -> dict[Key, list[Key]]:
-    """Return, for each service that ends, those that must have ended before it.
+    """Return, for each service that is being stopped, the services that must stop before it.
 
-    A service that does not end passes its dependencies on. So a worker that only names a finished migration
-    still ends before the database.
+    Dependencies pass through a service that is not being stopped. So a worker that only depends on a finished
+    migration still stops before the migration's database.
     """
     pairs = []
     for dependent in ending:
@@ -50,9 +50,10 @@ def report_forced_end(service: Key, how: str, note: Callable[[str], None]) -> No
 
 
 def with_images_first(actions: Sequence[Action], desired: Mapping[Key, Desired]) -> tuple[Action, ...]:
-    """Replace a service only once the dependents that end with it have their new images.
+    """Delay the replacement of a service until the new images of its dependents are built.
 
-    Otherwise they would be down during their builds, and stay down if one fails.
+    The dependents stop together with it. They would otherwise be down during their builds, and stay down if a
+    build fails.
     """
     by_key = {action.change.key: action for action in actions}
     replaced = []

@@ -38,7 +38,10 @@ _TEST_FILE = _any_of(
 _GIT_SETTING = _any_of(".gitignore", ".gitattributes", ".gitkeep", ".gitmodules", ".gitlab-ci.yml")
 _TEST_FOLDERS = frozenset({"test", "tests", "__tests__", "testdata", "e2e", "cypress"})
 _TOP_FOLDERS = frozenset({"doc", "docs", "spec", ".github"})
-"""Deeper in a project, a folder such as `app/docs` is often a module of the application."""
+"""Folders that hold no code, but only at a project's top level.
+
+Deeper down, a folder such as `app/docs` is often a module of the application.
+"""
 
 
 def is_written_by_programs(name: str) -> bool:

@@ -1,4 +1,7 @@
-"""What a planned step does, as far as restarts and waits are concerned. Another resource does none of it."""
+"""Questions about a planned step that decide its restarts and waits.
+
+For a resource that is not a step, each answer is False.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ def awaits_readiness(desired: Desired) -> bool:
 
 
 def has_passed(desired: Desired, live: Observed | None) -> bool:
-    """Whether a step has once run to its end as it is now written."""
+    """Return True if a step, as it is now written, has completed at least once."""
     if live is None or live.fingerprint != desired.fingerprint:
         return False
     return live.phase is Phase.PRESENT or live.detail == PENDING

@@ -1,4 +1,4 @@
-"""Order the removals that need the rest of the lab: undo commands, and objects of an API server inside it."""
+"""Order the removals that need the rest of the lab to be running, such as those with undo commands."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def with_teardown_order(
 ) -> tuple[Action, ...]:
     """Order the removals so that undo commands still find the parts of the lab that they need.
 
-    If there are such removals, empty all clusters in one row, newest first, before removing the rest.
+    If there are such removals, remove the contents of all clusters one by one, newest first, before the rest.
     """
     verbs = {action.change.key: action.change.verb for action in actions}
     removed = [key for key, verb in verbs.items() if verb is Verb.REMOVE]

@@ -146,7 +146,7 @@ class Desired:
 PENDING = "an earlier run left it unfinished"
 """The `detail` of a step that must run again, although it has not changed."""
 UNREACHABLE = "its API is unreachable"
-"""Begins the detail of a cluster that counts as stopped although its nodes run."""
+"""The start of the `detail` of a cluster that counts as stopped, although its nodes are running."""
 PAUSED = "paused"
 """The `detail` of a STOPPED service whose processes are frozen."""
 
@@ -165,7 +165,7 @@ class Phase(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class EndedRun:
-    """A run of a program that has exited, from its start in Unix seconds."""
+    """A finished run of a program: its start in Unix seconds, and its duration."""
 
     started_at: float
     seconds: float
@@ -179,7 +179,7 @@ class Observed:
         owner, fingerprint: From its labels, if any.
         id: The engine's id.
         started_at: Unix seconds.
-        exit_code: That of the last run.
+        exit_code: The exit code of the last run.
         address: On the lab network.
         detail: A one-line explanation.
         kept: It outlives `down`, as an `existing` cluster does.
@@ -190,7 +190,7 @@ class Observed:
         unpaused: The processes of a paused service that run nevertheless.
         size: A named volume's size in bytes; 0 if it has none, and None if this host could not give it one.
         ended_runs: The last runs of a service that its restart policy has started again, oldest first.
-        tmpfs: The paths at which a container has one.
+        tmpfs: The paths at which a container mounts a tmpfs.
         clock_lead_s: What was subtracted from the engine's times, to put them on this machine's clock.
         changed_inputs: The files of an image's build that differ from those of its last one.
         ended_at: When the last run of a service ended, in Unix seconds.
@@ -257,9 +257,9 @@ class Recorded:
         settings: As in `Desired`.
         edits: What its command did to the objects of steps.
         lasting: The UIDs of the resources that still met this `wait` step after the later steps had run.
-        refused: What its last run did not delete, because the plan had not named it.
+        refused: The things that its last run did not delete, because the plan had not warned about them.
         depends_on: As in `Desired`; None from an earlier release.
-        left_as: RUNNING if a run left the service so, and COMPLETED for a set-up container; see lifetimes.py.
+        left_as: The service's phase at the end of the run that started it; see lifetimes.py.
         has_listened: A run left the service listening on a port, or could not tell, so it is no one-off.
         is_repeat: The service is a Compose one-off that had exited with 0 before its last run.
     """
@@ -299,7 +299,10 @@ class Recorded:
 
     @property
     def all_outputs(self) -> tuple[StepOutput, ...]:
-        """The outputs, including the file that an older Forge recorded only as `name`. For reading those."""
+        """The outputs, including a file that an older release recorded only as `name`.
+
+        Use this for reading.
+        """
         named = (StepOutput("file", self.name),) if self.name and self.key.traits.in_sequence else ()
         return self.outputs or named
 

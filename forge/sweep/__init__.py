@@ -1,15 +1,16 @@
-"""`fault sweep`: inject each fault in turn under traffic, and say what the clients saw.
+"""`fault sweep`: inject each fault in turn while requests are sent, and report the effect on those requests.
 
-targets, workloads   the faults that a lab has, and the data that they would delete
-selection            the faults that the user asked for
-probes, curl_flags   the request: a URL or a command
-survey, renewal      what the lab holds, and what the sweep may therefore do to it
-stale_lab            the refusals for a lab with a failed service or with old code
-rounds, discard      the lab: its start, and its renewal between rounds
-carryover            the earlier rounds that a lab may remember
-run                  the baseline, and one round for each fault
-outcomes             a round's row, from the verdicts of forge.api
-error_lines          the log lines that explain a broken row
-intervals            the requests that belong to no row
-report, page         the table, JSON and JUnit, and the opening of the HTML report
+targets, workloads   list the possible faults of a lab, and the data that each would delete
+selection            picks the faults that the user asked for
+probes, curl_flags   build the request, from a URL or a command
+survey, renewal      inspect the lab, and decide whether the sweep may reset it
+stale_lab            refuses a lab with a failed service or with outdated code
+rounds, discard      start the lab, and reset it between rounds
+attached_rounds      does the same job for an attachment, without changing it
+carryover            decides whether an earlier round may have caused an outage
+run                  runs the baseline, and one round for each fault
+outcomes             turns a round's requests into a row of the table
+error_lines          picks the log lines that explain a broken row
+intervals            counts the requests that belong to no row
+report, page         format the table, JSON, JUnit and the top of the HTML report
 """

@@ -12,7 +12,7 @@ from forge.sweep.rounds import Rounds
 
 
 class AttachedRounds(Rounds):
-    """Uses the user's own project or cluster as it is. Where a lab would be changed, it prints a command."""
+    """Runs a sweep on the user's own project or cluster, which it never starts, restarts or resets."""
 
     @property
     def survey(self) -> LabSurvey:
@@ -20,7 +20,7 @@ class AttachedRounds(Rounds):
         return LabSurvey(Renewal.NONE, f"{attachment} is yours", (f"{attachment}, which is not restarted",))
 
     def begin(self, on_plan: Callable[[Plan], None], on_event: OnEvent) -> None:  # noqa: ARG002 - nothing is planned
-        """Require that everything runs. Raises Unhealthy FG0973."""
+        """Check that all of the attachment's services are running. Raises Unhealthy FG0973 otherwise."""
         require_working(self.located)
         services = self.lab.spec().services
         self.facts = LabFacts(

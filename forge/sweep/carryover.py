@@ -1,8 +1,9 @@
-"""Decide whether an earlier round may have caused an outage. No I/O.
+"""Decide whether an outage may be the after-effect of an earlier round. No I/O.
 
-A proxy that still avoids one replica makes the loss of the other an outage. That takes two things: an earlier
-fault on something that could have taken over, and memory or data that outlives a round. So the outage of a
-lone database is judged on any lab.
+Suppose that one round pauses `app-1`, and the proxy goes on avoiding it after the restore. The next round
+pauses `app-2`, and all requests fail, although a fresh lab would have survived. This needs an earlier fault
+on a service that could have taken over, and memory or data that outlives a round. A lone database has no
+such partner, so its outage always counts.
 """
 
 from __future__ import annotations
@@ -19,11 +20,11 @@ from forge.sweep.selection import Experiment
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """How the services of a running lab belong together.
+    """The services of a running lab and their ports, used to guess which services can replace each other.
 
     Attributes:
-        ports: Those on which each running service listens, or None if they cannot be seen.
-        entrance: The service that gets the sweep's requests, if that is known. Nothing can replace it.
+        ports: The listening ports of each running service, or None if they cannot be read.
+        entrance: The service that receives the sweep's requests, if known. No other service can replace it.
     """
 
     services: Mapping[str, Service]
@@ -58,7 +59,10 @@ class Layout:
         return next((word for word in words if word not in ("sh", "/bin/sh", "-c", "exec")), "")
 
     def _are_tiers(self, first: str, second: str) -> bool:
-        """Whether one is the other's client. A standby depends on its primary too, but shares a client."""
+        """Return True if one service is the other's client, as an application is its database's.
+
+        A standby also depends on its primary, but the two then have a client in common.
+        """
         is_chain = first in self.with_dependencies([second]) or second in self.with_dependencies([first])
         return is_chain and not any({first, second} <= self._used_by(name) for name in self.ports)
 
@@ -81,10 +85,10 @@ class Layout:
 
 
 def round_to_wait_out(experiment: Experiment, earlier: Sequence[Row], layout: Layout) -> Experiment | None:
-    """Return the last of the *earlier* faults after which a proxy may avoid a stand-in of this target.
+    """Return the last *earlier* fault that may have made a proxy avoid a replacement for this target.
 
-    Its outcome does not matter, since a proxy also avoids the server on which requests have timed out.
-    Nor do declared dependencies, since a replica fails with any service that it uses.
+    The earlier fault's outcome does not matter, because a proxy also avoids a server on which requests have
+    timed out. Declared dependencies do not matter either, because a replica fails with any service it uses.
     """
     name = experiment.target.removeprefix("service/")
     for one in reversed(earlier):
@@ -101,7 +105,7 @@ def round_to_wait_out(experiment: Experiment, earlier: Sequence[Row], layout: La
 def remembered_round(
     experiment: Experiment, earlier: Sequence[Row], survey: LabSurvey, layout: Layout
 ) -> Experiment | None:
-    """Return the last of the *earlier* faults that could turn this one into an outage."""
+    """Return the last *earlier* fault whose after-effects could make this fault an outage, or None."""
     if not survey.carried_data:
         return None
     if any(one.outcome is Outcome.DOWN and one.experiment.label == experiment.label for one in earlier):
@@ -136,6 +140,6 @@ def _may_have_caused(earlier: Row, experiment: Experiment, layout: Layout) -> bo
 
 
 def _is_same_program(earlier: Experiment, experiment: Experiment) -> bool:
-    """Whether an earlier fault may have hit another pod or cluster that runs the same."""
+    """Return True if the earlier fault may have hit another pod or cluster that runs the same program."""
     is_another = bool(experiment.pod) or earlier.target != experiment.target
     return is_another and earlier.program == experiment.program

@@ -1,4 +1,4 @@
-"""Read the flags that shape the request of `--url`, which mean what they mean to curl."""
+"""Parse the curl-style flags that set the method, headers and body of the sweep's `--url` request."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _FORM = b"application/x-www-form-urlencoded"
 
 @dataclass(frozen=True, slots=True)
 class RequestShape:
-    """A request apart from its URL.
+    """The method, headers, body and TLS verification of the sweep's request.
 
     Attributes:
         removed: The default headers that are not sent.
@@ -65,7 +65,7 @@ def request_shape(
 
 
 def _form_data(value: str) -> bytes:
-    """curl's --data drops the line ends of a file."""
+    """Return the body of one `--data` flag. As in curl, a file's line endings are removed."""
     content = _content(value)
     return re.sub(rb"[\r\n]", b"", content) if _is_file(value) else content
 

@@ -1,4 +1,4 @@
-"""Discard what a sweep has made. `up` then creates the services again, and controllers the pods."""
+"""Delete the services, volumes and pods that a sweep created, so that the next round gets fresh ones."""
 
 from __future__ import annotations
 
@@ -35,7 +35,8 @@ def discard(
 ) -> None:
     """Delete these services with their volumes, and the pods of the *restarted* workloads.
 
-    *services* are those that were surveyed. forge.yaml may since have got others, with older volumes.
+    *services* is the list from the start of the sweep. forge.yaml may have gained other services since,
+    and their volumes may hold the user's data.
     """
     with locked_context(lab, _COMMAND, listener, cancel, 0.0, request) as context:
         state = context.state

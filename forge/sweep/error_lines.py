@@ -36,7 +36,10 @@ def last_errors(logs: Mapping[str, Sequence[str]], down: Collection[str]) -> lis
 
 
 def _last_distinct(lines: Sequence[str]) -> list[str]:
-    """Return the last few lines. A server logs one error for each request, with only its numbers changed."""
+    """Return the last few distinct lines, ignoring digits.
+
+    A server logs the same error for each request, and only its timestamps and ids differ.
+    """
     newest_first: dict[str, str] = {}
     for line in reversed(lines):
         newest_first.setdefault(re.sub(r"\d+", "", line), line)

@@ -1,4 +1,7 @@
-"""Name what one fault did to the requests. Each outcome is an assertion of forge.api that holds. No I/O."""
+"""Turn the requests of one round into a row of the sweep's table. No I/O.
+
+The outcomes use the same checks as the assertions of forge.api, so a sweep and a test always agree.
+"""
 
 from __future__ import annotations
 
@@ -30,12 +33,12 @@ class Outcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """The result of one experiment. Its texts are masked.
+    """One row of the sweep's table: the result of one experiment. Secrets in its texts are masked.
 
     Attributes:
-        errors: The failures, counted by cause.
+        errors: The failed requests, counted by cause.
         median_s: The median latency of the requests that succeeded during the fault.
-        carried_data: What outlived the earlier rounds, and may have carried a failover into this one.
+        carried_data: Descriptions of the data that survived earlier rounds, and may still reflect a failover.
     """
 
     experiment: Experiment
@@ -79,15 +82,18 @@ def sweep_passes(rows: Sequence[Row]) -> bool:
 
 @dataclass(slots=True)
 class SweepResult:
-    """All that a sweep reports. It grows as the sweep runs, so that an interrupt loses nothing.
+    """Everything that a sweep reports.
+
+    It is filled in during the sweep, so an interrupt keeps the rows so far.
 
     Attributes:
-        survey: What decided the renewal between rounds.
-        intervals: The requests outside the rows.
-        final_problem: Why the lab did not work after the last round, if so.
-        mending_command: What the user can run then.
-        possible_jobs: The services without `job` that neither listened nor had ended when the rounds began.
-        unread_edits: The services that were not restarted, each with the mounted files that are newer.
+        survey: Whether the lab was reset between rounds, and why.
+        intervals: The counts of the requests that belong to no row.
+        final_problem: Why the lab did not work after the last round, or an empty string.
+        mending_command: The command that should fix the lab in that case.
+        possible_jobs: Services without `job` that were running, with no listening port, at the baseline.
+        unread_edits: Services that were not restarted, each with its mounted files that changed after its
+            start.
         edited_code: The files that the user chose to ignore with `--ignore-edits`, by service.
         not_started: The jobs and other exited services that the sweep did not start again.
         command_for_more: The command that also runs the opt-in faults that this sweep left out.
@@ -108,7 +114,7 @@ class SweepResult:
 
     @property
     def late_failures(self) -> list[Interval]:
-        """The intervals after the baseline with failures that no restart and no lasting damage explains."""
+        """The intervals between rounds in which requests failed, although nothing was restarted or broken."""
         if self.survey.renewal is not Renewal.NONE or self.final_problem:
             return []
         return [interval for interval in self.intervals[1:] if interval.failed]
@@ -121,10 +127,10 @@ class SweepResult:
 def judge(
     experiment: Experiment, recording: Recording, hold_s: float, damage: str, mask: verdicts.Mask
 ) -> Row:
-    """Return a round's row.
+    """Decide the outcome of one round from its recorded requests, and return its row.
 
     Args:
-        damage: What was still wrong when the time for the recovery ran out.
+        damage: The problem that remained when the recovery time ran out, or an empty string.
     """
     requests = verdicts.with_held_as_failed(recording.requests, recording.faults)
     failed = [request for request in requests if not request.ok]
@@ -154,7 +160,11 @@ def judge(
 
 
 def of_both_tries(first: Row, second: Row, head_start_s: float) -> Row:
-    """Return the row of an outage that was tried again, on a lab that had run for *head_start_s* longer."""
+    """Combine the rows of two tries of one fault. If their outcomes differ, the result is `not-judged`.
+
+    Args:
+        head_start_s: How much longer the lab had run before the second try.
+    """
     counts = f"{first.failed}/{first.requests} requests failed in the first try, and "
     counts += f"{second.failed}/{second.requests} in the second"
     both = replace(
@@ -174,7 +184,11 @@ def of_both_tries(first: Row, second: Row, head_start_s: float) -> Row:
 
 
 def _recovered(row: Row, span: FaultSpan, requests: Sequence[Request], hold_s: float) -> Row:
-    """Time the recovery from the fault. If only the restore failed requests, time it from the restore."""
+    """Return the row of a round in which requests failed and then succeeded again.
+
+    The recovery time counts from the start of the fault, or from the restore if requests failed only then.
+    A recovery that takes longer than *hold_s* counts as an outage.
+    """
     by_fault = []
     by_restore = []
     for request in requests:

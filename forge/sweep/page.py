@@ -11,7 +11,7 @@ _HEADING = "<tr><th>Fault<th>Result<th>Failed<th>Median<th>Slowest<th>Notes</tr>
 
 
 def opening_html(result: SweepResult, hold_s: float) -> str:
-    """Format what the report shows above its timeline."""
+    """Return the HTML of the findings and the table, which the report shows above its timeline."""
     parts = [f"<p><b>{escape(line)}</b></p>" for line in findings(result, hold_s)]
     parts.append(f"<table>{_HEADING}{''.join(map(_row, result.rows))}</table>")
     parts.append(f"<p>{escape(renewal_line(result.survey))}</p>")

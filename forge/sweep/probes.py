@@ -26,11 +26,13 @@ class RequestFailed(Exception):
 
 
 class Landing:
-    """Where requests end before the faults. One that later ends elsewhere, as at a login form, has failed.
+    """Remembers the page at which requests end before any fault, after following redirects.
+
+    If a later request is redirected somewhere else, such as to a login form, it counts as failed.
 
     Attributes:
-        paths: Those to which the first requests were redirected.
-        is_settled: The first requests are over.
+        paths: The paths to which the first requests were redirected.
+        is_settled: The baseline is over, so no further path is accepted as normal.
     """
 
     def __init__(self) -> None:
@@ -81,7 +83,10 @@ def url_probe(
     shape: RequestShape = PLAIN_GET,
     landing: Landing | None = None,
 ) -> Iterator[Probe]:
-    """Yield a request on a new connection. The name of a service or forward stands for its published port."""
+    """Yield a function that sends the request on a new connection, and raises an error if it fails.
+
+    If the URL's host is the name of a service or a forward, the request goes to its published port.
+    """
     spec = lab.spec()
     names = {forward.name: forward.name for forward in spec.forwards}
     for service in spec.services:

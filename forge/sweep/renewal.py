@@ -1,8 +1,8 @@
-"""Decide what a sweep may do to a lab, apart from its faults. No I/O.
+"""Decide whether a sweep may reset a lab between rounds. No I/O.
 
-A server remembers a failover, so each fault is best tried on a new lab. But any start may run an entrypoint
-that resets a database. So a sweep renews only a lab that it has made wholly. On any other, it does what its
-user could type: bring the lab up, and then each fault and its restore.
+A server remembers a failover, so each fault is best tried on a fresh lab. But any start may run an
+entrypoint that wipes a database. So a sweep resets only a lab that it created entirely. On any other lab,
+it does only what the user could type: bring the lab up, and then inject and restore each fault.
 """
 
 from __future__ import annotations
@@ -27,18 +27,18 @@ class Renewal(StrEnum):
 
 @dataclass(slots=True)
 class LabFacts:
-    """What a sweep has seen of a lab. The sets hold names of services.
+    """The observations about a lab that decide whether a sweep may reset it. The sets hold service names.
 
     Attributes:
         older: The services, volumes and clusters that existed before the sweep.
-        running: What ran before the sweep.
-        exited: What had exited, if the lab was running. The sweep does not start it.
-        failed: How each of the exited services ended that a fresh lab would need. They stop the sweep.
-        jobs: What is declared to be a job, or was seen to complete.
-        data: Names some older data that Forge recognises, if the lab has jobs.
+        running: The services that were running before the sweep.
+        exited: The services that had exited in a running lab. The sweep does not start them.
+        failed: How each exited service ended, if a fresh lab would need it. Any entry stops the sweep.
+        jobs: The services that are declared as jobs, or were seen to complete.
+        data: A description of existing data that a job might overwrite, or an empty string.
         written: The mounted paths that have changed during the sweep.
         tmpfs: The path of each service's tmpfs, apart from scratch space.
-        obstacles: Why new containers and pods would not make a new lab.
+        obstacles: The reasons why replacing all containers and pods would not give a fresh lab.
     """
 
     services: Sequence[Service] = ()
@@ -55,11 +55,11 @@ class LabFacts:
 
 @dataclass(frozen=True, slots=True)
 class LabSurvey:
-    """What a sweep does to a lab between rounds.
+    """The decision on how a sweep treats a lab between rounds.
 
     Attributes:
-        reason: Why it does not discard the lab.
-        carried_data: What outlives a round, and may carry its failover into the next.
+        reason: Why the sweep may not delete and recreate the lab's services.
+        carried_data: Descriptions of the data that survives a round, and may still reflect a failover.
     """
 
     renewal: Renewal = Renewal.DISCARD
@@ -82,7 +82,7 @@ def survey_of(facts: LabFacts, *, may_restart: bool) -> LabSurvey:
 
 
 def repeated_jobs(plan: Plan, jobs: Collection[str]) -> list[str]:
-    """Name those of the *jobs* that a plan runs, because they have changed, failed or gone."""
+    """Return the *jobs* that a plan would run, because they have changed, failed or been removed."""
     verbs = {action.change.key: action.change.verb for action in plan.actions}
     found = []
     for name in sorted(jobs):

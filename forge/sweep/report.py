@@ -69,7 +69,7 @@ def failed_text(row: Row) -> str:
 
 
 def single_points_of_failure(rows: Sequence[Row]) -> list[str]:
-    """Name the targets whose fault caused an outage, whether or not the restore ended it."""
+    """Return the labels of the targets whose fault caused an outage, even if the restore did not end it."""
     outages = [row for row in rows if row.outcome in (Outcome.DOWN, Outcome.BROKEN)]
     # A row can be broken without a failed request, if a replica does not come back.
     labels = [row.experiment.label for row in outages if row.outcome is Outcome.DOWN or row.failed]
@@ -93,7 +93,7 @@ def first_few(names: Sequence[str]) -> str:
 
 
 def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
-    """Yield the sentences that sum a sweep up."""
+    """Yield the sentences of the sweep's summary, such as its single points of failure."""
     rows = result.rows
     judged = [row for row in rows if row.outcome not in (Outcome.SKIPPED, Outcome.NOT_JUDGED)]
     points = single_points_of_failure(rows)
@@ -144,7 +144,7 @@ def _differences_from_a_fresh_lab(result: SweepResult) -> Iterator[str]:
 
 
 def summary_lines(result: SweepResult, hold_s: float) -> Iterator[str]:
-    """Yield what the terminal shows below the table."""
+    """Yield the lines that the terminal shows below the table: the findings, and suggested commands."""
     yield from findings(result, hold_s)
     unexpected = [row for row in result.rows if row.outcome is Outcome.DOWN and not row.passes]
     if unexpected:

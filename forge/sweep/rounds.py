@@ -1,4 +1,4 @@
-"""The lab of a sweep: bring it up, renew it between rounds, and collect its report."""
+"""Manage the lab during a sweep: bring it up, reset it between rounds, and collect its report."""
 
 from __future__ import annotations
 
@@ -44,14 +44,17 @@ from forge.sweep.workloads import lasting_volumes, list_items, running_workloads
 _LOG_TAIL = 1000
 _POLL_S = 0.3
 _STAY_UP_S = 0.5
-"""The minimum uptime after a renewal. The sweep's requests then show that a server without a probe works."""
+"""The shortened minimum uptime after a reset.
+
+It can be short, because the sweep's own requests then show whether a server without a probe works.
+"""
 
 
 class Rounds:
     """Starts the lab of a sweep, and resets it between faults.
 
     Attributes:
-        facts: What the sweep has seen of the lab. They decide whether the lab may be reset.
+        facts: The observations that decide whether the lab may be reset.
         kept_images: The images that are not built again, because only mounted files have changed.
         is_halted: The sweep has ended services, and has not started them again yet.
     """
@@ -75,7 +78,10 @@ class Rounds:
         return survey_of(self.facts, may_restart=self._may_restart)
 
     def begin(self, on_plan: Callable[[Plan], None], on_event: OnEvent) -> None:
-        """Find what the lab holds, and bring it up. Raises Unhealthy FG0940 if a service has failed."""
+        """Inspect the lab's existing state, and bring it up.
+
+        Raises Unhealthy FG0940 if a service has failed.
+        """
         self._runner.apply(partial(self._bring_up, on_plan), on_event)
         self._timeline.find_crashes(report=False)
         if self.lab.spec().clusters and not self.facts.older:
@@ -119,7 +125,7 @@ class Rounds:
         self._runner.options = replace(self._runner.options, left_alone=keys | self.kept_images)
 
     def edited_code(self) -> EditedCode:
-        """Return the edits that the processes which ran before the sweep have not loaded."""
+        """Return the source edits that processes from before the sweep have not loaded."""
         return find_edited_code(self.located, observe_services(self.located, is_quick=True).live, self._began)
 
     def newer_files(self) -> list[NewerFiles]:
@@ -148,14 +154,17 @@ class Rounds:
         return {live.key.name: found.host.listening_ports(live) for live in running}
 
     def look_again(self) -> None:
-        """Note what runs, what has completed and which mounts were written. Call it before any fault."""
+        """Record the running services, completed jobs and written mounts.
+
+        Call this before the first fault.
+        """
         self._running = self.services_in(Phase.RUNNING) - self.facts.jobs
         self.facts.jobs = self.services_in(Phase.COMPLETED)
         self._leave_alone(self.facts.jobs | self.facts.exited)
         self._look_at_mounts()
 
     def note_late_jobs(self) -> None:
-        """Count what has completed since the baseline as a job, so that no restart repeats it."""
+        """Treat the services that completed after the baseline as jobs, so that none is restarted."""
         found = observe_services(self.located, is_quick=True)
         observed = {live.key: live for live in found.live.values()}
         lifetimes = self.lab.spec().lifetimes
@@ -166,7 +175,7 @@ class Rounds:
 
     @property
     def servers(self) -> list[str]:
-        """The services that ran at the baseline, and that a restart costs no tmpfs and no job's repeat."""
+        """The services that are safe to restart: they ran at the baseline, are no jobs, and have no tmpfs."""
         return sorted(self._running - self.facts.jobs - self.facts.tmpfs.keys())
 
     def _look_at_mounts(self) -> None:
@@ -178,7 +187,10 @@ class Rounds:
         return {name for name, live in observed.items() if live.phase in phases}
 
     def await_jobs(self, timeout_s: float) -> set[str]:
-        """Wait for the jobs, which `up` leaves running if nothing needs them. Return the unfinished."""
+        """Wait for the lab's jobs to finish, and return the names of those that are still running.
+
+        `up` does not wait for a job on which no other service depends.
+        """
         deadline = time.monotonic() + timeout_s
         unfinished = set(self.facts.jobs)
         while unfinished:
@@ -189,7 +201,7 @@ class Rounds:
         return unfinished
 
     def renew(self) -> None:
-        """Discard the lab or restart its servers, if the survey allows that."""
+        """Reset the lab by recreating or restarting its services, if the survey allows that."""
         self._look_at_mounts()
         if self.survey.renewal is Renewal.RESTART:
             self.note_late_jobs()
@@ -212,7 +224,7 @@ class Rounds:
         self._timeline.forget_runs()
 
     def start(self, stay_up_s: float = math.inf) -> None:
-        """Start what a renewal has ended, with `up`."""
+        """Run `up` to recreate the services that a reset has deleted, and wait for the new pods."""
         runner = Runner(self.located, replace(self._runner.options, stay_up_s=stay_up_s))
         runner.apply(partial(stop.start, self.located))
         if self._workloads:
@@ -249,11 +261,11 @@ class Rounds:
         return last_errors({name: masker.log(texts).split("\n") for name, texts in logs.items()}, down)
 
     def name_next_fault(self, name: str) -> None:
-        """Let the report call the faults from now on as the sweep's table does."""
+        """Set the name under which the report's timeline shows the next fault, to match the table's row."""
         self._timeline.fault_names.append((time.time(), name))
 
     def keep_logs(self, name: str, target: str) -> None:
-        """Keep a round's masked logs for the report, because the next renewal deletes them."""
+        """Keep a round's masked logs for the report, because the next reset deletes them."""
         lab = self.lab
         files = workload_logs(self.located, target)
         with suppress(ForgeError):  # a report is needed most when the lab is broken

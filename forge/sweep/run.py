@@ -1,6 +1,6 @@
 """Run a sweep: the baseline, one round for each fault, and a last check that the lab still works.
 
-A round waits until the lab works, after any renewal. It then injects the fault, holds it, restores it, and
+A round waits until the lab works, after any reset. It then injects the fault, holds it, restores it, and
 waits until the lab works again. Each wait ends by pausing the traffic and letting the open requests finish,
 so a verdict has seen every request that was sent.
 """
@@ -51,17 +51,17 @@ _MIN_SUCCESSES = 5
 _BASELINE_S = 3.0
 _POLL_S = 0.3
 _LAST_REQUEST_S = 0.1
-"""A rest is a little longer, so that it has its full number of requests at the first look."""
+"""Extra waiting time, so that the last request of a `--rest` period has finished at the first check."""
 
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """The pace of a sweep's rounds.
+    """The durations and the request rate of a sweep's rounds.
 
     Attributes:
         hold_s: The length of a fault.
         rest_s: How long all requests must succeed before and after a fault.
-        recovery_s: How long the lab may take until they begin to succeed, or a proxy to use a server again.
+        recovery_s: How long requests may keep failing after a restore. Also the wait for a proxy's cooldown.
         rate: Requests a second.
     """
 
@@ -72,12 +72,12 @@ class Timing:
 
     @property
     def baseline_s(self) -> float:
-        """How much longer a lab runs before the first fault, and before one that allows a failover."""
+        """The length of the baseline, and of the warm-up before a fault that a replica could absorb."""
         return min(_BASELINE_S, self.hold_s)
 
     @property
     def head_start_s(self) -> float:
-        """How much longer still it runs when a second try is needed."""
+        """The additional warm-up time that the lab gets before the second try of a fault."""
         return 2 * (self.rest_s + self.baseline_s)
 
 
@@ -113,7 +113,7 @@ class Sweep:
         return self._rounds.survey.renewal is not Renewal.NONE
 
     def intervals(self) -> list[Interval]:
-        """Count the requests that no row has."""
+        """Count the requests that were sent between rounds, and so belong to no row."""
         return count_intervals(self._periods, self._traffic.requests)
 
     def check_baseline(self) -> None:
@@ -160,12 +160,18 @@ class Sweep:
             yield row or Row(experiment, Outcome.NOT_JUDGED, (failure,))
 
     def finish(self) -> str:
-        """Renew the lab if allowed, so that no failover stays behind. Return why it does not work, or ""."""
+        """Reset the lab if allowed, so that no failover stays behind, and check that it still works.
+
+        Returns a description of the problem, or an empty string.
+        """
         self._progress("checking that the lab still works")
         return self._prepare("after the last round", 0.0)
 
     def _with_second_try(self, first: Row) -> Row:
-        """Try an outage again on an older lab. Successful requests do not show that a replica has joined."""
+        """Repeat a fault that caused an outage, after a longer warm-up, and combine both results.
+
+        In the first try, a replica may not have joined yet, even though all requests succeeded.
+        """
         self._progress(f"confirming the outage under {first.experiment}")
         head_start_s = self._timing.head_start_s
         return of_both_tries(first, self._try(first.experiment, (), head_start_s), head_start_s)
@@ -204,11 +210,12 @@ class Sweep:
         return self._await_working()
 
     def _prepare(self, interval: str, quiet_s: float) -> str:
-        """Renew a lab that has met a fault. Return why it does not work, or "".
+        """Get the lab ready for the next fault, by resetting it if allowed. Return its problem, or "".
 
         Args:
             interval: The name under which the requests are counted.
-            quiet_s: How long the new lab first runs without requests. A proxy may remember a late server.
+            quiet_s: How long a reset lab runs before it gets requests. Otherwise a proxy may mark a server as
+                failed only because it was still starting.
         """
         if not self._has_met_a_fault:
             return ""
@@ -294,7 +301,7 @@ class Sweep:
             min_uptime_s: How long a program that has just started must first stay up, as for `up`.
 
         Returns:
-            What is still wrong when the time for a recovery has run out, or "".
+            The problem that remains when the recovery time has run out, or "".
         """
         timing = self._timing
         began = time.time()
@@ -324,7 +331,10 @@ class Sweep:
             time.sleep(_POLL_S)
 
     def _unhealthy(self) -> str:
-        """Name a part that is down although requests succeed. The next fault would be blamed for it."""
+        """Describe the first resource that is down or unhealthy, or return an empty string.
+
+        Requests can succeed without it, but the next fault would then be blamed for an outage.
+        """
         asked_at = time.time()
         for row in self._lab.status().rows:
             is_silent = row.health_detail.startswith(DOES_NOT_LISTEN)
@@ -390,7 +400,10 @@ def _deserves_second_try(row: Row) -> bool:
 
 
 def _hold(seconds: float) -> None:
-    """Sleep in short turns, because a signal that another thread receives does not end a sleep."""
+    """Sleep for some seconds, in short steps so that Ctrl-C is noticed.
+
+    A signal that another thread receives does not interrupt a sleep in this one.
+    """
     end = time.monotonic() + seconds
     while (left := end - time.monotonic()) > 0:
         time.sleep(min(left, _POLL_S))

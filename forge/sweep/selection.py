@@ -62,7 +62,7 @@ class Experiment:
 
     @property
     def names(self) -> set[str]:
-        """The ways to write its target."""
+        """The names by which a command-line argument can refer to the target."""
         parts = self.target.split("/")
         names = {self.target, self.label, parts[-1]}
         if len(parts) == 4:
@@ -71,7 +71,10 @@ class Experiment:
         return names
 
     def is_named_exactly(self, arguments: Sequence[str]) -> bool:
-        """Whether an argument is the name of its row, or for one pod, that of its workload's fault."""
+        """Return True if an argument is this row's exact name.
+
+        For one pod, its workload's name counts too.
+        """
         return str(self) in arguments or (bool(self.pod) and f"{self.fault}:{self.target}" in arguments)
 
     def awaits_request(self, arguments: Sequence[str], possible: Sequence[Experiment]) -> bool:
@@ -87,7 +90,10 @@ class Experiment:
         return True
 
     def matches(self, pattern: str) -> bool:
-        """Whether `[FAULT:]TARGET` selects it. Both parts may have wildcards."""
+        """Return True if the pattern `[FAULT:]TARGET` selects this experiment.
+
+        Both parts may have wildcards.
+        """
         fault, _, target = pattern.rpartition(":")
         # Every Compose service has an alias that starts with the project's name, so aliases match exactly.
         is_target = target in self.aliases or any(fnmatchcase(name, target) for name in self.names)
@@ -97,7 +103,10 @@ class Experiment:
 def select(
     possible: Sequence[Experiment], only: Sequence[str], skipped: Sequence[str], expected: Sequence[str]
 ) -> list[Experiment]:
-    """Apply the command's patterns. Raises UsageError FG0780 for a pattern that matches nothing."""
+    """Return the experiments that the arguments, `--skip` and `--expect` select, in the order to run them.
+
+    Raises UsageError FG0780 for a pattern that matches nothing.
+    """
     for pattern in (*only, *skipped, *expected):
         if not any(experiment.matches(pattern) for experiment in possible):
             raise _no_match(pattern, possible)
@@ -143,7 +152,7 @@ def requests_for_more(
 
 
 def _order() -> list[str]:
-    """The gentle faults come first, and those of whole clusters after the others."""
+    """Return the fault names in sweep order: faults that end no process first, and whole clusters last."""
     kinds = sorted(fault_kinds(), key=lambda kind: (kind.ends_processes, TargetType.CLUSTER in kind.swept))
     return [kind.mode.value for kind in kinds]
 

@@ -1,4 +1,4 @@
-"""Decide whether a running lab would give another verdict than a fresh one, and word the refusal. No I/O.
+"""Decide whether a running lab is too stale to sweep, and build the error messages for that. No I/O.
 
 A sweep restarts nothing on a lab that it did not make, because a start may reset data. A worker that an
 earlier sweep crashed would then stay dead, and every row would say "unaffected". So the sweep stops, and
@@ -39,7 +39,10 @@ def failure_of(lifetime: Lifetime, record: Recorded, live: Observed | None) -> s
 
 
 def failed_services_error(failures: Mapping[str, str], edits: Mapping[str, Sequence[str]]) -> Unhealthy:
-    """Return the refusal for services that are down. It lists edits too, to spare a second refusal."""
+    """Return the error FG0940 for services that are down.
+
+    It also lists edited code, so that the user can fix both at once and is not refused a second time.
+    """
     why = [f"service/{name} {how}" for name, how in sorted(failures.items())]
     hint = f"run {command_to_run(failures)}"
     if edits:

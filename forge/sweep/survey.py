@@ -1,4 +1,4 @@
-"""Look at a lab before a sweep changes it. renewal.py decides what follows."""
+"""Inspect a lab before a sweep changes it. renewal.py then decides whether the lab may be reset."""
 
 from __future__ import annotations
 
@@ -70,9 +70,10 @@ def find_facts(prepared: PreparedPlan) -> LabFacts:
 
 
 def images_with_mounted_edits(prepared: PreparedPlan) -> frozenset[Key]:
-    """Return the images in use whose changed files are all mounted too, and so count as newer mounted files.
+    """Return the images that need no rebuild, because each changed file is also mounted into their services.
 
-    Such a file may be a log that the service wrote, and a build would replace the service for it.
+    Such a file may be a log that the service itself wrote, and a rebuild would needlessly replace the
+    service.
     """
     root = prepared.lab.root
     services = {service.name: service for service in prepared.desired_state.spec.spec.services}
@@ -94,7 +95,10 @@ def images_with_mounted_edits(prepared: PreparedPlan) -> frozenset[Key]:
 
 
 def _has_exited(key: Key, prepared: PreparedPlan) -> bool:
-    """Whether a service ran and has ended, other than by `stop` or by a fault, which `up` takes back."""
+    """Return True if a service has ended by itself, or its container was removed.
+
+    A service that `stop` or a fault has halted does not count, because `up` starts it again.
+    """
     state = prepared.state
     if state is None or key not in state.resources:
         return False
@@ -107,7 +111,7 @@ def _has_exited(key: Key, prepared: PreparedPlan) -> bool:
 
 
 def _failures(exited: Collection[str], prepared: PreparedPlan) -> Iterator[tuple[str, str]]:
-    """Yield each exited service that stops the sweep, and how it ended."""
+    """Yield the name and the cause of each exited service whose absence prevents the sweep."""
     lifetimes = prepared.desired_state.spec.spec.lifetimes
     for key, record in prepared.state.resources.items() if prepared.state else ():
         if key.kind == "service" and key.name in exited:
@@ -131,7 +135,10 @@ def _older_data(prepared: PreparedPlan, facts: LabFacts) -> Iterator[str]:
 
 
 def admit(prepared: PreparedPlan, facts: LabFacts, lab: Lab) -> None:
-    """Raise UsageError if a plan may cost data (FG0874), or a killed service could not return (FG0843)."""
+    """Check that a sweep may run this plan, and raise UsageError if not.
+
+    The code is FG0874 if the plan may destroy data, and FG0843 if a killed service could not start again.
+    """
     DeletionPolicy("fault sweep").admit(prepared.plan)
     refusal = folder_in_use(prepared, lambda _: None, restarts_all=True)
     if refusal is not None:
@@ -157,7 +164,7 @@ class NewerFiles:
     """Mounted files that have changed since a service started.
 
     Attributes:
-        are_edits: They lie in no folder that a service mounts for writing, so they are the user's work.
+        are_edits: No service can write to their folder, so the user must have edited them.
     """
 
     service: str
@@ -171,8 +178,8 @@ def newer_files(
     """Yield the files of each of a service's mounts that changed after a Unix time, except a database's.
 
     Args:
-        may_restart: The user allows restarts, so a process need not be spared for want of proof. Any newer
-            file in the lab's folder then counts, whether or not git tracks it.
+        may_restart: The user passed `--restart`. For a service without an image, any newer file in the lab's
+            folder then counts, whether or not git tracks it.
     """
     written: set[Path] = set()
     for one in facts.services:

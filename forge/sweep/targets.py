@@ -36,7 +36,7 @@ _PAUSES_FOREIGN_PODS = OptIn(_SHARED_CLUSTER, has_row=False)
 
 
 def list_experiments(lab: Lab, has_nodes: Callable[[str], bool] = lambda _: False) -> list[Experiment]:
-    """Return the faults of what runs now, except jobs, Forge's own services and the parts of Kubernetes.
+    """Return the possible faults of the running lab, except on jobs, Forge's helpers and Kubernetes itself.
 
     Args:
         has_nodes: Tells whether Forge can reach the nodes of an existing cluster, given its name.
@@ -79,13 +79,13 @@ def list_experiments(lab: Lab, has_nodes: Callable[[str], bool] = lambda _: Fals
 
 
 def _with_kills_opt_in(experiments: Sequence[Experiment], opt_in: OptIn) -> list[Experiment]:
-    """Mark the faults that end processes. In an attachment, they act on the user's real data."""
+    """Mark each kill as opt-in, because in an attachment it acts on the user's real data."""
     kills = {kind.mode.value for kind in fault_kinds() if kind.ends_processes}
     return [replace(one, opt_in=opt_in) if one.fault in kills else one for one in experiments]
 
 
 def foresee_experiments(lab: Lab) -> list[Experiment] | None:
-    """Return what a sweep could try, without starting anything. None for a lab with clusters."""
+    """Return the possible faults without starting the lab, or None if the lab has clusters."""
     spec = lab.spec()
     if spec.clusters:
         return None
@@ -96,7 +96,7 @@ def foresee_experiments(lab: Lab) -> list[Experiment] | None:
 
 
 def entrance_of(services: Sequence[Service], host: str, port: int | None) -> str:
-    """Name the service that a URL with this host and port reaches, or return ""."""
+    """Return the name of the service that a URL with this host and port reaches, or ""."""
     for service in services:
         if host == service.name:
             return host

@@ -1,4 +1,4 @@
-"""List a lab's workloads, and say which of their data a fault or a restart deletes."""
+"""List a lab's workloads, and describe the data that a fault or a restart would delete in each."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Workload:
 
 
 def list_items(lab: Lab) -> Sequence[Item]:
-    """Return the lab's clusters, workloads and services, as its page shows them now."""
+    """Return the lab's current clusters, workloads and services, as `praxis-forge ui` lists them."""
     with closing(lab.monitor()) as monitor:
         return monitor.snapshot(_READ_S).items
 
@@ -60,7 +60,7 @@ def running_workloads(lab: Lab, items: Sequence[Item]) -> list[Workload]:
 
 
 def loss_when_scaled_down(workload: Object) -> str:
-    """Say which data goes when a workload is scaled to zero, if any."""
+    """Describe the data that is deleted when a workload is scaled to zero, or return ""."""
     retention = workload["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
     if retention.get("whenScaled") == "Delete":
         return "it would delete the volume claims, whose policy is `whenScaled: Delete`"
@@ -68,7 +68,7 @@ def loss_when_scaled_down(workload: Object) -> str:
 
 
 def loss_with_pod(workload: Object) -> str:
-    """Say which data goes when one of a workload's pods is deleted, if any."""
+    """Describe the data that is deleted together with one of a workload's pods, or return ""."""
     for volume in _data_volumes(workload):
         if "emptyDir" in volume or "ephemeral" in volume:
             return f"it would delete the data in the pods' volume {volume['name']}"
@@ -76,7 +76,7 @@ def loss_with_pod(workload: Object) -> str:
 
 
 def loss_with_memory(workload: Object) -> str:
-    """Say which data of a workload goes when its node stops, if any."""
+    """Describe a workload's in-memory data, which is lost when its node stops, or return ""."""
     for volume in _data_volumes(workload):
         if (volume.get("emptyDir") or {}).get("medium") == "Memory":
             return (
@@ -86,7 +86,7 @@ def loss_with_memory(workload: Object) -> str:
 
 
 def lasting_volumes(workload: Workload) -> Iterator[str]:
-    """Say which of a workload's data its new pods would still have."""
+    """Yield a description of each of a workload's volumes whose data survives the replacement of its pods."""
     claims = workload.manifest["spec"].get("volumeClaimTemplates") or ()
     names = [claim["metadata"]["name"] for claim in claims]
     for volume in _data_volumes(workload.manifest):
@@ -96,7 +96,7 @@ def lasting_volumes(workload: Workload) -> Iterator[str]:
 
 
 def losses_by_step(lab: Lab, step: Recorded) -> Iterator[str]:
-    """Say which data goes if a step replaces the pods of its workloads."""
+    """Yield a description of the data that is lost if a step replaces the pods of its workloads."""
     for ref in step.objects:
         if ref.kind not in _WITH_PODS:
             continue
@@ -106,7 +106,10 @@ def losses_by_step(lab: Lab, step: Recorded) -> Iterator[str]:
 
 
 def setup_obstacles(lab: Lab, items: Sequence[Item], records: Iterable[Recorded]) -> Iterator[str]:
-    """Say why new pods would leave out a part of what `up` did, or are not Forge's to make."""
+    """Yield the reasons why deleting all pods would not reset the lab's clusters.
+
+    A Job or a Helm hook would not run again, and the pods of an existing cluster are not Forge's to delete.
+    """
     own_clusters = set()
     for item in items:
         if item.kind == "cluster" and item.attached:
@@ -120,7 +123,7 @@ def setup_obstacles(lab: Lab, items: Sequence[Item], records: Iterable[Recorded]
 
 
 def _not_restarted(lab: Lab, cluster: str, step: Recorded) -> Iterator[str]:
-    """Name a step's Jobs, bare pods and Helm hooks."""
+    """Yield the names of a step's Jobs, bare pods and Helm hooks, which no controller would run again."""
     yield from (str(ref) for ref in step.objects if ref.kind in ("Job", "Pod"))
     for release, (stored, *_) in last_revisions(step.objects).items():
         for secret in lab.objects(cluster, f"secret/{stored.name}", namespace=stored.namespace):

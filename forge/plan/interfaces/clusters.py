@@ -47,10 +47,10 @@ class ClusterAccess:
 
 @dataclass(frozen=True, slots=True)
 class NodeAccess:
-    """A node.
+    """A cluster's node, and the way to run commands on it.
 
     Attributes:
-        exec_argv: Runs the command that is appended to it there, passing on stdin.
+        exec_argv: The start of a command line. Append a command to run it on the node, with stdin.
     """
 
     name: str
@@ -105,7 +105,7 @@ class Clusters(Protocol):
         ...
 
     def await_thawed(self, name: str, since: float, progress: Progress, cancel: Cancel) -> None:
-        """Wait until what was ready before the `freeze` is ready again. Raises Unhealthy FG0703."""
+        """Wait until everything that was ready before `freeze` is ready again. Raises Unhealthy FG0703."""
         ...
 
     def remove(self, observed: Observed, full_name: str, cancel: Cancel) -> None:
@@ -199,7 +199,7 @@ class Images(Protocol):
         ...
 
     def note_parents(self, wanted: ImageResource) -> None:
-        """Take an image whose parents were never recorded to be built from the present ones."""
+        """Record the current parent images for an image whose parents were never recorded."""
         ...
 
     def history(self, reference: str) -> ImageHistory | None:
@@ -218,7 +218,7 @@ class Images(Protocol):
         cancel: Cancel,
         via: RegistryRoute | None = None,
     ) -> str:
-        """Send the nodes the layers that they lack, in parallel, and return the image's id on them."""
+        """Send the image's missing layers to the nodes, in parallel, and return the image's id there."""
         ...
 
     def push(self, reference: str, destination: str, progress: Progress, cancel: Cancel) -> str:
@@ -230,7 +230,7 @@ class Images(Protocol):
         ...
 
     def cache_node_image(self, cluster: ClusterResource, progress: Progress, cancel: Cancel) -> str:
-        """Store the cluster's node image with its loads unpacked, and return the new image's tag."""
+        """Save a node image that already contains the cluster's loaded images, and return its tag."""
         ...
 
 

@@ -29,5 +29,5 @@ class Containers(Protocol):
         ...
 
     def kill_if_ignoring_sigterm(self, containers: Collection[Container]) -> None:
-        """Kill those of the terminating pod containers that do not handle SIGTERM. Takes some seconds."""
+        """Kill each terminating pod container that does not handle SIGTERM. This takes some seconds."""
         ...

@@ -10,7 +10,7 @@ from forge.plan.values import Key, Observed, Owner
 
 
 class Disks(Protocol):
-    """Operations raise OperationFailed FG0841."""
+    """Creates disks for named volumes, and injects disk faults. Methods raise OperationFailed FG0841."""
 
     def why_no_size(self) -> str:
         """Return why this host cannot make disks, or ""."""
@@ -25,7 +25,7 @@ class Disks(Protocol):
         ...
 
     def why_bypassed(self, volume: Observed, service: Observed) -> str:
-        """Return why some of what the service writes below its mount is stored elsewhere, or ""."""
+        """Return why some of the service's writes below its mount do not reach this volume, or ""."""
         ...
 
     def was_written(self, volume: Observed, since: float) -> bool:
@@ -37,10 +37,12 @@ class Disks(Protocol):
         ...
 
     def power_switch(self, volume: Observed) -> AbstractContextManager[Callable[[], bool]]:
-        """Keep the volume from being flushed when its services die, and yield the call that cuts its power.
+        """Prepare a power loss on a volume, and yield the function that discards its unsynced data.
 
-        Make that call only once they are dead. They can start again after the block.
-        The call returns False if it is known to have discarded nothing.
+        Inside the block, the death of the volume's services does not flush it. Call the function only once
+        they
+        are dead. They can start again after the block. It returns False if it is known to have discarded
+        nothing.
         """
         ...
 
@@ -49,5 +51,5 @@ class Disks(Protocol):
         ...
 
     def free(self, volume: Observed) -> None:
-        """Give back what `fill` took, if anything."""
+        """Release the space that `fill` has taken, if any."""
         ...

@@ -9,15 +9,16 @@ from typing import Protocol
 from forge.plan.ignore import DockerIgnore
 
 ANY_ROOT = "../" * 8
-"""A root for `Files.within`, for paths that spec.root does not confine."""
+"""A root for `Files.within` that allows any path, for files that spec.root does not confine."""
 
 EXECUTABLE = " executable"
-"""Follows the digest of an executable file in a `tree`, because a build copies that bit."""
+"""The suffix of an executable file's digest in `Files.tree`, because a build also copies that bit."""
 
 
 class Files(Protocol):
-    """File access by forge.yaml paths: `.forge/...` is the state directory, others are relative to the
-    file.
+    """Reads and writes files by the paths that forge.yaml uses.
+
+    `.forge/...` means the state directory. Other paths are relative to forge.yaml.
     """
 
     def within(self, root: str) -> Files:

@@ -32,7 +32,7 @@ class Forwards(Protocol):
         ...
 
     def try_connection(self, wanted: ForwardResource, access: ClusterAccess) -> str:
-        """Return why no pod accepts a connection, if so. Raises OperationFailed if none ever could."""
+        """Return why no pod accepts a connection now, or "". Raises OperationFailed if none ever could."""
         ...
 
     def probe(self, wanted: ForwardResource, access: ClusterAccess) -> ProbeResult:

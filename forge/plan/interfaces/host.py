@@ -68,7 +68,7 @@ class LogLine:
 
 @dataclass(frozen=True, slots=True)
 class ServiceCommand:
-    """What to run on this machine so that a command sees a service's environment and mounts."""
+    """A command line for this machine that runs a command with a service's environment and mounts."""
 
     argv: tuple[str, ...]
     env: Mapping[str, str] = field(repr=False)
@@ -77,7 +77,7 @@ class ServiceCommand:
 
 @dataclass(frozen=True, slots=True)
 class CommandSettings:
-    """What `exec` and `run` change of a service's settings for one command."""
+    """The settings that `exec` and `run` override for one command in a service."""
 
     env: Mapping[str, Secret] = field(default_factory=dict)
     user: str | None = None
@@ -134,7 +134,7 @@ class Host(Protocol):
         ...
 
     def observe_services(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
-        """Like `observe`, but quicker: only for services, and without a look at their images and networks."""
+        """Like `observe`, but faster: it covers only services, and skips their images and networks."""
         ...
 
     def unsupported(self, resource: object) -> ForgeError | None:
@@ -142,7 +142,7 @@ class Host(Protocol):
         ...
 
     def missing_modules(self, images: Sequence[str]) -> frozenset[str] | None:
-        """Return the kernel modules that links need and lack, or None if unknown. *images* have `tc`."""
+        """Return the missing kernel modules that links need, or None if unknown. *images* contain `tc`."""
         ...
 
     def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
@@ -150,7 +150,7 @@ class Host(Protocol):
         ...
 
     def reserve_subnet(self, subnet: str, owner: Owner) -> bool:
-        """Keep all other labs of this machine out of a subnet. Returns False if one of them was first."""
+        """Reserve a subnet against this machine's other labs. Returns False if one already has it."""
         ...
 
     def create_network(self, key: Key, wanted: NetworkResource, owner: Owner, fingerprint: str) -> str:
@@ -193,7 +193,7 @@ class Host(Protocol):
         ...
 
     def resume_service(self, observed: Observed) -> None:
-        """Like `start_service`, with only what the runtime itself remembers of the service."""
+        """Like `start_service`, but without forge.yaml: the runtime uses the settings that it has stored."""
         ...
 
     def written_files(self, observed: Observed, *, with_temporary: bool = False) -> Collection[str]:
@@ -221,7 +221,7 @@ class Host(Protocol):
         ...
 
     def expected_listeners(self, service: Key, port: int) -> Sequence[Listener]:
-        """Return what `listeners` would, if the service listened on this port of all addresses."""
+        """Return the listeners that the service would have if it listened on *port* at all addresses."""
         ...
 
     def displaced_listeners(self, service: Key) -> Sequence[Listener]:
@@ -229,7 +229,7 @@ class Host(Protocol):
         ...
 
     def last_listeners(self, service: Key) -> Sequence[Listener] | None:
-        """As `listeners`, but while there are none, return those of the last call or before the last stop."""
+        """Like `listeners`, but for a service without any, return the last ones that were seen."""
         ...
 
     def listeners(self, service: Key) -> Sequence[Listener] | None:
@@ -241,11 +241,11 @@ class Host(Protocol):
         ...
 
     def offer_ports(self, service: Key) -> None:
-        """Let this machine's localhost lead to a service's unpublished ports that have become free."""
+        """Make a service's unpublished ports reachable on localhost, if they have become free there."""
         ...
 
     def folder_writers(self, projects: Collection[ProjectIdentity]) -> Sequence[FolderWriter]:
-        """List what the running containers of any lab, and of these Compose projects, can write."""
+        """List the host paths that the running containers of any lab, or of these projects, can write to."""
         ...
 
     def cpu_wait_s(self, observed: Observed) -> float:
@@ -253,7 +253,7 @@ class Host(Protocol):
         ...
 
     def effective_check(self, observed: Observed, check: HealthCheck) -> HealthCheck:
-        """Return the check with the command and the times of the service's image, if it asks for those."""
+        """Return the health check, with the image's own command and intervals filled in if it uses those."""
         ...
 
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:

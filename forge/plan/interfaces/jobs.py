@@ -1,4 +1,4 @@
-"""Interface to what Forge remembers of Jobs that Kubernetes deletes when they have finished."""
+"""Interface to Forge's record of Jobs that Kubernetes deletes after they finish."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class SeenJob:
 
 
 class JobHistory(Protocol):
-    """The latest Job of each name in one cluster, if it has `ttlSecondsAfterFinished`. Thread-safe."""
+    """Stores the last seen state of each Job with `ttlSecondsAfterFinished` in a cluster. Thread-safe."""
 
     def note(self, job: Object) -> None:
         """Remember this version of a Job, in memory."""
@@ -34,9 +34,9 @@ class JobHistory(Protocol):
     def all(self) -> Sequence[SeenJob]: ...
 
     def save(self) -> None:
-        """Store what was noted. Raises OSError."""
+        """Write the noted Jobs to disk. Raises OSError."""
         ...
 
     def end_run(self) -> None:
-        """Drop what is only in memory."""
+        """Forget the Jobs that were noted but not saved."""
         ...

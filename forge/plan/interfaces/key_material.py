@@ -57,13 +57,11 @@ class KeyMaterial(Protocol):
         ...
 
     def would_replace(self, wanted: AuthorityResource | SecretResource) -> bool:
-        """Whether making it would replace a CA's key, or a value that Forge generated."""
+        """Return True if creating this resource would replace a CA's key, or a generated secret."""
         ...
 
     def remove(self, key: Key) -> None:
-        """Delete the files and directories that Forge created for the resource, if any. User files are
-        kept.
-        """
+        """Delete the files and folders that Forge created for the resource. The user's files are kept."""
         ...
 
     def read_leaf(self, name: str) -> tuple[bytes, bytes, bytes]:
@@ -71,7 +69,7 @@ class KeyMaterial(Protocol):
         ...
 
     def read_authority(self, name: str) -> tuple[bytes, bytes, bytes]:
-        """Return an authority as `read_leaf` does a leaf. Raises OperationFailed FG0773."""
+        """Return an authority's tls.crt, tls.key and ca.crt. Raises OperationFailed FG0773."""
         ...
 
     def bundles(self) -> Mapping[str, str]:

@@ -15,7 +15,10 @@ IntentCallback: TypeAlias = Callable[[tuple[ObjectRef, ...]], None]
 """Called with objects before they are created. If it raises, they are not sent."""
 
 ExistingCallback: TypeAlias = Callable[[Object, Object], Object | None]
-"""Called with a manifest and its live metadata before it is sent. Returns the object as it is afterwards."""
+"""Called with a manifest and the live object's metadata, just before an existing object is applied.
+
+It may change the live object, and returns that object as it is afterwards.
+"""
 
 FORBIDDEN = "FG0755"
 """The error code of a request that the cluster does not authorize."""
@@ -23,11 +26,11 @@ FORBIDDEN = "FG0755"
 
 @dataclass(frozen=True, slots=True)
 class LogQuery:
-    """A part of a container's log.
+    """A request for part of a container's log.
 
     Attributes:
         since: Unix seconds.
-        previous: That of the run before its last restart.
+        previous: Read the log of the run before the container's last restart.
     """
 
     namespace: str
@@ -52,7 +55,10 @@ class Kube(Protocol):
         ...
 
     def resolve(self, resource: str, namespace: str) -> ObjectRef | None:
-        """Turn `deploy/web` into a reference, which has no name for a bare type. None for an unknown type."""
+        """Turn a kubectl-style name such as `deploy/web` into a reference, or None for an unknown type.
+
+        For a bare type such as `deploy`, the reference's name is empty.
+        """
         ...
 
     def dry_run(self, manifest: Object, manager: str) -> Object:
@@ -125,8 +131,9 @@ class Kube(Protocol):
     def watch(
         self, api_version: str, kind: str, namespace: str, name: str, *, cancel: Cancel, timeout_s: float
     ) -> Iterator[Object | None]:
-        """Yield the object (None while absent) now and on each change, reconnecting until timeout or
-        cancel.
+        """Yield the object now and after each change, or None while it does not exist.
+
+        The watch reconnects by itself until the timeout or a cancel.
         """
         ...
 
@@ -175,7 +182,7 @@ KubeOpener: TypeAlias = Callable[[str], Kube]
 
 
 def read_namespace(kube: Kube, name: str) -> Object | None:
-    """Return the Namespace, or None if it is missing. One that may not be read is assumed to exist."""
+    """Return the Namespace, or None if it is missing. If reading it is forbidden, assume that it exists."""
     try:
         return kube.get("v1", "Namespace", "", name)
     except OperationFailed as error:

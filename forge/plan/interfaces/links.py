@@ -13,18 +13,22 @@ class Links(Protocol):
     """Applies delay, loss and partitions to the traffic between clusters and services."""
 
     def prepare(self, paths: Paths) -> None:
-        """Get what the paths of a fault or a link need. Raises ForgeError if that is impossible."""
+        """Check and fetch everything needed to impair these paths.
+
+        Raises ForgeError if that is impossible.
+        """
         ...
 
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:
-        """Make everything that runs match, without disturbing the paths that stay. Not thread-safe.
+        """Make the running clusters and services match *wanted*, without disturbing unchanged paths.
 
-        The ends in *verify* are also repaired if someone else changed them. Raises OperationFailed.
+        The ends in *verify* are also repaired if someone else changed them. This is not thread-safe.
+        Raises OperationFailed.
         """
         ...
 
     def drift(self, wanted: Topology) -> Mapping[frozenset[Key], str]:
-        """Describe how the running lab differs, by pair of ends."""
+        """Describe how the running lab's links differ from *wanted*, for each pair of ends."""
         ...
 
     def has_met_traffic(self, wanted: Topology, paths: Paths, since: float) -> bool:

@@ -66,7 +66,8 @@ class ApplyResult:
     Attributes:
         id: The engine's id, or that of the containing cluster.
         fingerprint: None if it equals the desired one.
-        leftovers: What a step no longer declares but could not prune yet, because another step may adopt it.
+        leftovers: The objects that a step no longer declares but could not prune yet, because another step
+            may adopt it.
     """
 
     id: str
@@ -199,7 +200,7 @@ class LabAdapters(Protocol):
 
 
 class ResourceKind(Protocol):
-    """What the planner and the executor need of one kind of resource, such as networks."""
+    """The interface that each kind of resource, such as networks, offers to the planner and executor."""
 
     @property
     def KIND(self) -> str:  # noqa: N802 - a constant of the module
@@ -235,7 +236,7 @@ class LateKind(Protocol):
 
 @runtime_checkable
 class CheckedKind(Protocol):
-    """An in-cluster kind whose effects are not objects, so that its record cannot show drift."""
+    """A kind of in-cluster resource that checks its own drift, because it creates no Kubernetes objects."""
 
     def find_drift(self, desired: Desired, lab: LabAdapters) -> str:
         """Describe how the running cluster differs, or return an empty string."""
@@ -253,12 +254,12 @@ class StoppableKind(Protocol):
 
 @runtime_checkable
 class SequenceKind(Protocol):
-    """A kind with the trait `in_sequence`."""
+    """A kind whose resources are applied one after another in a cluster, as stack steps are."""
 
     def has_drifted(
         self, record: Recorded, desired: Mapping[Key, Desired], lab: LabAdapters, held: Collection[str]
     ) -> bool:
-        """Whether something that it made was modified, apart from the workloads whose UID is `held`."""
+        """Return True if one of the resource's objects was modified. Workloads in `held` are ignored."""
         ...
 
     def prune_leftovers(
@@ -266,6 +267,7 @@ class SequenceKind(Protocol):
     ) -> bool:
         """Remove the `leftovers` that no later resource adopted, and return whether none remain.
 
-        `stopped_at` is the last resource of a run that leaves out later ones, which may still adopt some.
+        If a partial run ended early, `stopped_at` is its last resource. The resources after it may still
+        adopt some leftovers.
         """
         ...

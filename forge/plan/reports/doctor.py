@@ -13,7 +13,7 @@ from forge.spec.services import Service
 
 
 class Severity(StrEnum):
-    """WARNING: `up` may work; ERROR: it will not."""
+    """The severity of a finding. With WARNING, `up` may still work. With ERROR, it will not."""
 
     OK = "ok"
     WARNING = "warning"
@@ -70,11 +70,11 @@ class HostFacts:
 
 @dataclass(frozen=True, slots=True)
 class HostRequirements:
-    """A lab's runtime, service count, and the bytes of memory needed by resources not yet running.
+    """The host resources that a lab needs. `memory` is in bytes, and counts only what is not yet running.
 
     Attributes:
         modules: The kernel modules that its links need.
-        nodes: Those of its KIND clusters.
+        nodes: The number of nodes in its KIND clusters.
         unlabelled: The services with mounts that SELinux may deny them.
     """
 
@@ -88,11 +88,11 @@ class HostRequirements:
 
 _MIB = 1024 * 1024
 MIN_DISK = 200 * _MIB
-"""Enough for the state and logs (at most 10 MB per service), plus headroom."""
+"""The least free disk space: enough for the state and logs (at most 10 MB per service), plus headroom."""
 MIN_INOTIFY_INSTANCES = 128
 """The kernel's default, which is enough for two nodes."""
 _INOTIFY_PER_NODE = 48
-"""A control plane with a dozen containers holds 27, and more on cgroup v2."""
+"""The inotify instances to allow for each node. A control plane holds 27, and more on cgroup v2."""
 MIN_FILES = 1024
 
 

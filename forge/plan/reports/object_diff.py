@@ -28,7 +28,7 @@ _SHORTEST_SUBSTRING = 4
 
 @dataclass(frozen=True, slots=True)
 class FieldChange:
-    """`before` and `after` are None where the field is absent."""
+    """One changed field of an object. `before` or `after` is None if the field is absent on that side."""
 
     path: str
     before: object
@@ -91,7 +91,10 @@ def _content(whole: Object) -> Object:
 
 
 def _leaves(shape: object, value: object, path: str = "") -> Iterator[tuple[str, object]]:
-    """Yield (path, leaf) for *value*, which is *shape* or a masked copy. Named list items go by name."""
+    """Yield the path and value of each leaf of *value*, which is *shape* or a masked copy of it.
+
+    List items that have a `name` are addressed by that name instead of their index.
+    """
     if isinstance(shape, dict) and isinstance(value, dict) and shape:
         for key, inner in shape.items():
             step = f".{key}" if re.fullmatch(r"[\w-]+", key) else f"[{json.dumps(key)}]"

@@ -11,9 +11,9 @@ from forge.plan.resources import PortBinding
 from forge.plan.values import Key, Verb
 
 UNCHANGED = "unchanged"
-"""The progress of an update that found nothing to do, and then the text of its DONE event."""
+"""The progress text of an update that found nothing to do. It also becomes the text of its DONE event."""
 VERBOSE_ONLY = "| "
-"""Begins a line of progress that is a tool's routine output, such as a chart's NOTES."""
+"""The prefix of a progress line that is shown only with --verbose, such as a chart's NOTES."""
 
 
 class ActionEventType(StrEnum):

@@ -46,14 +46,14 @@ class WorkloadStatus:
 
 @dataclass(frozen=True, slots=True)
 class HealthReport:
-    """What one look has shown of a resource.
+    """The result of checking one resource's health once.
 
     Attributes:
         probe: Its health, or None without evidence.
-        remarks: What the user should know, although it fails nothing.
+        remarks: Warnings for the user, which do not make the resource unhealthy.
         is_judged: As in `Verdict`.
         endpoints: Where this machine reaches a service without an image, as `up` prints it.
-        workloads: Those of a step.
+        workloads: For a step, the status of each of its workloads.
     """
 
     probe: ProbeResult | None = None
@@ -64,7 +64,7 @@ class HealthReport:
 
     @classmethod
     def of_objects(cls, verdicts: Mapping[str, Verdict]) -> HealthReport:
-        """Sum up the verdicts on a step's objects, which are given by name."""
+        """Combine the verdicts on a step's objects, keyed by object name, into one report."""
         remarks = tuple(f"{name}: {one.remark}" for name, one in verdicts.items() if one.remark)
         problems = [f"{name}: {one.reason}" for name, one in verdicts.items() if one.cause is not Cause.NONE]
         if problems or are_judged(verdicts.values()):
@@ -131,7 +131,7 @@ class LabStatus:
 
     @property
     def ok(self) -> bool:
-        """Whether forge.yaml is valid, every resource is healthy and free of drift, and so is every fault."""
+        """Whether forge.yaml is valid, all resources are healthy, and no fault is overdue or has lapsed."""
         has_bad_fault = bool(self.overdue or self.lapsed)
         if self.attached_to and not self.rows:  # the user has removed its containers
             return False

@@ -89,10 +89,10 @@ class StepResource:
         scope: Template variables.
         root: Spec.root.
         contexts: Cluster -> kubeconfig context for commands, its own first.
-        embedded: Whether its cluster is.
+        embedded: Whether its cluster is an embedded one.
         cluster_steps: Returns all steps of its cluster, in order.
         sources: The template paths that it reads under `clusters` and `authorities`.
-        key: The lab's, for hashes that may cover a secret.
+        key: The lab's random key, for hashes that may cover a secret.
     """
 
     cluster: str

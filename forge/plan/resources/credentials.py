@@ -51,7 +51,7 @@ class LeafResource:
 
 @dataclass(frozen=True, slots=True)
 class LeafSecretResource:
-    """A certificate and its key as a Secret. With `authority_format`, `leaf` names an authority."""
+    """A Kubernetes Secret with a certificate and key. If `authority_format` is set, `leaf` names a CA."""
 
     leaf: str
     cluster: str

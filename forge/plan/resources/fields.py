@@ -5,7 +5,7 @@ from __future__ import annotations
 HASHED_IF_SET = {"hashed_if_set": True}
 """Field metadata: the default is left out of fingerprints, so that adding a field replaces nothing."""
 NOT_HASHED = {"hashed": False}
-"""Field metadata: it follows from fields that are hashed."""
+"""Field metadata: the field is left out of fingerprints, so a change of it replaces nothing."""
 
 
 class Secret:

@@ -1,4 +1,4 @@
-"""Images, their builds and their way into clusters."""
+"""Images, their builds, and their loading into clusters."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ class LiveRule:
         source: A path in the build context, or empty for all of it.
         restart: Patterns such as `service/db`.
         exclude: .dockerignore patterns for the files that it does not map.
-        reload: Patterns for those among `restart` that can take a copy of the files instead, and then
-            `signal`.
+        reload: Patterns for the targets in `restart` that need no restart. They get a copy of the files, and
+            then `signal`.
         ignores_runs: No later RUN derives anything from the files.
     """
 

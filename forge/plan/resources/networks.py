@@ -40,7 +40,7 @@ class RoutesResource:
     """A cluster's routes to its peers.
 
     Attributes:
-        subnet, zone: The lab's.
+        subnet, zone: The lab's subnet and DNS zone.
         has_cni: Pods run before any step does.
     """
 

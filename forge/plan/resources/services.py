@@ -13,7 +13,10 @@ from forge.plan.resources.images import (
 
 
 class NetworkMode(StrEnum):
-    """ENVIRONMENT: the lab network. HOST: the host's own. NONE: the engine's default network."""
+    """The network that a service joins.
+
+    ENVIRONMENT is the lab network, HOST is the host's own network, and NONE is the engine's default network.
+    """
 
     ENVIRONMENT = "environment"
     HOST = "host"
@@ -58,7 +61,7 @@ class Mount:
         volume: The source is an engine volume.
         is_foreign: The source is outside the lab, such as a socket, so the image's user is kept.
         engine_creates: The engine creates a missing source, for root.
-        options: That of `--volume`.
+        options: Further mount options, as in Docker's `--volume`.
     """
 
     source: str
@@ -119,11 +122,12 @@ class ServiceResource:
         network_name: Set only for ENVIRONMENT.
         address: Its lab network address, if attached; always set on embedded.
         inherit_host_group: Add the state directory's group to the process.
-        hostname: None for its name, which is not hashed, so that containers of earlier releases stay.
-        flags: Further ones for `docker create`.
+        hostname: None means the service's name. That default is not hashed, so containers of earlier releases
+            are not replaced.
+        flags: Further flags for `docker create`.
         peers: The lab's names and addresses.
-        folder: The lab's, where a service without an image runs. It is the user's, and is never cleared.
-        is_job: It is known to be one. Saying so replaces nothing, or the job would run again.
+        folder: The lab's folder, in which a service without an image runs. Forge never clears it.
+        is_job: The service is known to be a job. This is not hashed, or declaring it would repeat the job.
         unset_env: Variables of the image to remove. Not hashed, so that containers of earlier releases stay.
     """
 
@@ -161,7 +165,7 @@ class ServiceResource:
 
     @property
     def platform(self) -> str | None:
-        """The platform among its flags; None for the engine's own."""
+        """The value of the `--platform` flag, or None for the engine's own platform."""
         return self.flag("--platform")
 
     def flag(self, name: str) -> str | None:
