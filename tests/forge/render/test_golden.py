@@ -24,6 +24,7 @@ def environ(tmp_path):
 @pytest.mark.parametrize("page", ["README.md", "docs/index.md"])
 def test_the_first_screen_shows_the_real_status(page):
     assert section("readme-healthy", "80 columns") in with_fixed_ages(blocks(page, "console")[0])
+    assert blocks(page, "yaml")[0] == blocks("README.md", "yaml")[0]
 
 
 def test_a_healthy_grid_edge_fits_in_40_lines():
