@@ -195,7 +195,7 @@ class Lab:
             ),
             on_event,
         )
-        down.sweep(self._lab)
+        down.remove_empty_state_dir(self._lab)
 
     def apply(self, cluster: str, stack: str | None = None) -> None:
         """Apply one stack of a cluster, or all of them, which repairs what a test changed."""

@@ -47,14 +47,14 @@ def refuse_project_variable(lab: Lab) -> None:
 
 
 def _is_up(lab: Lab) -> bool:
-    state = replace(lab, is_going_down=True).store.read()  # a moved folder is for the command to judge
+    state = replace(lab, is_for_teardown=True).store.read()  # a moved folder is for the command to judge
     return state is not None and bool(state.resources)
 
 
 def require_services_in_files(lab: Lab, plan: Plan) -> None:
     """Raise UsageError FG0405 if `down` would delete the data of a service that the chosen files lack."""
     if has_other_flags(lab):
-        with_on_demand = replace(lab, is_going_down=False)
+        with_on_demand = replace(lab, is_for_teardown=False)
         declared = {service.name for service in with_on_demand.load().environment.spec.services}
         require_declared_owners((action.change.key for action in plan.actions), declared)
 

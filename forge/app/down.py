@@ -58,7 +58,7 @@ from forge.scheduler import SchedulerCallbacks, apply
 from forge.spec.compose.choice import NO_FLAGS, as_arguments
 from forge.stack import undo
 from forge.state import location, past_runs, registry
-from forge.state.lock import sweep as sweep_directory
+from forge.state.lock import remove_if_unused
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK
 
@@ -93,7 +93,7 @@ def down(
     *grace_s* replaces each service's own grace period.
     Raises ForgeError before any change if the state is damaged or the engine is unreachable.
     """
-    lab = replace(lab, is_going_down=True)
+    lab = replace(lab, is_for_teardown=True)
     refuse_project_variable(lab)
     if retention.deletes_declared:
         refuse_file_variable(lab)
@@ -406,9 +406,9 @@ def _remove(
     return outcome
 
 
-def sweep(lab: Lab) -> None:
+def remove_empty_state_dir(lab: Lab) -> None:
     """Remove the state directory if it is empty. Call after `down` has released the lock."""
-    sweep_directory(lab.state_dir)
+    remove_if_unused(lab.state_dir)
     with suppress(OSError):  # missing, or holds other labs
         (lab.root / DIRECTORY / NAMED_LABS).rmdir()
         (lab.root / DIRECTORY).rmdir()

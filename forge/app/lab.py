@@ -67,7 +67,8 @@ class Lab:
 
     Attributes:
         on_read: Called with each other file before `load` reads it.
-        is_going_down: Lets the state be read after the lab's folder has moved.
+        is_for_teardown: The command is `down`. It may read the state after the lab's folder has moved, and
+            does not load the services that were started on demand.
         named: The services that the command names. They count even if their profile is inactive.
     """
 
@@ -75,7 +76,7 @@ class Lab:
     state_dir: Path
     options: LabOptions
     on_read: Callable[[Path], None] = field(default=lambda _: None, compare=False, repr=False)
-    is_going_down: bool = False
+    is_for_teardown: bool = False
     named: tuple[str, ...] = ()
 
     @property
@@ -132,7 +133,7 @@ class Lab:
 
             return read_project(request, self.root, environ, self.on_read)
 
-        on_demand = () if self.is_going_down else (*overrides.on_demand, *self.named)
+        on_demand = () if self.is_for_teardown else (*overrides.on_demand, *self.named)
         loaded = load(
             self.config,
             environ=environ,
@@ -200,7 +201,7 @@ class Lab:
         attachment = self.attachment
         if attachment is not None:
             return _with_attached_resources(state, attachment, self.state_dir)
-        location.require_home(state, self.state_dir, for_down=self.is_going_down)
+        location.require_home(state, self.state_dir, for_down=self.is_for_teardown)
         if state.resources:
             self._require_own_file(state)
         return location.seen_from(state, self.root)

@@ -234,7 +234,7 @@ def _run_rounds(
                 rounds.note_late_jobs()
                 result.not_started = sorted(rounds.facts.jobs | rounds.facts.exited)
             if result.final_problem:
-                result.mending_command = rounds.mending_command()
+                result.repair_command = rounds.repair_command()
             if rounds.survey.renewal is not announced.renewal:
                 status.close()
                 console.line(

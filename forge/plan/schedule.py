@@ -74,7 +74,7 @@ def _tasks_before(change: Change, desired: Desired, live: Observed | None) -> li
     tasks = [Task.AWAIT_ROLLOUTS] if uses_programs(desired) else []
     if waits_for_workloads(desired) and change.verb is Verb.UPDATE:
         tasks.append(Task.REPAIR)
-        if has_passed(desired, live):  # so running it cannot mend them
+        if has_passed(desired, live):  # so running it cannot fix them
             tasks.append(Task.AWAIT_REPAIR)
     return tasks
 

@@ -80,7 +80,7 @@ def locked(
         yield
 
 
-def sweep(directory: Path) -> None:
+def remove_if_unused(directory: Path) -> None:
     """Remove a state directory that is empty or holds only a killed command's lock file."""
     import filelock
 

@@ -30,7 +30,7 @@ class AttachedRounds(Rounds):
         )
         self._timeline.find_crashes(report=False)
 
-    def mending_command(self) -> str:
+    def repair_command(self) -> str:
         attachment = self.located.required_attachment()
         if attachment.is_cluster:
             return "`kubectl rollout restart` for the workloads that do not work"

@@ -90,7 +90,7 @@ class SweepResult:
         survey: Whether the lab was reset between rounds, and why.
         intervals: The counts of the requests that belong to no row.
         final_problem: Why the lab did not work after the last round, or an empty string.
-        mending_command: The command that should fix the lab in that case.
+        repair_command: The command that should fix the lab in that case.
         possible_jobs: Services without `job` that were running, with no listening port, at the baseline.
         unread_edits: Services that were not restarted, each with its mounted files that changed after its
             start.
@@ -104,7 +104,7 @@ class SweepResult:
     survey: LabSurvey = field(default_factory=LabSurvey)
     intervals: Sequence[Interval] = ()
     final_problem: str = ""
-    mending_command: str = ""
+    repair_command: str = ""
     possible_jobs: Sequence[str] = ()
     unread_edits: Sequence[tuple[str, Sequence[str]]] = ()
     edited_code: Mapping[str, Sequence[str]] = field(default_factory=dict)

@@ -106,8 +106,8 @@ def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
         yield f"{len(judged)} of {len(rows)} faults were judged."
     if result.final_problem:
         yield f"The lab worked before the sweep, and does not work now: {_printable(result.final_problem)}"
-    if result.mending_command:
-        yield f"To mend it, run {result.mending_command}."
+    if result.repair_command:
+        yield f"To fix it, run {result.repair_command}."
     yield from _differences_from_a_fresh_lab(result)
     if result.possible_jobs:
         yield (

@@ -231,7 +231,7 @@ class Rounds:
             runner.change(partial(discard.await_workloads, self.located, self._workloads))
         self.is_halted = False
 
-    def mending_command(self) -> str:
+    def repair_command(self) -> str:
         """Return the command that restarts a broken lab."""
         if self.is_halted:
             return "`praxis-forge up`"

@@ -367,7 +367,7 @@ def require_an_answer(rounds: Rounds, probe: Probe, timeout_s: float) -> None:
             probe()
             probe()  # two answers show whether it always ends at one page
         except (RequestFailed, httpx.HTTPError, ForgeError) as error:
-            if str(error).startswith("status 5"):  # the URL is right, and a restart may mend the server
+            if str(error).startswith("status 5"):  # the URL is right, and a restart may fix the server
                 return
             if time.monotonic() > deadline:
                 raise _no_baseline(rounds.lab.masker()(f"{type(error).__name__}: {error}"), rounds) from None

@@ -177,7 +177,7 @@ class SharedLab:
                 self._located, listener, cancel, request=options, retention=retention
             )
         )
-        down.sweep(self._located)
+        down.remove_empty_state_dir(self._located)
 
     @property
     def _located(self) -> labs.Lab:

@@ -89,7 +89,7 @@ def detach(lab: Lab, note: Callable[[str], None]) -> None:
             )
         (lab.state_dir / attachments.FILE).unlink()
         _delete_files(lab.state_dir)
-    lock.sweep(lab.state_dir)
+    lock.remove_if_unused(lab.state_dir)
 
 
 def is_cluster_deleted(attachment: Attachment) -> bool:

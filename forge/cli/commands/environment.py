@@ -264,7 +264,7 @@ def down(
             detail=Detail.VERBOSE if verbose or flags.dry_run else Detail.BRIEF,
         )
         if not flags.dry_run:
-            use_case.sweep(lab)
+            use_case.remove_empty_state_dir(lab)
 
 
 @app.command()

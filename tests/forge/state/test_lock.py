@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from forge.errors import LockHeld, OperationFailed
-from forge.state.lock import host_directory, locked, sweep
+from forge.state.lock import host_directory, locked, remove_if_unused
 from tests.kit import release
 
 pytestmark = pytest.mark.slow
@@ -132,7 +132,7 @@ def test_the_lock_is_taken_when_another_command_sweeps_the_directory(tmp_path, m
         mkdir(path, *args, **options)
         if Path(path) == directory and pending:
             pending.pop()
-            sweep(directory)
+            remove_if_unused(directory)
             if race == "while creating it":
                 raise FileExistsError(errno.EEXIST, "File exists")
 
@@ -181,13 +181,13 @@ def test_cleanup_removes_only_forge_files(
     directory.mkdir()
     for name in names:
         (directory / name).touch()
-    sweep(directory)
+    remove_if_unused(directory)
     assert (None if not directory.exists() else {path.name for path in directory.iterdir()}) == left
 
 
 def test_cleanup_keeps_a_held_lock(tmp_path: Path) -> None:
     with holder(tmp_path / "a"):
-        sweep(tmp_path / "a")
+        remove_if_unused(tmp_path / "a")
         assert (tmp_path / "a" / "lock").exists()
 
 

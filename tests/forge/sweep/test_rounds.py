@@ -133,7 +133,7 @@ def test_a_running_lab_is_restarted_only_on_request(lab, may_restart):
     lab.up()
     rounds = lab.begin(may_restart=may_restart)
     assert lab.changes_by(rounds.renew) == ({"stop_service db", "start_service db"} if may_restart else set())
-    assert rounds.mending_command() == "`praxis-forge service restart db`"
+    assert rounds.repair_command() == "`praxis-forge service restart db`"
 
 
 def test_a_seed_that_ends_after_the_baseline_is_not_restarted(lab):
@@ -143,11 +143,11 @@ def test_a_seed_that_ends_after_the_baseline_is_not_restarted(lab):
     for name in ("seed", "worker"):
         lab.machine.containers[f"lab-{name}"].has_exited = True
     assert lab.changes_by(rounds.renew) == {"stop_service web", "start_service web", "start_service worker"}
-    assert rounds.mending_command() == "`praxis-forge service restart web worker`"
+    assert rounds.repair_command() == "`praxis-forge service restart web worker`"
 
 
 @pytest.mark.parametrize(("name", "starts"), [("seed", False), ("db", True), ("worker", True)])
-def test_the_mending_command_starts_an_exited_dependency_only_if_it_is_a_server(lab, name, starts):
+def test_the_repair_command_starts_an_exited_dependency_only_if_it_is_a_server(lab, name, starts):
     lab.machine.listening["db"] = {5432}
     fields = {"composeDefaults": True} | (SERVER if name == "worker" else {})
     lab.declare(**{name: fields}, web={"dependsOn": [name]})
@@ -166,7 +166,7 @@ def test_a_crashed_service_with_a_tmpfs_is_part_of_the_mending(lab):
     lab.up()
     rounds = lab.begin()
     lab.machine.containers["lab-cache"].exits_with = 1
-    assert rounds.mending_command() == "`praxis-forge service restart cache`"
+    assert rounds.repair_command() == "`praxis-forge service restart cache`"
 
 
 @pytest.mark.parametrize("what", ["edited", "pruned", "rebuilt"])
@@ -288,10 +288,10 @@ def test_a_lab_that_does_not_restart_is_mended_by_up(lab):
     lab.up()
     rounds = lab.begin(may_restart=True)
     lab.machine.containers["lab-db"].exits_with = 1
-    assert rounds.mending_command() == "`praxis-forge service restart db`"
+    assert rounds.repair_command() == "`praxis-forge service restart db`"
     with pytest.raises(Unhealthy):
         rounds.renew()
-    assert rounds.mending_command() == "`praxis-forge up`"
+    assert rounds.repair_command() == "`praxis-forge up`"
 
 
 def test_a_newer_file_is_an_edit_unless_a_service_may_have_written_it(lab):
