@@ -88,6 +88,11 @@ def test_an_attached_cluster_takes_each_fault_and_is_left_as_it_was(cluster, url
 @pytest.mark.long
 def test_a_lab_on_the_cluster_keeps_its_rows_and_pauses_on_request(cluster, url, tmp_path):
     forge = cluster.forge(tmp_path / "lab")
+    # A lab sweeps only the namespaces that it uses, so its context must have that of the workload.
+    kubeconfig = tmp_path / "kubeconfig"
+    kubeconfig.write_text(cluster.kubectl("config", "view", "--raw"))
+    cluster.kubectl(f"--kubeconfig={kubeconfig}", "config", "set-context", "--current", "--namespace=shop")
+    forge.env = {**forge.env, "KUBECONFIG": str(kubeconfig)}
     clusters = [{"name": "dev", "driver": "existing", "context": f"kind-{cluster.name}"}]
     (forge.folder / "forge.yaml").write_text(
         HEAD % "existing" + json.dumps({"spec": {"clusters": clusters}})[1:-1]
