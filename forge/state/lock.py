@@ -74,7 +74,7 @@ def locked(
 
     with ExitStack() as stack:
         if not directory.exists():
-            stack.callback(sweep, directory)
+            stack.callback(remove_if_unused, directory)
         for path in (directory / "lock", host_directory() / "locks" / f"{environment}.lock"):
             stack.enter_context(_hold(path, holder, wait))
         yield
