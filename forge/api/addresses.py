@@ -40,6 +40,8 @@ class Addresses:
         self._lab = lab
         self._warn = warn
         self._only_ports: set[tuple[str, int]] = set()
+        self.services: set[str] = set()
+        """The services whose address was asked for."""
 
     def find(self, name: str, port: int | str | None) -> Address:
         """A service wins over a forward of the same name. Raises UsageError FG0408."""
@@ -59,6 +61,8 @@ class Addresses:
         else:
             hint = f"for a Service in a cluster, call lab.forward(CLUSTER, {name!r})"
             found = published_ports(lab, name, None if port is None else str(port), if_unknown=hint)[0]
+        if service is not None and (forward is None or service.ports):
+            self.services.add(name)
         return address_of(found)
 
     def _of_bare_name(self, service: Service) -> PortBinding:

@@ -70,7 +70,8 @@ class Faults:
 
     Each call returns once its faults are in effect. If it fails, it restores what it had injected.
     With *duration*, they end by themselves after that time. *peers* are the clusters and services on the
-    other side of a network fault; the default is all others. *pod* aims at one pod of a workload: its name,
+    other side of a network fault; the default is all others. The peer `host` is this machine, and so the
+    test's own client. *pod* aims at one pod of a workload: its name,
     or `any`.
     """
 
@@ -163,8 +164,9 @@ class Faults:
     ) -> Injection:
         """Cut each target off from all others, or from *peers*, open connections included.
 
-        This machine still reaches their ports, APIs and forwards. The peers of a workload or pod are others
-        in its kind cluster, or `CLUSTER/api`. The block of such a fault fails if it dropped no packet.
+        This machine still reaches them, unless a service has the peer `host`. The peers of a workload or pod
+        are others in its kind cluster, or `CLUSTER/api`. The block of such a fault fails if it dropped no
+        packet.
         """
         return self.inject(
             "partition", *targets, duration=duration, peers=peers, direction=direction, pod=pod
@@ -271,6 +273,7 @@ class Faults:
         if asked:
             self._timeline.settle(min(fault.at for fault in asked))
             self._timeline.inspect()
+            self._timeline.warn_of_unaffected_client(asked)
         self._restore(targets, asked, on_event)
 
     def _restore(
@@ -344,6 +347,7 @@ class Faults:
         idle = {span.name: span.idle for span in spans if span.idle}
         if self._runner.lab.store.read() is None:
             return
+        self._timeline.warn_of_unaffected_client(faults)
         accounted_for = identities(self.active()) | self._ended_on_request
         for fault in faults:
             has_expired = fault.until is not None and fault.until <= time.time()

@@ -49,6 +49,7 @@ class Timeline:
 
     may_crash: the services whose crash the test expects. forwards: the cluster behind each of `Lab.forward`'s
     ports. opening: HTML with which the report begins. fault_names: its name for the faults from each time on.
+    logs_unaffected_clients: false for a sweep, which shows that warning in the fault's row instead.
     """
 
     runner: Runner
@@ -61,10 +62,12 @@ class Timeline:
     forwards: dict[Endpoint, str] = field(default_factory=dict)
     opening: str = ""
     fault_names: list[tuple[float, str]] = field(default_factory=list)
+    logs_unaffected_clients: bool = True
     _activity: dict[Activity, None] = field(default_factory=dict, repr=False)
     _lapses: dict[tuple[str, float], str] = field(default_factory=dict)
     _idle: dict[tuple[str, float], str] = field(default_factory=dict)
     _sockets_before: dict[str, SocketTable | None] = field(default_factory=dict, repr=False)
+    _warned_of: set[str] = field(default_factory=set, repr=False)
     _runs: dict[str, ServiceRun] | None = None
     _inspected_at: float = 0.0
     _read_at: float = 0.0
@@ -151,11 +154,40 @@ class Timeline:
             if is_needed or any(traffic.is_running for traffic in self.traffic):
                 with suppress(ForgeError):  # the next assertion meets the same error
                     self.inspect()
+                    ending = [
+                        one for one in active_faults(self.runner.lab) if (one.until or math.inf) <= until
+                    ]
+                    self.warn_of_unaffected_client(ending)
 
         lead_s = _LAST_LOOK_AT_NODES_S if is_needed else _LAST_LOOK_S
         timer = threading.Timer(max(0.0, until - lead_s - time.time()), look)
         timer.daemon = True
         timer.start()
+
+    def warn_of_unaffected_client(self, faults: Collection[Fault]) -> None:
+        """Warn once of each network fault that is ending, if the test calls its target and nothing failed.
+
+        Without the peer `host`, a client with no retries passes a partition of its only server.
+        """
+        for fault in faults:
+            identity = f"{fault.name} {fault.at!r}"
+            if fault.traffic is None or identity in self._warned_of or self._has_failure_since(fault.at):
+                continue
+            endpoints = endpoints_since(self._sockets_before.get(fault.name), read_socket_table())
+            with self.runner.reading() as options:
+                warning = checks.unaffected_client(
+                    self.runner.lab, fault, self.addresses.services, OwnConnections(endpoints), options
+                )
+            if warning:
+                self._warned_of.add(identity)
+                self.events.append(TimelineEvent(time.time(), NOTE, warning))
+                self.warn(warning if self.logs_unaffected_clients else "")
+
+    def _has_failure_since(self, since: float) -> bool:
+        for traffic in self.traffic:
+            if any(not request.ok and request.ended_at >= since for request in traffic.requests):
+                return True
+        return False
 
     def _why_idle(self, span: FaultSpan, options: RunOptions) -> str:
         """Ask the fault's kind, unless a request that has failed since it took effect is the evidence."""

@@ -30,6 +30,9 @@ from forge.plan.values import Change, Desired, Key, Need, Verb
 KIND: Final = "fault"
 """Key kind of the action that restores a workload, a disk or the network."""
 
+HOST: Final = Key("machine", "host")
+"""This machine as the peer of a network fault. Users write `host`."""
+
 OVERDUE_S: Final = 10.0
 """How long a restore may take after a fault's duration before that is reported."""
 

@@ -11,7 +11,7 @@ from dataclasses import astuple, dataclass, field, replace
 from typing import Final
 
 from forge.errors import ToolMissing
-from forge.plan.faults import Direction, Fault
+from forge.plan.faults import HOST, Direction, Fault
 from forge.plan.impairment import CLEAR, Impairment, LinkResource
 from forge.plan.values import Change, Desired, Key, Recorded, RecordPhase
 
@@ -19,7 +19,10 @@ KIND: Final = "link"
 END_KINDS: Final = ("cluster", "service")
 NETEM: Final = "sch_netem"
 MODULES: Final = (NETEM, "sch_htb", "cls_u32", "ifb", "sch_ingress", "act_mirred")
-"""The kernel modules that containers need. The last three serve only traffic from a service to a cluster."""
+"""The kernel modules that containers need.
+
+The last three serve only the traffic from a service to a cluster, and from this machine to a service.
+"""
 MODULES_FIX: Final = (
     "install them, as with linux-modules-extra on Ubuntu or kernel-modules-extra on Fedora, "
     f"and load them with `sudo modprobe -a {' '.join(MODULES)}`; or use --runtime embedded"
@@ -104,8 +107,9 @@ def needed_modules(paths: Paths) -> set[str]:
     needed = set(MODULES[1:3]) if paths else set()
     if not all(how.is_cut for how in paths.values()):
         needed.add(NETEM)
-    if any((sender.kind, receiver.kind) == ("service", "cluster") for sender, receiver in paths):
-        needed.update(MODULES[3:])
+    for sender, receiver in paths:
+        if sender == HOST or (sender.kind, receiver.kind) == ("service", "cluster"):
+            needed.update(MODULES[3:])
     return needed
 
 

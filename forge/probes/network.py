@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import asyncio
 import os
+import socket
 import ssl
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 
 from forge.probes.result import ProbeResult, http_request, status_result, timeout_result
@@ -20,15 +21,20 @@ _DRAIN_S = 0.1
 """A short body is read so that closing does not reset the server's write. Streams are not awaited."""
 _PROXY_CLOSE_S = 0.5
 
+Exempt = Callable[[socket.socket], None]
+"""Prepares a socket so that a fault with this machine does not affect it (see exemption.py)."""
 
-async def tcp(address: str, port: int, timeout_s: float, *, proxied: bool = False) -> ProbeResult:
+
+async def tcp(
+    address: str, port: int, timeout_s: float, *, proxied: bool = False, exempt: Exempt | None = None
+) -> ProbeResult:
     """Pass if the port accepts a connection.
 
     proxied: an engine's port proxy always accepts, then closes if the container refuses. The connection
     must therefore also stay open for a moment, or deliver data.
     """
     try:
-        async with _connection(address, port, timeout_s) as (reader, _, deadline):
+        async with _connection(address, port, timeout_s, exempt=exempt) as (reader, _, deadline):
             deadline.reschedule(None)
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(timeout_s, _PROXY_CLOSE_S)):
@@ -47,10 +53,15 @@ async def http(
     *,
     headers: Mapping[str, str] = {},
     tls: bool = False,
+    exempt: Exempt | None = None,
 ) -> ProbeResult:
     """Pass on a status from 200 to 399. Redirects are not followed, and certificates are not verified."""
     try:
-        async with _connection(address, port, timeout_s, tls=tls) as (reader, writer, deadline):
+        async with _connection(address, port, timeout_s, tls=tls, exempt=exempt) as (
+            reader,
+            writer,
+            deadline,
+        ):
             writer.write(http_request(address, port, path, headers).encode())
             head = b""
             while b"\n" not in head and len(head) < _MAX_LINE and (chunk := await reader.read(_MAX_LINE)):
@@ -66,16 +77,34 @@ async def http(
 
 @asynccontextmanager
 async def _connection(
-    address: str, port: int, timeout_s: float, *, tls: bool = False
+    address: str, port: int, timeout_s: float, *, tls: bool = False, exempt: Exempt | None = None
 ) -> AsyncIterator[tuple[asyncio.StreamReader, asyncio.StreamWriter, asyncio.Timeout]]:
     async with asyncio.timeout(timeout_s) as deadline:
-        reader, writer = await asyncio.open_connection(
-            address, port, ssl=_insecure_context() if tls else None
-        )
+        context = _insecure_context() if tls else None
+        if exempt is None:
+            reader, writer = await asyncio.open_connection(address, port, ssl=context)
+        else:
+            reader, writer = await asyncio.open_connection(
+                sock=await _exempt_socket(address, port, exempt),
+                ssl=context,
+                server_hostname=address if tls else None,
+            )
         try:
             yield reader, writer, deadline
         finally:
             writer.transport.abort()
+
+
+async def _exempt_socket(address: str, port: int, exempt: Exempt) -> socket.socket:
+    own = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
+    try:
+        own.settimeout(0)
+        exempt(own)
+        await asyncio.get_running_loop().sock_connect(own, (address, port))
+    except BaseException:
+        own.close()
+        raise
+    return own
 
 
 def _insecure_context() -> ssl.SSLContext:

@@ -76,7 +76,9 @@ def _names_in_faults(lab: Lab) -> set[str]:
     names = set()
     for fault in state.faults if state is not None else ():
         names.add(fault.target.name)
-        names.update(peer.name for peer in (fault.traffic.peers if fault.traffic else ()))
+        names.update(
+            peer.name for peer in (fault.traffic.peers if fault.traffic else ()) if peer.kind == "service"
+        )
     return names
 
 

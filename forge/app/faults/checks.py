@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from forge.app.faults.entrances import OwnConnections
+from collections.abc import Collection
+
+from forge.app.faults.entrances import OwnConnections, reaches_through_relay
+from forge.app.faults.host_peer import unaffected_client_warning
 from forge.app.faults.kinds import KINDS
 from forge.app.faults.view import LabView
 from forge.app.lab import Lab, open_attached_host
 from forge.app.run_options import DEFAULTS, RunOptions
+from forge.plan.faults import HOST, Fault
 from forge.threads import IMPORT_LOCK
 
 
@@ -35,6 +39,28 @@ def missing_evidence(lab: Lab, name: str, connections: OwnConnections, request: 
         if fault.name == name:
             return KINDS[fault.mode].missing_evidence(fault, view)
     return ""
+
+
+def unaffected_client(
+    lab: Lab, fault: Fault, addressed: Collection[str], connections: OwnConnections, request: RunOptions
+) -> str:
+    """Return a warning if this machine calls the target of a network fault that does not act on those calls.
+
+    Args:
+        addressed: The services whose address the test has asked for.
+    """
+    view = _view(lab, request)
+    if view is None or fault.traffic is None or fault.traffic.target.kind != "service":
+        return ""
+    state = view.state
+    target = fault.traffic.target
+    if any(HOST in pair and target in pair for pair in view.topology.paths):
+        return ""
+    if target.name not in addressed:
+        listeners = view.factories.host(state.runtime).listeners(target) or ()
+        if not reaches_through_relay(connections, target.name, lab.load().environment.spec, state, listeners):
+            return ""
+    return unaffected_client_warning(fault, state.resources)
 
 
 def failures_are_evidence(lab: Lab, name: str) -> bool:

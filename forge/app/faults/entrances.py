@@ -1,4 +1,4 @@
-"""Find where the requests of this machine enter a lab. No network fault lies on that way.
+"""Find where the requests of this machine enter a lab. Only a fault with the peer `host` lies on that way.
 
 The kernel's socket table shows it for any client. A closed connection stays there for a minute.
 """
@@ -107,6 +107,26 @@ def reaches(
     if connections.endpoints is None:
         return bool(entrances)
     return any(any(map(entrance, connections.endpoints)) for entrance in entrances)
+
+
+def reaches_through_relay(
+    connections: OwnConnections,
+    name: str,
+    spec: EnvironmentSpec,
+    state: State,
+    listeners: Collection[Listener],
+) -> bool:
+    """Whether one of the connections leads to a published or borrowed port of a service.
+
+    Unlike the service's own address, such a port is used neither by other services nor by health checks.
+    """
+    entrances = [_listening_at(*one.entrance) for one in listeners if one.entrance != one.address]
+    for service in spec.services:
+        if service.name == name:
+            for published in port_bindings(service, state.allocation.ports):
+                bind = "127.0.0.1" if published.bind == ALL_ADDRESSES else published.bind
+                entrances.append(_listening_at(bind, published.host))
+    return any(any(map(entrance, connections.endpoints or ())) for entrance in entrances)
 
 
 def _listening_at(bind: str, port: int) -> _Entrance:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from forge.errors import UsageError
 from forge.plan.attachment import Attachment, share_a_network, why_no_own_network
-from forge.plan.faults import Direction, Fault, FaultMode, Traffic
+from forge.plan.faults import HOST, Direction, Fault, FaultMode, Traffic
 from forge.plan.links import short_name
 from forge.plan.values import Key
 
@@ -17,7 +17,7 @@ class TrafficOptions:
     """The traffic that a fault affects, and how.
 
     Attributes:
-        peers: Clusters and services on the other side; all others if empty.
+        peers: Clusters, services or `host` on the other side. If empty, all other clusters and services.
         direction: As seen from the target.
         delay_s, jitter_s: For `delay`, one way.
         loss: For `loss`, above 0 and up to 1.
@@ -44,14 +44,17 @@ def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], at: flo
     Raises UsageError FG0783 if it could have no effect.
     """
     target, peers = traffic.target, traffic.peers
-    if outside := [end for end in traffic.ends if end not in ends]:
+    if outside := [end for end in traffic.ends if end not in (*ends, HOST)]:
         why = f"{outside[0]} is not on the lab network"
         raise refused(how, why, "name clusters that Forge created, or services with `network: environment`")
     if target in peers:
         raise refused(how, f"{target} is on both sides")
     possible = tuple(end for end in ends if end != target)
-    if not possible:
-        raise refused(how, f"the lab network has nothing besides {target}")
+    if not possible and not peers:
+        hint = (
+            "to impair its traffic with this machine, add `--peer host`" if target.kind == "service" else ""
+        )
+        raise refused(how, f"the lab network has nothing besides {target}", hint)
     mode = how if traffic.direction is Direction.BOTH else f"{how}-{traffic.direction}"
     parts = (mode, short_name(target, ends), ",".join(short_name(peer, ends) for peer in peers))
     complete = Traffic(target, peers or possible, traffic.direction, traffic.impairment)

@@ -7,13 +7,13 @@ from collections.abc import Iterator
 from forge.app.monitor.items import LabObservations
 from forge.app.monitor.views import Item, ItemHealth
 from forge.plan import links
-from forge.plan.faults import FaultMode
+from forge.plan.faults import HOST, FaultMode
 from forge.plan.impairment import CLEAR, CUT, Impairment, LinkResource
 from forge.plan.values import Key
 
 
 def link_items(found: LabObservations) -> Iterator[Item]:
-    """The links that `up` has applied, with the faults on top."""
+    """The links that `up` has applied, with the faults on top. Those with `host` have no item."""
     ends = [Key(kind, name) for kind in links.END_KINDS for name in found.names(kind)]
     paths = dict(links.topology(found.state.resources, found.state.faults).paths)
     faults: dict[frozenset[Key], list[str]] = {}
@@ -26,7 +26,7 @@ def link_items(found: LabObservations) -> Iterator[Item]:
             paths |= dict.fromkeys(cut, CUT)
             for pair in set(map(frozenset, cut)):
                 faults.setdefault(pair, []).append(fault.name)
-    for first, second in sorted({(min(pair), max(pair)) for pair in paths}):
+    for first, second in sorted({(min(pair), max(pair)) for pair in paths if HOST not in pair}):
         key = Key(links.KIND, f"{links.short_name(first, ends)}:{links.short_name(second, ends)}")
         if (first, second) not in paths:
             first, second = second, first  # noqa: PLW2901 - a one-way link starts at its sender

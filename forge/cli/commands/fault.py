@@ -71,7 +71,7 @@ Peers = Annotated[
     Option(
         "--peer",
         metavar="NAME",
-        help="The other side; repeatable. Defaults to all others.",
+        help="The other side, or `host` for this machine; repeatable. Defaults to all others in the lab.",
         autocompletion=names_of("service", "cluster"),
     ),
 ]
@@ -196,7 +196,8 @@ def partition(
 ) -> None:
     """Cut clusters, services or pods off until `fault restore`.
 
-    With --peer, only from those. They keep running, and this machine still reaches their ports and API.
+    With --peer, only from those. They keep running, and this machine still reaches their ports and API,
+    unless a service has the peer `host`.
     Of an embedded cluster, only traffic to load-balancer addresses and node ports is cut.
     Workloads and pods need a kind cluster. Their peers are others in that cluster, or CLUSTER/api.
 
@@ -204,6 +205,7 @@ def partition(
     Examples:
       praxis-forge fault partition east
       praxis-forge fault partition web --peer db --direction out
+      praxis-forge fault partition db --peer host
       praxis-forge fault partition dev/statefulset/etcd --pod etcd-0
       praxis-forge fault partition dev/deployment/operator --peer dev/api
     """

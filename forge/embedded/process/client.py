@@ -111,6 +111,11 @@ class SupervisorClient:
         raw = self._request({"op": "links", "reload": reload})
         return None if raw is None else dict(raw["ok"])
 
+    def host_survey(self, name: str) -> dict[str, Any] | None:
+        """Return `Switch.host_survey`, or None without a daemon. One of an older Forge raises FG0506."""
+        raw = self._request({"op": "host_survey", "name": name})
+        return None if raw is None else dict(raw["ok"])
+
     def bindings(self, name: str, *, offers_ports: bool = False) -> dict[str, Any] | None:
         """Return `Network.bindings`, or None without a daemon that knows them. It may first `offer_ports`."""
         request = {"op": "bindings", "name": name, "offers_ports": offers_ports}

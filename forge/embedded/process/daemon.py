@@ -133,10 +133,10 @@ class SupervisorDaemon:
                 return ended.code
             case "exec":
                 return await self._exec(request, client)
+            case "host_survey":
+                return self._switch.host_survey(request["name"])
             case "links":
-                if request["reload"]:
-                    self._switch.reload()
-                return self._switch.report() | {"resolves_names": True}
+                return self._links(reload=request["reload"])
             case "bindings":
                 if request.get("offers_ports"):
                     self._network.offer_ports(request["name"])
@@ -155,6 +155,11 @@ class SupervisorDaemon:
                 if client.at_eof():  # after a killed `up`, a late start would escape the `down` that follows
                     raise ConnectionError("the client has left")
             return await self._change(request)
+
+    def _links(self, *, reload: bool) -> dict[str, object]:
+        if reload:
+            self._switch.reload()
+        return self._switch.report() | {"resolves_names": True}
 
     async def _exec(self, request: Mapping[str, Any], client: asyncio.StreamReader) -> int:
         status = self._supervisor.status(request["name"])

@@ -8,11 +8,12 @@ import errno
 import os
 import socket
 from collections import deque
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 
 from forge import borrowed_ports
 from forge.embedded.process import sockaddr
+from forge.embedded.process.host_link import HostLink
 from forge.embedded.process.hosts import LOCALHOST, Host
 from forge.embedded.process.listeners import LOCALHOST_6, Listener, Listeners, Port, Target, loopback_of
 from forge.embedded.process.peer_relay import in_family
@@ -30,9 +31,13 @@ class Localhost:
     Args:
         hosts: By process name.
         running: The names of those that run. The caller keeps both current.
+        host_link: Returns the way from this machine to a process, on which its borrowed ports lie.
     """
 
-    def __init__(self, hosts: Mapping[str, Host], running: Collection[str]) -> None:
+    def __init__(
+        self, hosts: Mapping[str, Host], running: Collection[str], host_link: Callable[[str], HostLink]
+    ) -> None:
+        self._host_link = host_link
         self._hosts = hosts
         self._running = running
         self._listeners = Listeners()
@@ -162,11 +167,13 @@ class Localhost:
         While its process is down the port stays claimed, or its clients would reach another copy of the lab.
         """
         endpoints: dict[str, list[Address]] = {}
+        process = ""
         hosts = self._listeners.hosts_on(port)
         if len(hosts) == 1 and self._publisher(port) is None:
             for loopback in (LOCALHOST, LOCALHOST_6):
                 listener = self._listeners.find(min(hosts), loopback, port)
                 if listener is not None and listener.is_wildcard:
+                    process = listener.process
                     endpoints[loopback] = [listener.address] if listener.process in self._running else []
         if port in self._loans and not (endpoints and self._loans[port].is_open):
             self._loans.pop(port).close()
@@ -174,7 +181,7 @@ class Localhost:
             with contextlib.suppress(OSError):  # the port has another use
                 if port not in self._loans:
                     self._loans[port] = _BorrowedPort(port)
-                self._loans[port].relay(endpoints)
+                self._loans[port].relay(endpoints, self._host_link(process))
 
 
 class _BorrowedPort:
@@ -184,6 +191,7 @@ class _BorrowedPort:
         self._port = port
         self._relays: dict[str, TcpRelay | PublishedUdpPort] = {}
         self._claim = borrowed_ports.Claim(asyncio.get_running_loop(), *port, give_back=self.close)
+        self._link: HostLink | None = None
         self.is_open = True
 
     @property
@@ -193,13 +201,16 @@ class _BorrowedPort:
             addresses += relay.listening
         return addresses
 
-    def relay(self, endpoints: Mapping[str, list[Address]]) -> None:
-        relay_type = TcpRelay if self._port.protocol == "tcp" else PublishedUdpPort
+    def relay(self, endpoints: Mapping[str, list[Address]], link: HostLink) -> None:
+        if link is not self._link:  # another service has taken the port over, with faults of its own
+            while self._relays:
+                self._relays.popitem()[1].set_endpoints(())
+            self._link = link
         try:
             for loopback, addresses in endpoints.items():
                 if loopback not in self._relays:
                     listen = [(loopback, self._port.number)]
-                    self._relays[loopback] = relay_type(asyncio.get_running_loop(), listen, [LOCALHOST_6])
+                    self._relays[loopback] = link.new_relay(self._port.protocol, listen, [LOCALHOST_6])
                 self._relays[loopback].set_endpoints(addresses)
         except OSError:
             self.close()

@@ -19,6 +19,7 @@ from functools import partial
 from itertools import chain
 
 from forge.embedded.process import machine_resolver, sockaddr
+from forge.embedded.process.host_link import HostLink
 from forge.embedded.process.hosts import Host, Names, host_of
 from forge.embedded.process.listeners import Target, loopback_of
 from forge.embedded.process.localhost import Localhost
@@ -28,6 +29,7 @@ from forge.embedded.process.socket_calls import SocketCall, why_unsupported
 from forge.embedded.process.spec import OPT_OUT, ProcessSpec
 from forge.embedded.process.switch import Switch
 from forge.embedded.process.udp_nat import UdpNat
+from forge.probes.exemption import mark_as_lab
 
 _TCP_CLOSE = 7
 
@@ -61,11 +63,16 @@ class Network:
         self._hosts: dict[str, Host] = {}  # by process name
         self._attached: set[str] = set()  # the processes that run with the filter
         self._filtered: set[str] = set()  # and those whose last run had it
-        self._localhost = Localhost(self._hosts, self._attached)
+        self._localhost = Localhost(self._hosts, self._attached, self.host_link)
         self._nat = UdpNat(names)
         self._published: dict[str, list[Address]] = {}  # by process name
         self._reached: dict[str, set[int]] = {}  # by process name, ports of the machine's own localhost
         self._with_unseen_sockets: set[str] = set()
+        self._unimpaired = HostLink()
+
+    def host_link(self, name: str) -> HostLink:
+        """Return the way from this machine to a process. That to a pod has no faults."""
+        return self._unimpaired if self._switch is None else self._switch.host_link(name)
 
     def bindings(self, name: str) -> dict[str, object] | None:
         """Return what tells where a process listens, or None if some of its sockets are not seen.
@@ -197,6 +204,7 @@ class Network:
         if wanted is None:
             return False
         with call.socket() as own:
+            self.host_link(caller.process).before_bind(own, wanted[1])
             if loopback_of(wanted) is None:
                 if wanted[1]:
                     self._localhost.note_socket(caller.process, own, wanted[1])
@@ -216,6 +224,10 @@ class Network:
         with call.socket() as own:
             if own.type != socket.SOCK_DGRAM and not _is_unconnected_stream(own):
                 return False
+            if own.type == socket.SOCK_STREAM:
+                self.host_link(caller.process).before_connect(own)
+                if loopback_of(wanted) or wanted[0].startswith("127."):
+                    mark_as_lab(own)
             code = self._begin_connect(caller, own, wanted)
             if code is None:
                 return False

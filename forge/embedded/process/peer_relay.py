@@ -13,6 +13,7 @@ from forge.embedded.process.peer_connection import PeerConnection, Side
 from forge.embedded.process.relay import Address, family_of, open_listener
 from forge.embedded.process.shapers import DIRECT, Route
 from forge.embedded.process.socket_inodes import has_listener
+from forge.probes.exemption import mark_as_lab
 
 WILDCARDS = ("0.0.0.0", "::", "::ffff:0.0.0.0")  # noqa: S104 - compared, not bound
 _BACKLOG = 4096
@@ -154,6 +155,7 @@ class PeerRelay:
     def _new_socket(self) -> socket.socket:
         server = socket.socket(self._family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         bind_source(server, self._source)
+        mark_as_lab(server)
         return server
 
     def _accept(self) -> None:

@@ -21,6 +21,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Self
 
 from forge.embedded.process.shapers import DIRECT, Route, Shaper
+from forge.probes.exemption import mark_as_lab
 
 _BUFFER = 64 * 1024
 _BACKLOG = 512
@@ -120,10 +121,15 @@ class TcpRelay:
             _reset(client)
             client.close()
             return False
-        link = Connection(self._loop, client, peer, server, endpoint, self._links.discard)
+        mark_as_lab(server)
+        link = Connection(self._loop, client, peer, server, endpoint, self._forget)
         link.follow(self._route(peer))
         self._links.add(link)
         return True
+
+    def _forget(self, link: Connection) -> None:
+        """Drop a connection that has ended. Until then, this method keeps the relay alive for `recheck`."""
+        self._links.discard(link)
 
     def _pause(self, listener: socket.socket) -> None:
         self._loop.remove_reader(listener)

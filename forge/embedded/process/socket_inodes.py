@@ -14,6 +14,7 @@ import sys
 from collections.abc import Iterator
 from ipaddress import ip_address
 from pathlib import Path
+from typing import NamedTuple
 
 from forge.embedded.process import procfs
 
@@ -23,6 +24,7 @@ Tables = dict[str, list[str]]
 _ANY = "0.0.0.0"  # noqa: S104 - compared, not bound
 _LOCAL, _REMOTE, _STATE, _INODE = 1, 2, 3, 9
 _NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST = 4, 20, 1
+_TCP_TIME_WAIT = 6
 _LOOPBACK_INDEX, _TCP_LISTEN, _ALL = 1, 10, 0xFFFFFFFF
 _REQUEST = struct.Struct("=IHH8x BB2xI 4s16s16sIII")  # nlmsghdr, inet_diag_req_v2, inet_diag_sockid
 _REPLY = struct.Struct("=4xH10x xB66xI")  # the type of nlmsghdr; the state and inode of inet_diag_msg
@@ -94,10 +96,37 @@ def listening_addresses() -> dict[int, Address]:
     """Return the address of each listening TCP socket, by its inode."""
     found = {}
     for host, port, inode in _tcp_listeners():
-        words = [int(host[start : start + 8], 16) for start in range(0, len(host), 8)]
-        address = ip_address(struct.pack(f"={len(words)}I", *words))
-        found[inode] = (str(getattr(address, "ipv4_mapped", None) or address), port)
+        found[inode] = (_host(host), port)
     return found
+
+
+class SocketRow(NamedTuple):
+    """A socket of this machine. Its inode is 0 until it is accepted, and after it was closed."""
+
+    local: Address
+    remote: Address
+    inode: int
+
+
+def socket_table(protocol: str) -> Iterator[SocketRow]:
+    """Yield this machine's `tcp` or `udp` sockets, without the connections that have ended."""
+    for name in (protocol, f"{protocol}6"):
+        for line in procfs.read(f"/proc/net/{name}").decode().splitlines()[1:]:
+            row = line.split()
+            if int(row[_STATE], 16) != _TCP_TIME_WAIT:
+                yield SocketRow(_address(row[_LOCAL]), _address(row[_REMOTE]), int(row[_INODE]))
+
+
+def _address(text: str) -> Address:
+    host, _, port = text.partition(":")
+    return _host(host), int(port, 16)
+
+
+def _host(text: str) -> str:
+    """Read an IP address in the hexadecimal form of /proc/net."""
+    words = [int(text[start : start + 8], 16) for start in range(0, len(text), 8)]
+    address = ip_address(struct.pack(f"={len(words)}I", *words))
+    return str(getattr(address, "ipv4_mapped", None) or address)
 
 
 def _tcp_listeners() -> Iterator[tuple[str, int, int]]:

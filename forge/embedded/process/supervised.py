@@ -32,6 +32,7 @@ from forge.embedded.process import (
 )
 from forge.embedded.process.fork_client import Fork
 from forge.embedded.process.group_stop import GroupStop
+from forge.embedded.process.host_link import HostLink
 from forge.embedded.process.network import Network
 from forge.embedded.process.relay import TcpRelay
 from forge.embedded.process.spec import (
@@ -321,8 +322,9 @@ class SupervisedProcess:
             self._apply_policy(NOT_STARTED, 0.0, failure.why)
 
     def _relay(self, publish: PortForward) -> TcpRelay | PublishedUdpPort:
-        relay = PublishedUdpPort if publish.protocol == "udp" else TcpRelay
-        return relay(self._loop, [(address, publish.port) for address in publish.listen], publish.optional)
+        link = HostLink() if self._network is None else self._network.host_link(self.spec.name)
+        listen = [(address, publish.port) for address in publish.listen]
+        return link.new_relay(publish.protocol, listen, publish.optional)
 
     def _endpoints(self, publish: PortForward) -> list[tuple[str, int]]:
         return [(self.spec.address or "127.0.0.1", publish.container)]

@@ -21,11 +21,12 @@ from pathlib import Path
 
 from forge.embedded.process import procfs
 from forge.embedded.process.datagrams import Datagrams
+from forge.embedded.process.host_link import HOST, HostLink
 from forge.embedded.process.listeners import Target
 from forge.embedded.process.peer_connection import Side
 from forge.embedded.process.peer_relay import WILDCARDS, PeerRelay, begin_connect, bind_source
 from forge.embedded.process.sessions import OwnedSockets
-from forge.embedded.process.shapers import Route, Shaper
+from forge.embedded.process.shapers import DIRECT, Route, Shaper
 from forge.embedded.process.socket_calls import Address, Message, SocketCall
 from forge.embedded.process.socket_inodes import localhost_listeners
 from forge.embedded.process.spec import ProcessSpec
@@ -66,7 +67,22 @@ class Switch:
         self._used: dict[tuple[str, str], float] = {}  # when a connection or a datagram last took a route
         self._datagrams = Datagrams(self._use_route, self._receiver_at)
         self._owners: dict[Address, str | None] = {}
+        self._host_links: dict[str, HostLink] = {}
         self.reload()
+
+    def host_link(self, name: str) -> HostLink:
+        """Return the way between this machine and a service."""
+        if name not in self._host_links:
+            self._host_links[name] = HostLink()
+            self._host_links[name].follow(self._route(HOST, name))
+        return self._host_links[name]
+
+    def host_survey(self, name: str) -> dict[str, object]:
+        """Return `HostLink.survey`, with the ports of this machine to which the service has connected."""
+        member = self._members.get(name)
+        if member is not None and member.unseen:
+            return {"error": member.unseen}
+        return self.host_link(name).survey() | {"reached": sorted(member.localhost_ports) if member else []}
 
     def attach(self, spec: ProcessSpec, pid: int, unseen: str) -> None:
         """Note that a service has started. unseen: why it has no filter."""
@@ -76,6 +92,7 @@ class Switch:
             relay.on_start(side)
         published = [forward.port for forward in spec.publish]
         self._members[spec.name] = _Member(pid, unseen, published_ports=published)
+        self.host_link(spec.name).on_start(pid)
 
     def note_unseen(self, name: str, why: str, *, is_command: bool) -> None:
         """Record that some traffic of a service, or of a command that runs in it, escapes its paths."""
@@ -92,6 +109,7 @@ class Switch:
     def detach(self, name: str) -> None:
         """Note that a service has exited. Its address and paths stay, for its next run."""
         self._members.pop(name, None)
+        self.host_link(name).on_exit()
         for relay, side in self._relays_of(name):
             with contextlib.suppress(OSError):  # without a free descriptor, its port refuses instead
                 relay.on_exit(side)
@@ -107,6 +125,8 @@ class Switch:
         for key in [key for key in self._relays if key[1] == name]:
             self._relays.pop(key).close()
         self._datagrams.forget(name)
+        if name in self._host_links:
+            self._host_links.pop(name).follow(DIRECT)
 
     def reload(self) -> None:
         """Apply the file, also to the open connections. A path that stays keeps its queue."""
@@ -130,6 +150,8 @@ class Switch:
                 self._use_route(sender, receiver)
             relay.follow(self._route(sender, receiver))
         self._datagrams.recheck()
+        for name, link in self._host_links.items():
+            link.follow(self._route(HOST, name))
 
     def report(self) -> dict[str, object]:
         """The paths in effect, when each was last used, and by service, why some traffic escapes them."""
@@ -139,6 +161,7 @@ class Switch:
             "used": [(*pair, at) for pair, at in self._used.items()],
             "unseen": self._escapes | unseen,
             "localhost": self._localhost_connections(),
+            "host": {name: link.problem() for name, link in self._host_links.items()},
         }
 
     def _route(self, sender: str, receiver: str) -> Route:

@@ -134,10 +134,18 @@ class PublishedUdpPort:
     """Always empty: it serves to name the holders of TCP ports."""
 
     def __init__(
-        self, loop: asyncio.AbstractEventLoop, listen: Sequence[Address], optional: Sequence[str]
+        self,
+        loop: asyncio.AbstractEventLoop,
+        listen: Sequence[Address],
+        optional: Sequence[str],
+        route: Callable[[Address], Route] = lambda _: DIRECT,
     ) -> None:
-        self._relays = {address: UdpRelay(loop, address) for address in listen}
+        self._relays = {address: UdpRelay(loop, address, route) for address in listen}
         self._optional = optional
+
+    def recheck(self) -> None:
+        for relay in self._relays.values():
+            relay.recheck()
 
     def set_endpoints(self, endpoints: Sequence[Address]) -> None:
         for (address, port), relay in self._relays.items():

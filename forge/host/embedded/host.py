@@ -52,6 +52,7 @@ from forge.plan.listeners import Listener
 from forge.plan.one_offs import KIND as ONE_OFF
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ProbeType, ServiceResource
 from forge.plan.values import PAUSED, Key, Observed, Owner, Phase
+from forge.probes.exemption import mark_as_lab
 from forge.probes.result import ProbeResult
 
 _TRIAL_ADDRESS = "127.200.200.1"
@@ -340,9 +341,9 @@ class EmbeddedHost:
         own = [listener.address for listener in listeners if listener.port == check.port]
         address, port = own[0] if own else (processes.address(wanted), check.port)
         if check.type is ProbeType.TCP:
-            result = probe.tcp(address, port, check.timeout_s)
+            result = probe.tcp(address, port, check.timeout_s, exempt=mark_as_lab)
         else:
-            result = probe.http(address, port, check.path, check.timeout_s)
+            result = probe.http(address, port, check.path, check.timeout_s, exempt=mark_as_lab)
         if own:
             return result
         if listeners and not result.ok:

@@ -10,12 +10,15 @@ from typing import Any
 
 from forge import atomic
 from forge.embedded.lb import encounters, impairments, partition
+from forge.embedded.process import host_link
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.socket_calls import FOREIGN_LISTENER, why_unsupported
 from forge.embedded.process.spec import OPT_OUT
 from forge.embedded.process.wire import SupervisorPaths
 from forge.errors import OperationFailed, ToolMissing
 from forge.host.clusters import embedded_faults
+from forge.host.embedded import host_peer
+from forge.plan.faults import HOST
 from forge.plan.impairment import CLEAR
 from forge.plan.links import Paths, Topology
 from forge.plan.values import Key
@@ -40,6 +43,9 @@ class EmbeddedLinks:
             what = "cannot impair the traffic between two services"
             hint = "connect to the service by its name" if bypasses else _hint()
             raise ToolMissing("FG0795", what, why=why, hint=hint, changed=False)
+
+    def prepare_host(self, wanted: Topology, service: Key, *, is_cut: bool) -> list[str]:  # noqa: ARG002 - the supervisor uses service names
+        return host_peer.prepare(SupervisorClient(self._supervisor.folder), service, is_cut=is_cut)
 
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:  # noqa: ARG002 - everything is rewritten
         clusters = embedded_faults.embedded_clusters(self._state_dir)
@@ -86,16 +92,20 @@ class EmbeddedLinks:
         return any(frozenset(names) in pairs and at >= since for *names, at in used)
 
     def _service_drift(self, wanted: Topology) -> dict[frozenset[Key], str]:
-        paths = _between_services(wanted.paths)
+        paths = _in_supervisor(wanted.paths)
         report = self._report() if paths else {}
         if "paths" not in report:
             return {}
         found = _bypasses(report, paths)
         for (sender, receiver), how in paths.items():
             pair = frozenset((sender, receiver))
-            if report["paths"].get(sender.name, {}).get(receiver.name) != asdict(how):
+            if report["paths"].get(_name(sender), {}).get(_name(receiver)) != asdict(how):
                 found[pair] = "the supervisor does not apply it"
             for end in pair:
+                if end == HOST:
+                    continue
+                if HOST in pair and (problem := report.get("host", {}).get(end.name)):
+                    found[pair] = problem
                 if end.name in report["unseen"]:
                     found[pair] = f"traffic of {end} is not seen: {report['unseen'][end.name]}"
         return found
@@ -164,10 +174,19 @@ def _between_services(paths: Paths) -> Paths:
     return {pair: how for pair, how in paths.items() if pair[0].kind == pair[1].kind == "service"}
 
 
+def _in_supervisor(paths: Paths) -> Paths:
+    """Return the paths that the supervisor applies: between services, and between one and this machine."""
+    return {pair: how for pair, how in paths.items() if HOST in pair} | dict(_between_services(paths))
+
+
+def _name(end: Key) -> str:
+    return host_link.HOST if end == HOST else end.name
+
+
 def _service_paths(wanted: Topology) -> dict[str, dict[str, dict[str, float]]]:
     paths: dict[str, dict[str, dict[str, float]]] = {}
-    for (sender, receiver), how in _between_services(wanted.paths).items():
-        paths.setdefault(sender.name, {})[receiver.name] = asdict(how)
+    for (sender, receiver), how in _in_supervisor(wanted.paths).items():
+        paths.setdefault(_name(sender), {})[_name(receiver)] = asdict(how)
     return paths
 
 

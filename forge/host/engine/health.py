@@ -12,6 +12,7 @@ from __future__ import annotations
 import math
 import socket
 import sys
+from collections.abc import Callable
 from dataclasses import replace
 from ipaddress import ip_address, ip_network
 
@@ -21,6 +22,7 @@ from forge.host.engine.models import ContainerInfo
 from forge.host.system import probe as probes
 from forge.plan.resources import HealthCheck, NetworkMode, ProbeType, ServiceResource
 from forge.plan.values import Observed
+from forge.probes.exemption import bind_to_probe_port
 from forge.probes.result import ProbeResult
 
 _LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - looked up, not bound
@@ -57,8 +59,14 @@ def probe(
     service: ServiceResource,
     check: HealthCheck,
     known: ContainerInfo | None = None,
+    has_host_fault: Callable[[str], bool] = lambda _: False,
 ) -> ProbeResult:
-    """Run a check once. known: the container, if it was inspected a moment ago."""
+    """Run a check once.
+
+    Args:
+        known: The container, if it was inspected a moment ago.
+        has_host_fault: Whether the container of a name has a fault with this machine.
+    """
     try:
         check = with_image_check(engine, observed, check)
         if check.type is ProbeType.IMAGE:
@@ -71,7 +79,7 @@ def probe(
         container = known or engine.container(observed.id)
         if container is None or not container.is_up:
             return ProbeResult(ok=False, detail="the container is not running")
-        return _probe_port(engine, container, service, check)
+        return _probe_port(engine, container, service, check, must_pass_fault=has_host_fault(container.name))
     except OperationFailed as error:
         return ProbeResult(ok=False, detail=error.why)
 
@@ -134,7 +142,12 @@ def published_endpoint(
 
 
 def _probe_port(
-    engine: Engine, container: ContainerInfo, service: ServiceResource, check: HealthCheck
+    engine: Engine,
+    container: ContainerInfo,
+    service: ServiceResource,
+    check: HealthCheck,
+    *,
+    must_pass_fault: bool,
 ) -> ProbeResult:
     address = container.address or "127.0.0.1"
     if service.network is NetworkMode.HOST:
@@ -147,9 +160,10 @@ def _probe_port(
     )
     if target is None:
         return _probe_inside(engine, container.id, address, check)
+    exempt = bind_to_probe_port if must_pass_fault and is_direct else None
     if check.type is ProbeType.TCP:
-        return probes.tcp(*target, check.timeout_s, proxied=not is_direct)
-    return probes.http(*target, check.path, check.timeout_s)
+        return probes.tcp(*target, check.timeout_s, proxied=not is_direct, exempt=exempt)
+    return probes.http(*target, check.path, check.timeout_s, exempt=exempt)
 
 
 def _is_on_bridge(address: str, gateway: str | None) -> bool:

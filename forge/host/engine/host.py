@@ -28,6 +28,7 @@ from forge.host.engine import (
 from forge.host.engine.client import Engine
 from forge.host.engine.create_args import HostUser
 from forge.host.engine.disks import EngineDisks
+from forge.host.engine.host_faults import has_host_fault
 from forge.host.engine.listening import listening_ports
 from forge.host.engine.models import ContainerInfo
 from forge.host.engine.observed import (
@@ -272,7 +273,10 @@ class ContainerHost:
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
         inspected_at, container = self._inspected.get(observed.id, (0.0, None))
         is_recent = time.monotonic() - inspected_at < _FRESH_S
-        return health.probe(self._engine, observed, wanted, check, container if is_recent else None)
+        known = container if is_recent else None
+        return health.probe(
+            self._engine, observed, wanted, check, known, lambda name: has_host_fault(self._state_dir, name)
+        )
 
     def logs(
         self,

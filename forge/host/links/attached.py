@@ -9,7 +9,7 @@ from pathlib import Path
 from forge.host.engine import Engine
 from forge.host.engine.models import ContainerInfo
 from forge.host.links import tc
-from forge.host.links.containers import Applied, ContainerLinks, Member
+from forge.host.links.containers import Applied, ContainerLinks, Member, classes_of
 from forge.plan.impairment import Impairment
 from forge.plan.links import Paths, Topology
 from forge.plan.values import Key
@@ -42,7 +42,7 @@ class AttachedLinks(ContainerLinks):
         for key, container in running.items():
             applied = known.get(container.name, Applied())
             interfaces = {peer: list(_shared_interfaces(other, container)) for peer, other in running.items()}
-            classes = tc.classes(key, wanted.paths, interfaces, applied.classes)
+            classes = classes_of(key, container, wanted, interfaces, applied)
             if key in wanted.to_all_others:
                 classes += (_class_of_others(container, wanted.to_all_others[key]),)
             members.append(Member(key, container, applied, classes))

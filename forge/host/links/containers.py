@@ -20,8 +20,10 @@ from forge import atomic
 from forge.errors import OperationFailed
 from forge.host.clusters.kind import nodes
 from forge.host.engine import Engine, EngineError, kernel
+from forge.host.engine.host_faults import applied_rules_file
 from forge.host.engine.models import ContainerInfo
-from forge.host.links import tc, tool_image
+from forge.host.links import host_peer, tc, tool_image
+from forge.plan.faults import HOST
 from forge.plan.links import Paths, Topology
 from forge.plan.values import Key
 
@@ -61,7 +63,7 @@ class ContainerLinks:
     """The links of one lab. *images* returns those that have tc, for containers that may not."""
 
     def __init__(self, state_dir: Path, engine: Engine, images: Callable[[], Sequence[str]]) -> None:
-        self._path = state_dir / "runtime" / ".links.json"
+        self._path = applied_rules_file(state_dir)
         self._engine = engine
         self._images = images
         self._found_image = ""
@@ -70,6 +72,12 @@ class ContainerLinks:
     def prepare(self, paths: Paths) -> None:
         if any(sender.kind == receiver.kind == "service" for sender, receiver in paths):
             self._image()
+
+    def prepare_host(self, wanted: Topology, service: Key, *, is_cut: bool) -> Sequence[str]:  # noqa: ARG002 - tc does both
+        container = next((one.container for one in self._members(wanted) if one.end == service), None)
+        host_peer.require_local_bridge(self._engine, service, container)
+        self._image()
+        return ()
 
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:
         members = self._members(wanted)
@@ -128,7 +136,7 @@ class ContainerLinks:
                 interfaces.setdefault(end, []).append(_interface(container, str(network)))
         known = self._read()
         return [
-            Member(end, container, applied, tc.classes(end, wanted.paths, interfaces, applied.classes))
+            Member(end, container, applied, classes_of(end, container, wanted, interfaces, applied))
             for end, container in found
             if (container.is_up if end.kind == "service" else container.status == "running")
             for applied in (known.get(container.name, Applied()),)
@@ -194,6 +202,19 @@ class ContainerLinks:
             atomic.write(self._path, _FILE.dump_json(impaired, by_alias=True))
         except OSError as error:
             raise OperationFailed("FG0827", f"cannot write {self._path}", why=str(error)) from error
+
+
+def classes_of(
+    end: Key,
+    container: ContainerInfo,
+    wanted: Topology,
+    interfaces: Mapping[Key, Sequence[tc.Interface]],
+    applied: Applied,
+) -> tuple[tc.TrafficClass, ...]:
+    """Return the classes that a container should have, given the *interfaces* of the other containers."""
+    if HOST in wanted.ends:
+        interfaces = {**interfaces, HOST: host_peer.interfaces(container)}
+    return tc.classes(end, wanted.paths, interfaces, applied.classes)
 
 
 def _interface(container: ContainerInfo, network: str) -> tc.Interface:

@@ -7,6 +7,7 @@ Other packets pass HTB unclassified.
     node to service      on the node, by the service's address
     service to node      on the node too, through an ifb device; the service needs no tc, and may restart
     service to service   on the sender, by the receiver's address
+    service and `host`   on the service in both directions, by this machine's addresses
 
 The MAC address is that of the next hop. It therefore covers load-balancer addresses, routed pod and Service
 ranges, tunnels and IPv6, and a packet that passes a gateway node of its own cluster is impaired only once.
@@ -20,9 +21,11 @@ from dataclasses import dataclass, replace
 from itertools import count
 from typing import Final
 
+from forge.plan.faults import HOST
 from forge.plan.impairment import Impairment
 from forge.plan.links import Paths
 from forge.plan.values import Key
+from forge.probes.exemption import PROBE_PORTS
 
 OUT: Final = "eth0"
 IN: Final = "forge-in"
@@ -90,24 +93,30 @@ def last_class(peer: Key, ranges: Sequence[str], how: Impairment) -> TrafficClas
 
 
 def on_every_interface(script: str) -> str:
-    """Repeat a script that is written for eth0 on each Ethernet interface of a container."""
-    body = script.replace(f"dev {OUT}", 'dev "$device"')
-    return (
-        "for path in /sys/class/net/*; do\n"
-        'device=${path##*/}; type=; [ ! -d "$path" ] || read -r type <"$path/type"\n'
-        f'if [ "$type" = {_ETHERNET} ]; then\n{body}\nfi\n'
-        "done\n"
-    )
+    """Repeat each line of a script that is about eth0 on every Ethernet interface of a container.
+
+    The other lines run once, because all interfaces share the one device for incoming packets.
+    """
+    lines = [
+        "devices=; for path in /sys/class/net/*; do",
+        'device=${path##*/}; type=; [ ! -d "$path" ] || read -r type <"$path/type"',
+        f'if [ "$type" = {_ETHERNET} ] && [ "$device" != {IN} ]; then devices="$devices $device"; fi',
+        "done",
+    ]
+    for line in script.splitlines():
+        for_device = line.replace(f"dev {OUT}", 'dev "$device"')
+        lines.append(line if for_device == line else f"for device in $devices; do {for_device}; done")
+    return "".join(f"{line}\n" for line in lines)
 
 
 def _classes(own: Key, paths: Paths, interfaces: Mapping[Key, Sequence[Interface]]) -> Iterator[TrafficClass]:
     for (sender, receiver), how in sorted(paths.items()):
-        if sender == own and receiver.kind == "service":
+        if sender == own and (receiver.kind == "service" or receiver == HOST):
             yield _by_address(OUT, receiver, interfaces.get(receiver, ()), how)
         elif sender == own and own.kind == "cluster":
             macs = tuple(f"ether dst {one.mac}" for one in interfaces.get(receiver, ()) if one.mac)
             yield TrafficClass(OUT, str(receiver), macs, macs, _queue(how))
-        elif receiver == own and (sender.kind, own.kind) == ("service", "cluster"):
+        elif receiver == own and (sender == HOST or (sender.kind, own.kind) == ("service", "cluster")):
             yield _by_address(IN, sender, interfaces.get(sender, ()), how)
 
 
@@ -187,9 +196,20 @@ def _change_class(old: TrafficClass | None, new: TrafficClass | None) -> Iterato
         where = f"{device} parent {_ROOT} prio {2 * tc_class.number + offset} protocol {protocol}"
         if was != wanted:
             yield from [f"tc filter del {where}"] if was else []
+            if tc_class.peer == str(HOST) and protocol == "ip":
+                yield from (f"tc filter add {where} u32 {_health_checks(tc_class, one)}" for one in wanted)
             yield from (f"tc filter add {where} u32 match {selector} flowid {name}" for selector in wanted)
     if new is None:
         yield f"tc class del {device} classid {name}"
+
+
+def _health_checks(tc_class: TrafficClass, selector: str) -> str:
+    """Return a filter that lets Forge's own health checks pass a fault with this machine."""
+    side = "dport" if tc_class.device == OUT else "sport"
+    mask = 0x10000 - len(PROBE_PORTS)
+    return (
+        f"match {selector} match ip protocol 6 0xff match ip {side} {PROBE_PORTS[0]} {mask:#x} flowid {_ROOT}"
+    )
 
 
 def stable(shown: str) -> str:

@@ -72,6 +72,21 @@ def expand(bind: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys((loopback, *usable)))
 
 
+def outer_addresses() -> set[str]:
+    """Return this machine's addresses, except on loopback and on the bridges that engines add and remove."""
+    found = set()
+    for name, entries in psutil.net_if_addrs().items():
+        if name.startswith(("br-", "docker", "veth", "podman", "cni")):
+            continue
+        for entry in entries:
+            if entry.family not in (socket.AF_INET, socket.AF_INET6):
+                continue
+            address = ip_address(entry.address)
+            if not (address.is_loopback or (address.version == 6 and address.is_link_local)):
+                found.add(str(address))
+    return found
+
+
 def loopback_listeners() -> Iterator[str]:
     """Yield the addresses in 127.0.0.0/8 that have a TCP listener."""
     return (address for address, _, _ in _listeners() if address.startswith("127."))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
 from forge.plan.links import Paths, Topology
@@ -16,6 +16,13 @@ class Links(Protocol):
         """Check and fetch everything needed to impair these paths.
 
         Raises ForgeError if that is impossible.
+        """
+        ...
+
+    def prepare_host(self, wanted: Topology, service: Key, *, is_cut: bool) -> Sequence[str]:
+        """Check that a fault between a service and this machine would take effect. Raises ForgeError.
+
+        Returns warnings about the traffic that it will not cover.
         """
         ...
 

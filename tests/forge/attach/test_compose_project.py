@@ -3,7 +3,7 @@
 import json
 import signal
 import sys
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import httpx
 import pytest
@@ -155,6 +155,23 @@ def test_halted_containers_stay_down_and_come_back_with_their_addresses_and_side
     assert project.reaches("app-1", "my_db-1", 81) == {True}
     # Both networks hand out the lowest free address, and Compose may have filled them in different orders.
     assert {name: project.addresses(name)[0] for name in addresses} == {n: a[0] for n, a in addresses.items()}
+
+
+def test_a_partition_from_this_machine_holds_on_every_network_and_published_port(project):
+    published = project("service", "port", "front", "80").stdout.strip()
+    addresses = [published, *project.addresses("front-1"), *project.addresses("my_db-1")]
+
+    def answers(address, timeout_s):
+        with suppress(httpx.TimeoutException):
+            return httpx.get(f"http://{address}/passwd", trust_env=False, timeout=timeout_s).is_success
+        return False
+
+    project("fault", "partition", "front", "my-db", "--peer", "host")
+    assert [address for address in addresses if answers(address, 0.3)] == []
+    assert project.reaches("app-1", "my_db-1") == project.reaches("app-1", "front-1") == {True}
+    assert not any(project.lapses())
+    project("fault", "restore", "--all")
+    assert all(answers(address, 30) for address in addresses)
 
 
 def test_a_partition_holds_on_every_network_and_for_later_containers(project):

@@ -344,6 +344,9 @@ class FakeLinks:
     def prepare(self, paths):
         """It needs nothing."""
 
+    def prepare_host(self, wanted, service, *, is_cut):
+        return []
+
     def apply(self, wanted, verify):
         self.fleet.began("apply_links")
         self.fleet.paths = dict(wanted.paths)

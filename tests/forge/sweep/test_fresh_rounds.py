@@ -93,6 +93,7 @@ def test_a_partition_that_only_spares_the_requests_is_no_evidence(tmp_path):
     with proxy_lab(tmp_path) as forge:
         rows, done = sweep_rows(forge, *QUICK[:-1], "--url=http://a/", "partition:a")
         assert (rows["partition:a"]["outcome"], done.returncode) == ("skipped", 6)
+        assert "fault partition a --peer host" in " ".join(rows["partition:a"]["notes"])
         with open_lab(tmp_path, runtime="embedded") as lab:
             with pytest.raises(AssertionError, match=r"undecided: .*reach service/a directly"):
                 assert_survives("a", "a")

@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 from typing import ClassVar, final
 
-from forge.app.faults import pod_network
+from forge.app.faults import host_peer, pod_network
 from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
 from forge.app.faults.network import (
     ALL_TRAFFIC,
@@ -27,8 +27,9 @@ from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.app.reconcile.executor import retry_transient
 from forge.app.reconcile.link_sync import LinkSync, unsupported_paths
-from forge.plan.faults import Fault, FaultMode, TargetType, Traffic
+from forge.plan.faults import HOST, Fault, FaultMode, TargetType, Traffic
 from forge.plan.impairment import CUT, Impairment
+from forge.plan.links import topology
 from forge.plan.resources import Driver
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Key
@@ -55,18 +56,26 @@ class TrafficFault(FaultKind):
         impairment = self.impairment(options)
         ends = _on_lab_network(context)
         targets = sorted({recorded_key(context, name) for name in request.names})
-        peers = sorted({recorded_key(context, name) for name in options.peers})
+        peers = sorted({host_peer.peer_key(context, name) for name in options.peers})
         new = []
         for target in targets:
+            if HOST in peers:
+                host_peer.require_service(self.mode, target)
             if context.attachment is not None:
-                require_shared_networks(self.mode, context.attachment, target, peers)
+                require_shared_networks(
+                    self.mode, context.attachment, target, [one for one in peers if one != HOST]
+                )
             traffic = Traffic(target, tuple(peers), options.direction, impairment)
             new.append(network_fault(self.mode, traffic, ends, now()))
         _prepare_links(context, request, new)
+        if HOST in peers:
+            _prepare_host(context, targets, impairment)
 
         def act(fault: Fault) -> None:
             if fault.name == new[-1].name:
                 LinkSync(context.journal, context.adapters).apply((*targets, *(peers or ends)))
+                if HOST in peers:
+                    host_peer.require_effect(context, new)
 
         return [(fault, act) for fault in new]
 
@@ -90,7 +99,7 @@ class TrafficFault(FaultKind):
         if fault.has_named_peers or not lab.gets_requests(target) or self.has_met_traffic(fault, lab):
             return ""
         return (
-            f"requests from this machine reach {target} directly, which no network fault affects, "
+            f"requests from this machine reach {target} directly, which this fault does not affect, "
             "and it exchanged no other traffic that the fault covers"
         )
 
@@ -108,6 +117,14 @@ def _on_lab_network(context: FaultContext) -> list[Key]:
     return sorted(state.resources.keys() & ends)
 
 
+def _prepare_host(context: FaultContext, targets: list[Key], impairment: Impairment) -> None:
+    """Check that faults between these services and this machine would take effect, and warn of gaps."""
+    wanted = topology(context.state.resources, context.state.faults)
+    for target in targets:
+        for warning in context.adapters.links.prepare_host(wanted, target, is_cut=impairment.is_cut):
+            context.note(f"warning: {warning}")
+
+
 def _prepare_links(context: FaultContext, request: FaultRequest, faults: list[Fault]) -> None:
     """Get the tools that these network faults need.
 
@@ -122,7 +139,9 @@ def _prepare_links(context: FaultContext, request: FaultRequest, faults: list[Fa
     joins_both_kinds = False
     for own in paths.values():
         context.adapters.links.prepare(own)
-        joins_both_kinds |= any(sender.kind != receiver.kind for sender, receiver in own)
+        joins_both_kinds |= any(
+            {sender.kind, receiver.kind} == {"service", "cluster"} for sender, receiver in own
+        )
     if joins_both_kinds and not shapes_in_kernel:
         context.note(
             "warning: the embedded runtime impairs only what a service sends to a cluster, and the replies"

@@ -1,0 +1,229 @@
+"""Apply the faults between one service and this machine, the peer `host`.
+
+A program of this machine reaches a service in three ways:
+
+    a published or borrowed port    is a relay already, which follows the fault
+    a new, direct connection        goes to a front that stands before the listener (host_front.py)
+    an open, direct connection      is cut in the service's own socket; it cannot be delayed
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+from collections.abc import Sequence
+from weakref import WeakSet
+
+from forge.embedded.process.host_front import HostFront
+from forge.embedded.process.peer_connection import PeerConnection
+from forge.embedded.process.relay import TcpRelay
+from forge.embedded.process.service_sockets import Ends, ServiceSockets, admit_only_the_lab, make_unheard
+from forge.embedded.process.shapers import DIRECT, Route
+from forge.embedded.process.sockaddr import Address
+from forge.embedded.process.udp_relay import PublishedUdpPort
+
+HOST = "machine/host"
+"""The name of this machine in the paths. No service can have it."""
+
+_POLL_S = 0.1
+_SHORT_CONNECTION_S = 1.0
+"""A request that was under way when a delay began may take so long to finish undelayed."""
+
+
+class HostLink:
+    """The way between this machine and one service, through all of the service's runs."""
+
+    def __init__(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self.route = DIRECT
+        self._relays: WeakSet[TcpRelay | PublishedUdpPort] = WeakSet()
+        self._pid: int | None = None
+        self._began_at = 0.0
+        self._fronts: dict[Address, HostFront] = {}
+        self._relayed: set[PeerConnection] = set()
+        self._cut: dict[Ends, socket.socket] = {}
+        self._shared: set[int] = set()  # the inodes of the listeners that were given SO_REUSEPORT
+        self._held: set[int] = set()  # and of the sockets that admit only the lab until they have a front
+        self._error = ""
+        self._poll: asyncio.TimerHandle | None = None
+
+    def new_relay(
+        self, protocol: str, listen: Sequence[Address], optional: Sequence[str]
+    ) -> TcpRelay | PublishedUdpPort:
+        """Return a relay for a published or borrowed port of the service, which follows its faults."""
+        relay_type = PublishedUdpPort if protocol == "udp" else TcpRelay
+        relay = relay_type(self._loop, listen, optional, lambda _: self.route)
+        self._relays.add(relay)
+        return relay
+
+    def follow(self, route: Route) -> None:
+        """Change how the open and new connections travel."""
+        if route == self.route == DIRECT:
+            return
+        if route != self.route:
+            self._began_at = self._loop.time()
+        self.route = route
+        for relay in tuple(self._relays):
+            relay.recheck()
+        self._reconcile()
+        for connection in tuple(self._relayed):
+            connection.follow(route)
+
+    def on_start(self, pid: int) -> None:
+        self._pid = pid
+
+    def on_exit(self) -> None:
+        """Free the service's addresses for its next run. Connections that are cut stay silent."""
+        self._pid = None
+        self._close_fronts()
+        self._shared.clear()
+        self._held.clear()
+        self._error = ""
+
+    def before_bind(self, own: socket.socket, port: int) -> None:
+        """Keep this machine from a socket that may become a listener, until that has a front."""
+        if self.route == DIRECT or own.type != socket.SOCK_STREAM:
+            return
+        for address in [address for address in self._fronts if address[1] == port]:
+            self._fronts.pop(address).close()  # a server that reloads must find its port free
+        admit_only_the_lab(own, is_on=True)
+        self._held.add(os.fstat(own.fileno()).st_ino)
+        self._reconcile_after(0.0 if port else _POLL_S)
+
+    def before_connect(self, own: socket.socket) -> None:
+        """Release a socket that turns out to be a client."""
+        if self._held and (inode := os.fstat(own.fileno()).st_ino) in self._held:
+            self._held.discard(inode)
+            admit_only_the_lab(own, is_on=False)
+
+    def survey(self) -> dict[str, object]:
+        """Describe what a fault could not reach: the direct connections, and the UDP ports."""
+        if self._pid is None:
+            return {"error": "", "direct": [], "udp": []}
+        try:
+            sockets = ServiceSockets(self._pid)
+        except OSError as error:
+            return {"error": _cannot_inspect(error), "direct": [], "udp": []}
+        direct = list(sockets.direct_connections(sockets.listeners()))
+        return {"error": "", "direct": direct, "udp": sockets.udp_ports()}
+
+    def problem(self) -> str:
+        """Return why some of this machine's traffic escapes the present fault, or an empty string."""
+        if self.route == DIRECT or self.route.stalls_streams or self._error:
+            return self._error
+        if self._loop.time() > self._began_at + _SHORT_CONNECTION_S and self.survey()["direct"]:
+            return "a direct connection from this machine was open before the fault, and is not affected"
+        return ""
+
+    def _reconcile_after(self, delay_s: float) -> None:
+        if self._poll is not None and self._poll.when() <= self._loop.time() + delay_s:
+            return
+        if self._poll is not None:
+            self._poll.cancel()
+        self._poll = self._loop.call_later(delay_s, self._reconcile)
+
+    def _reconcile(self) -> None:
+        """Bring the service's sockets in line with the route."""
+        if self._poll is not None:
+            self._poll.cancel()
+            self._poll = None
+        self._error = ""
+        if not self.route.stalls_streams:
+            self._heal_connections()
+        if self.route == DIRECT:
+            self._close_fronts()
+        if self._pid is None:
+            return
+        try:
+            sockets = ServiceSockets(self._pid)
+            if self.route == DIRECT:
+                self._release_listeners(sockets)
+            else:
+                self._impair(sockets)
+        except OSError as error:
+            self._error = "" if self.route == DIRECT else _cannot_inspect(error)
+
+    def _impair(self, sockets: ServiceSockets) -> None:
+        listeners = sockets.listeners()
+        for address, front in tuple(self._fronts.items()):
+            if front.inodes != listeners.get(address):
+                self._fronts.pop(address).close()
+        for address, inodes in listeners.items():
+            if address not in self._fronts:
+                self._open_front(sockets, address, inodes)
+        for front in self._fronts.values():
+            front.follow(self.route)
+        self._held = {inode for inode in self._held if inode in sockets}
+        is_waiting = bool(self._held.difference(*listeners.values()))  # for a socket to listen
+        if self.route.stalls_streams:
+            for ends, inode in sockets.direct_connections(listeners).items():
+                is_waiting |= not inode  # for the service to accept it
+                self._cut_connection(sockets, ends, inode)
+        if is_waiting:
+            self._reconcile_after(_POLL_S)
+
+    def _open_front(self, sockets: ServiceSockets, address: Address, inodes: frozenset[int]) -> None:
+        with contextlib.ExitStack() as stack:
+            listeners = {}
+            for inode in inodes:
+                listener = sockets.take(inode)
+                if listener is None:
+                    self._reconcile_after(_POLL_S)
+                    return
+                listeners[inode] = stack.enter_context(listener)
+                if not listener.getsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT):
+                    listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+                    self._shared.add(inode)
+            try:
+                self._fronts[address] = HostFront(
+                    listeners[min(inodes)], inodes, self._relayed, lambda: self._reconcile_after(0.0)
+                )
+            except OSError as error:
+                # A listener without SO_REUSEADDR cannot share its address once it has had a client. It can
+                # still discard this machine's packets, which is all that a partition needs.
+                if not self.route.stalls_streams:
+                    self._error = f"its listener on port {address[1]} cannot be relayed: {error.strerror}"
+            else:
+                self._fronts[address].follow(self.route)
+            must_discard = address not in self._fronts and self.route.stalls_streams
+            for listener in listeners.values():
+                admit_only_the_lab(listener, is_on=must_discard)
+            self._held = self._held | inodes if must_discard else self._held - inodes
+
+    def _cut_connection(self, sockets: ServiceSockets, ends: Ends, inode: int) -> None:
+        """Cut a direct connection. The copy of its socket is kept, so that it can heal after a `close`."""
+        own = self._cut.get(ends) or sockets.take(inode)
+        if own is not None:
+            self._cut[ends] = own
+            admit_only_the_lab(own, is_on=True)
+            outbound = self.route.outbound
+            make_unheard(own, ends[1], is_on=outbound is not None and outbound.loss == 1)
+
+    def _heal_connections(self) -> None:
+        while self._cut:
+            (_, client), own = self._cut.popitem()
+            with own, contextlib.suppress(OSError):
+                make_unheard(own, client, is_on=False)
+                admit_only_the_lab(own, is_on=False)
+
+    def _close_fronts(self) -> None:
+        while self._fronts:
+            self._fronts.popitem()[1].close()
+
+    def _release_listeners(self, sockets: ServiceSockets) -> None:
+        for inode in self._shared | self._held:
+            own = sockets.take(inode)
+            if own is None:
+                continue
+            with own:
+                admit_only_the_lab(own, is_on=False)
+                if inode in self._shared:
+                    own.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 0)
+        self._shared.clear()
+        self._held.clear()
+
+
+def _cannot_inspect(error: OSError) -> str:
+    return f"the supervisor cannot inspect its sockets: {error.strerror}"

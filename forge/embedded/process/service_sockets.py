@@ -1,0 +1,156 @@
+"""Find a running service's sockets, and change which packets they take. None of this needs a privilege."""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import os
+import socket
+import struct
+from collections.abc import Collection, Iterator
+from pathlib import Path
+
+from forge.embedded.process import members, procfs, sockaddr
+from forge.embedded.process.sessions import OwnedSockets
+from forge.embedded.process.sockaddr import Address
+from forge.embedded.process.socket_calls import take_descriptor
+from forge.embedded.process.socket_inodes import listening_addresses, socket_table
+from forge.probes.exemption import LAB_TTL
+
+_IP_MINTTL, _IPV6_MINHOPCOUNT = 21, 73
+_TCP_MD5SIG = 14
+_MD5SIG = struct.Struct("128s2xH4x80s")  # tcp_md5sig: the peer's address, the length of the key, the key
+_SO_ATTACH_REUSEPORT_CBPF = 51
+_LOAD_BYTE, _LOAD_WORD, _JUMP_IF_EQUAL, _MODULO, _RETURN, _RETURN_LOADED = 0x30, 0x20, 0x15, 0x94, 0x06, 0x16
+_IP_HEADER, _RANDOM_NUMBER = 0xFFF00000, 0xFFFFF038  # SKF_NET_OFF, SKF_AD_OFF + SKF_AD_RANDOM
+
+Ends = tuple[Address, Address]
+"""The server's and the client's end of a connection."""
+
+
+class ServiceSockets:
+    """The sockets that the processes of one service have open at this moment.
+
+    Raises PermissionError if the kernel hides those of a process.
+    """
+
+    def __init__(self, leader: int) -> None:
+        ticks = procfs.start_ticks(leader)
+        self._pids = [] if ticks is None else members.find(leader, ticks)
+        self._holders: dict[int, tuple[int, int]] = {}  # by inode, a process and its descriptor
+        for pid in self._pids:
+            for number, inode in _socket_descriptors(pid):
+                self._holders.setdefault(inode, (pid, number))
+
+    def __contains__(self, inode: int) -> bool:
+        return inode in self._holders
+
+    def take(self, inode: int) -> socket.socket | None:
+        """Return a copy of a socket, or None if the service has closed it. Raises PermissionError."""
+        if inode not in self._holders:
+            return None
+        try:
+            descriptor = take_descriptor(*self._holders[inode])
+        except PermissionError:
+            raise
+        except OSError:
+            if procfs.is_zombie(self._holders[inode][0]) or not self._is_still_open(inode):
+                return None
+            raise
+        if os.fstat(descriptor).st_ino != inode:
+            os.close(descriptor)
+            return None
+        return socket.socket(fileno=descriptor)
+
+    def _is_still_open(self, inode: int) -> bool:
+        pid, number = self._holders[inode]
+        return (number, inode) in _socket_descriptors(pid)
+
+    def listeners(self) -> dict[Address, frozenset[int]]:
+        """Return the inodes of the TCP listeners by address. Workers may each have one for an address."""
+        found: dict[Address, frozenset[int]] = {}
+        for inode, address in listening_addresses().items():
+            if inode in self:
+                found[address] = found.get(address, frozenset()) | {inode}
+        return found
+
+    def udp_ports(self) -> list[int]:
+        """Return the ports on which the service takes datagrams from anyone."""
+        rows = socket_table("udp")
+        return sorted({row.local[1] for row in rows if row.inode in self and not row.remote[1]})
+
+    def direct_connections(self, addresses: Collection[Address]) -> dict[Ends, int]:
+        """Return the connections that programs outside the lab have to these listeners without a relay.
+
+        Each has the inode of the service's end, or 0 if it waits to be accepted.
+        """
+        inodes = {(row.local, row.remote): row.inode for row in socket_table("tcp")}
+        of_lab = OwnedSockets([os.getpid(), *self._pids])
+        found = {}
+        for (server, client), inode in inodes.items():
+            if server not in addresses or (inode and inode not in self):
+                continue
+            client_inode = inodes.get((client, server))
+            if client_inode and not of_lab.has_any([client_inode]):
+                found[server, client] = inode
+        return found
+
+
+def _socket_descriptors(pid: int) -> Iterator[tuple[int, int]]:
+    """Yield the number and the inode of each socket of a process, which may exit meanwhile."""
+    try:
+        paths = list(Path(f"/proc/{pid}/fd").iterdir())
+    except (FileNotFoundError, ProcessLookupError):
+        return
+    except PermissionError:
+        if procfs.is_zombie(pid) or not procfs.read(f"/proc/{pid}/cmdline"):  # it is exiting
+            return
+        raise
+    for path in paths:
+        with contextlib.suppress(OSError):
+            link = str(path.readlink())
+            if link.startswith("socket:["):
+                yield int(path.name), int(link[8:-1])
+
+
+def admit_only_the_lab(own: socket.socket, *, is_on: bool) -> None:
+    """Make a TCP socket discard the packets that do not have the lab's mark, or take all again."""
+    lowest_ttl = LAB_TTL if is_on else 0
+    own.setsockopt(socket.IPPROTO_IP, _IP_MINTTL, lowest_ttl)
+    if own.family == socket.AF_INET6:
+        own.setsockopt(socket.IPPROTO_IPV6, _IPV6_MINHOPCOUNT, lowest_ttl)
+
+
+def make_unheard(own: socket.socket, client: Address, *, is_on: bool) -> None:
+    """Make the client's kernel discard what a connected socket sends, or take it again.
+
+    The socket signs its packets (RFC 2385), and a client that expects no signature drops them. On a kernel
+    without that option, data still arrives until the sender stalls for lack of acknowledgements.
+    """
+    key = b"forge" if is_on else b""
+    with contextlib.suppress(OSError):
+        peer = sockaddr.pack(own.family, client)
+        own.setsockopt(socket.IPPROTO_TCP, _TCP_MD5SIG, _MD5SIG.pack(peer, len(key), key))
+
+
+def steer(front: socket.socket, own_listeners: int, *, takes_strangers: bool) -> None:
+    """Choose who gets the new connections at an address that a *front* shares with a service.
+
+    Those with the lab's mark always go to one of the service's listeners. The kernel numbers the listeners in
+    the order in which they joined, so the front is the last.
+    """
+    is_ipv6 = ":" in sockaddr.plain(front.getsockname())[0]
+    lines = [
+        (_LOAD_WORD, 0, 0, _RANDOM_NUMBER),
+        (_MODULO, 0, 0, own_listeners),
+        (_RETURN_LOADED, 0, 0, 0),
+    ]
+    if takes_strangers:
+        lines[:0] = [
+            (_LOAD_BYTE, 0, 0, _IP_HEADER + (7 if is_ipv6 else 8)),  # the time to live
+            (_JUMP_IF_EQUAL, 1, 0, LAB_TTL),
+            (_RETURN, 0, 0, own_listeners),
+        ]
+    program = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *line) for line in lines))
+    header = struct.pack("HP", len(lines), ctypes.addressof(program))
+    front.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_REUSEPORT_CBPF, header)

@@ -1,0 +1,72 @@
+"""Check that the embedded runtime can put a fault between a service and this machine."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from forge.embedded.process.client import SupervisorClient
+from forge.errors import OperationFailed, ToolMissing, UsageError
+from forge.plan.values import Key
+
+_SHORT_CONNECTION_S = 1.0
+_POLL_S = 0.1
+
+
+def prepare(supervisor: SupervisorClient, service: Key, *, is_cut: bool) -> list[str]:
+    """Return warnings about the traffic that the fault will not cover.
+
+    Raises ToolMissing FG0991 if it would miss the service, or UsageError FG0992 for an open connection.
+    """
+    survey = _survey(supervisor, service)
+    lasting = set() if is_cut else _direct_connections(survey)
+    deadline = time.monotonic() + _SHORT_CONNECTION_S
+    while lasting and time.monotonic() < deadline:  # a single request may just be under way
+        time.sleep(_POLL_S)
+        lasting &= _direct_connections(_survey(supervisor, service))
+    if lasting:
+        address, port = min(lasting)[0]
+        raise UsageError(
+            "FG0992",
+            f"cannot slow an open connection from this machine to {service}",
+            why=f"it leads straight to {address}:{port}, where the embedded runtime can only cut it",
+            hint="connect after the fault has begun, or publish the port in `ports` and connect to that",
+            changed=False,
+        )
+    return list(_warnings(service, survey))
+
+
+def _survey(supervisor: SupervisorClient, service: Key) -> dict[str, Any]:
+    try:
+        survey = supervisor.host_survey(service.name) or {"error": "the lab's supervisor is not running"}
+    except OperationFailed as error:
+        if error.code != "FG0506":
+            raise
+        survey = {"error": "an older Forge started the lab's supervisor"}
+    if survey["error"]:
+        raise ToolMissing(
+            "FG0991",
+            f"cannot impair the traffic between this machine and {service}",
+            why=survey["error"],
+            hint="see `praxis-forge explain FG0991`, or use `fault pause`",
+            changed=False,
+        )
+    return survey
+
+
+def _direct_connections(survey: Mapping[str, Any]) -> set[tuple[tuple[str, int], ...]]:
+    return {(tuple(server), tuple(client)) for server, client in survey["direct"]}
+
+
+def _warnings(service: Key, survey: Mapping[str, Any]) -> Iterator[str]:
+    if survey["udp"]:
+        yield (
+            f"{service.name} takes UDP on port {', '.join(map(str, survey['udp']))}; the embedded runtime "
+            "impairs this machine's datagrams only at a published port"
+        )
+    if survey["reached"]:
+        yield (
+            f"{service.name} has connected to this machine's port {', '.join(map(str, survey['reached']))}; "
+            "the embedded runtime impairs only the connections that this machine opens"
+        )

@@ -1,0 +1,72 @@
+"""Find the addresses under which a container sees this machine, for faults with the peer `host`."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+from ipaddress import ip_address, ip_interface
+
+from forge.errors import UsageError
+from forge.host.engine import Engine
+from forge.host.engine.models import ContainerInfo
+from forge.host.links import tc
+from forge.host.system import host_network
+from forge.plan.values import Key
+from forge.probes.exemption import PROBE_PORTS, are_probe_ports_reserved
+
+_DISCARD_PORT = 9
+
+
+def interfaces(container: ContainerInfo) -> list[tc.Interface]:
+    """Return this machine's addresses as the source of a packet to the container.
+
+    That is a network's gateway, unless the client has called a port that is published on another address of
+    this machine: the engine then keeps that address as the source.
+    """
+    addresses = {gateway for _, gateway in _gateways(container)}
+    has_ipv6 = any(":" in address for address in addresses)
+    addresses.update(one for one in host_network.outer_addresses() if has_ipv6 or ":" not in one)
+    return [tc.Interface(ipv6=one) if ":" in one else tc.Interface(ipv4=one) for one in sorted(addresses)]
+
+
+def _gateways(container: ContainerInfo) -> Iterator[tuple[str, str]]:
+    """Yield each address of the container with the gateway of its network."""
+    for network in container.networks.values():
+        for address, prefix, gateway in (
+            (network.ip_address, network.ip_prefix_length, network.gateway),
+            (network.global_ipv6_address, network.global_ipv6_prefix_length, network.ipv6_gateway),
+        ):
+            if address:
+                # An `internal` network reports no gateway, although this machine has its first address.
+                yield address, gateway or str(ip_interface(f"{address}/{prefix}").network[1])
+
+
+def require_local_bridge(engine: Engine, service: Key, container: ContainerInfo | None) -> None:
+    """Raise UsageError FG0990 unless the container's rules can tell this machine's packets from others."""
+    hint = "use `fault pause`, or run the client as a service of the lab and name that as the peer"
+    if container is None:
+        why = "it is not running, so Forge cannot check how this machine reaches it"
+        hint = "start it first"
+    elif engine.remote_host or not _is_on_bridges(container):
+        why = (
+            "this machine is not on the container's network, as with Docker Desktop or a rootless or remote "
+            "engine, so Forge cannot tell which packets are this machine's"
+        )
+    elif not are_probe_ports_reserved():
+        ports = f"{PROBE_PORTS[0]}-{PROBE_PORTS[-1]}"
+        why = f"Forge's health checks pass the fault from the ports {ports}, which other clients may get too"
+        hint = f"add {ports} to the kernel setting net.ipv4.ip_local_reserved_ports"
+    else:
+        return
+    what = f"cannot impair the traffic between this machine and {service}"
+    raise UsageError("FG0990", what, why=why, hint=hint, changed=False)
+
+
+def _is_on_bridges(container: ContainerInfo) -> bool:
+    """Whether packets to each IPv4 address of the container would leave from its gateway. Sends nothing."""
+    pairs = [pair for pair in _gateways(container) if ip_address(pair[0]).version == 4]
+    for address, gateway in pairs:
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
+            if udp.connect_ex((address, _DISCARD_PORT)) or udp.getsockname()[0] != gateway:
+                return False
+    return bool(pairs)

@@ -1,0 +1,46 @@
+"""Tell the lab's own connections from those of other programs on this machine.
+
+A fault with the peer `host` acts on programs such as a test. Forge's health checks run on the same machine,
+and so do all services of the embedded runtime, but the fault must not affect them.
+"""
+
+from __future__ import annotations
+
+import secrets
+import socket
+from pathlib import Path
+from typing import Final
+
+LAB_TTL: Final = 200
+"""The time to live that marks the lab's packets on the loopback interface. No system uses it by default."""
+
+PROBE_PORTS: Final = range(0xFF00, 0x10000)
+"""The source ports of the health checks of a container that has a fault with `host`."""
+
+
+def mark_as_lab(own: socket.socket) -> None:
+    """Exempt a socket's packets from the embedded runtime's faults with `host`."""
+    own.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, LAB_TTL)
+    if own.family == socket.AF_INET6:
+        own.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, LAB_TTL)
+
+
+def bind_to_probe_port(own: socket.socket) -> None:
+    """Exempt a socket from a container's faults with `host`. Raises OSError."""
+    # A closed connection lingers on its port for a minute, which must not use the ports up.
+    own.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    own.bind(("", secrets.choice(PROBE_PORTS)))
+
+
+def are_probe_ports_reserved() -> bool:
+    """Whether the kernel never picks one of PROBE_PORTS for a client, which would then escape the fault."""
+    try:
+        highest = Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[1]
+        reserved = Path("/proc/sys/net/ipv4/ip_local_reserved_ports").read_text().strip()
+    except OSError:
+        return True  # Linux's default range ends at 60999
+    for part in filter(None, reserved.split(",")):
+        first, _, last = part.partition("-")
+        if int(first) <= PROBE_PORTS[0] and int(last or first) >= PROBE_PORTS[-1]:
+            return True
+    return int(highest) < PROBE_PORTS[0]

@@ -1,0 +1,170 @@
+"""Network faults with the peer `host` act on the test's own connections, and on nothing else."""
+
+import logging
+import select
+import shutil
+import socket
+import time
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import pytest
+
+from forge.errors import UsageError
+from tests.forge.kit.runtime_labs import running_lab, write_lab
+from tests.kit.images import python_image
+
+pytestmark = pytest.mark.slow
+
+RUNTIMES = ["embedded", pytest.param("docker", marks=pytest.mark.docker)]
+ECHO = ["python3", "-IS", "/echo_server.py"]
+SILENCE_S = 0.3
+PATIENCE_S = 60
+
+
+@contextmanager
+def echo_lab(request, runtime, folder, names):
+    shutil.copy(Path(__file__).parent / "kit" / "echo_server.py", folder)
+    service = {
+        "image": "echo:1",
+        "network": "environment",
+        "args": ECHO,
+        "volumes": [{"source": "echo_server.py", "target": "/echo_server.py", "readOnly": True}],
+        "ports": ["127.0.0.1::7000"],
+        "stopGracePeriod": "1s",
+        "healthCheck": {"type": "tcp", "port": 7000, "interval": "200ms", "retries": 300},
+    }
+    services = [{"name": name, **service} for name in names]
+    write_lab(folder, images=[{"name": "echo:1", "process": []}], services=services)
+    with running_lab(request, runtime, folder, lambda docker: python_image(docker, "echo:1")) as lab:
+        yield lab
+
+
+@pytest.fixture(scope="module", params=RUNTIMES)
+def lab(request, tmp_path_factory):
+    with echo_lab(request, request.param, tmp_path_factory.mktemp("host"), ("db", "web")) as lab:
+        yield lab
+
+
+def ways_to(lab, name):
+    """Return a service's published port, and then its own address with each of its ports."""
+    own = next(row.live.address for row in lab.status().rows if row.key.name == name)
+    return [tuple(lab.address(name)), *((own, port) for port in (7000, 7001, 7002))]
+
+
+def connect(address):
+    return socket.create_connection(address, timeout=PATIENCE_S)
+
+
+def round_trip_s(connection):
+    began = time.monotonic()
+    connection.sendall(b"x")
+    assert connection.recv(1) == b"x"
+    return time.monotonic() - began
+
+
+def call(address):
+    with connect(address) as connection:
+        return round_trip_s(connection)
+
+
+def is_silent(address):
+    try:
+        with socket.create_connection(address, timeout=SILENCE_S) as connection:
+            round_trip_s(connection)
+    except TimeoutError:
+        return True
+    return False
+
+
+@pytest.mark.parametrize(
+    "direction", ["both", *(pytest.param(one, marks=pytest.mark.long) for one in ("in", "out"))]
+)
+def test_a_partition_cuts_open_and_new_connections_on_every_way_and_heals(lab, direction):
+    ways = ways_to(lab, "db")
+    with ExitStack() as stack:
+        connections = [stack.enter_context(connect(way)) for way in ways]
+        for connection in connections:
+            round_trip_s(connection)
+        with lab.fault.partition("db", peers="host", direction=direction):
+            for connection in connections:
+                connection.sendall(b"held")
+            assert [way for way in ways if not is_silent(way)] == []
+            assert select.select(connections, [], [], 0)[0] == []
+            assert lab.status().ok
+            call(lab.address("web"))
+            assert lab.exec("web", *ECHO, "db").stdout == "hello"
+            assert lab.exec("db", *ECHO, "127.0.0.1").stdout == "hello"
+        assert [connection.recv(4) for connection in connections] == [b"held"] * len(ways)
+    for way in ways:
+        call(way)
+
+
+def test_a_partition_also_stops_what_the_service_sends_by_itself(lab):
+    with connect(ways_to(lab, "db")[1]) as connection:
+        connection.sendall(b"tick")
+        assert connection.recv(1) == b"."
+        with lab.fault.partition("db", peers="host"):
+            if select.select([connection], [], [], 0)[0]:
+                connection.recv(65536)
+            assert select.select([connection], [], [], SILENCE_S)[0] == []
+        assert connection.recv(1) == b"."
+
+
+def test_a_partition_outlasts_a_restart_whose_health_check_passes_it(lab):
+    with lab.fault.partition("db", peers="host"):
+        lab.fault.kill("db").restore()
+        assert [way for way in ways_to(lab, "db") if not is_silent(way)] == []
+    for way in ways_to(lab, "db"):
+        call(way)
+
+
+def test_a_delay_slows_new_connections_and_the_open_one_to_a_published_port(lab):
+    if why := lab.fault.why_no_netem():
+        pytest.skip(why)
+    ways = ways_to(lab, "db")
+    with ExitStack() as stack:
+        earlier = stack.enter_context(connect(ways[0]))
+        round_trip_s(earlier)
+        with lab.fault.delay("db", peers="host", by="100ms"):
+            later = [stack.enter_context(connect(way)) for way in ways]
+            assert min(map(round_trip_s, (earlier, *later))) >= 0.2
+            assert lab.status().ok
+        for connection in (earlier, *later):
+            round_trip_s(connection)
+        with lab.fault.partition("db", peers="host"):
+            for connection in later:
+                connection.sendall(b"x")
+            assert select.select(later, [], [], SILENCE_S)[0] == []
+
+
+@pytest.mark.parametrize("lab", ["embedded"], indirect=True)
+def test_a_delay_that_would_miss_an_open_connection_is_refused(lab):
+    with connect(ways_to(lab, "db")[1]) as connection:
+        round_trip_s(connection)
+        with pytest.raises(UsageError) as refusal:
+            lab.fault.delay("db", peers="host", by="100ms")
+    assert refusal.value.code == "FG0992"
+    assert lab.fault.active() == ()
+
+
+@pytest.mark.parametrize("lab", ["embedded"], indirect=True)
+@pytest.mark.parametrize(("peers", "is_warned"), [((), True), ("host", False)])
+def test_a_fault_that_misses_the_tests_own_client_shows_the_line_with_host(lab, caplog, peers, is_warned):
+    lab.address("db")
+    with caplog.at_level(logging.WARNING, "forge"), lab.fault.partition("db", peers=peers):
+        pass
+    assert ('lab.fault.partition("db", peers="host")' in caplog.text) == is_warned
+
+
+def test_a_service_called_host_keeps_its_name(request, tmp_path, caplog):
+    with echo_lab(request, "embedded", tmp_path, ("db", "host")) as lab:
+        with lab.fault.partition("db", peers="host"):
+            pass
+        assert "not affected" not in caplog.text  # the test has not called db so far
+        with lab.fault.partition("db", peers="host") as injection:
+            call(lab.address("db"))
+        assert [fault.name for fault in injection.faults] == ["partition:db:host"]
+        assert "--peer machine/host" in caplog.text
+        with lab.fault.partition("db", peers="machine/host"):
+            assert is_silent(lab.address("db"))
