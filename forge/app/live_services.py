@@ -13,6 +13,7 @@ from forge.errors import ForgeError, UsageError
 from forge.plan.interfaces.host import Host
 from forge.plan.values import Observed
 from forge.spec.compose.project import lab_name
+from forge.spec.load import Loaded
 from forge.state.model import State
 
 
@@ -81,13 +82,33 @@ def with_created_replicas(lab: Lab, names: Sequence[str], created: Collection[st
     if all(name in created for name in names):
         return list(names)
     known = set(created)
+    scaled: dict[str, list[str]] = {}
     with suppress(ForgeError):
-        known.update(one.name for one in replace(lab, named=tuple(names)).load().environment.spec.services)
+        loaded = replace(lab, named=tuple(names)).load()
+        known.update(one.name for one in loaded.environment.spec.services)
+        scaled = _scaled_up_earlier(loaded, created)
     found = []
     for name in names:
         meant = replicas_of(name, sorted(known)) or [name.removeprefix("service/")]
-        found += [one for one in meant if one in created] or meant
+        found += [one for one in meant if one in created] or scaled.get(meant[0]) or meant
     return found
+
+
+def _scaled_up_earlier(loaded: Loaded, created: Collection[str]) -> dict[str, list[str]]:
+    """Return the replicas of each Compose service that has several, although the files now ask for one.
+
+    After `WORKERS=2 praxis-forge up`, a plain `stop worker` must find `worker-1` and `worker-2`.
+    """
+    compose_names: set[str] = set()
+    for project in loaded.compose_projects:
+        compose_names.update(map(lab_name, project.services))
+    declared = {service.name for service in loaded.environment.spec.services}
+    undeclared = sorted(set(created) - declared - compose_names)
+    scaled = {}
+    for name in compose_names & declared:
+        if name not in created and f"{name}-1" in undeclared:
+            scaled[name] = replicas_of(name, undeclared)
+    return scaled
 
 
 def services_to_remove(lab: Lab, names: Sequence[str], created: Collection[str]) -> list[str]:
@@ -103,9 +124,12 @@ def services_to_remove(lab: Lab, names: Sequence[str], created: Collection[str])
     compose_names: set[str] = set()
     for project in loaded.compose_projects:
         compose_names.update(map(lab_name, project.services))
+    scaled = _scaled_up_earlier(loaded, created)
     selected = []
     for name in wanted:
-        if name in known:
+        if name in scaled:
+            selected += scaled[name]
+        elif name in known:
             selected.append(name)
         elif name in compose_names:
             selected += replicas_of(name, sorted(known - compose_names))

@@ -65,6 +65,18 @@ def test_up_of_a_service_leaves_exactly_its_number_of_replicas(lab):
 
 
 @pytest.mark.long
+def test_a_name_finds_the_replicas_of_an_up_with_another_variable(lab):
+    write_services(lab, worker=SERVER | {"scale": "${WORKERS:-1}"})
+    lab("up", "--set=WORKERS=2")
+    assert len(lab("ps", "-q", "worker").stdout.split()) == 2
+    lab("exec", "worker", "true")
+    lab("stop", "worker")
+    assert lab("ps", "-q").stdout == ""
+    lab("down", "worker")
+    assert lab("ps", "-aq").stdout == ""
+
+
+@pytest.mark.long
 def test_commands_say_where_they_differ_from_compose(lab):
     dependency = {"db": {"condition": "service_started", "restart": True}}
     write_services(lab, db=SERVER, web=SERVER | {"depends_on": dependency})
