@@ -134,7 +134,7 @@ def _bring_up(rounds: Rounds, console: Console, options: SweepOptions) -> None:
         default_port = 443 if url.scheme == "https" else 80
         request = str(Address(url.host, url.port or default_port))
     refuse_other_copies(rounds.located, request)
-    rounds.await_jobs(options.timing.recovery_s)
+    rounds.await_first_jobs(options.timing.recovery_s)
 
 
 def _read_edits(

@@ -113,6 +113,22 @@ class Attachment:
     def container(self, name: str) -> ProjectContainer | None:
         return next((one for one in self.containers if one.name == name), None)
 
+    @property
+    def network_owners(self) -> dict[str, str]:
+        """For each sidecar, the name of the container whose network it uses, or its id if that is gone."""
+        names = {one.id: one.name for one in self.containers}
+        sidecars = [one for one in self.containers if one.network_owner]
+        return {one.name: names.get(one.network_owner, one.network_owner) for one in sidecars}
+
+    @property
+    def presumed_jobs(self) -> list[str]:
+        """The containers that count as jobs only because they had exited with 0 when Forge first saw them.
+
+        The engine reports the same of a worker that the user has stopped.
+        """
+        awaited = _awaited_services(self.containers, "completed")
+        return [one.name for one in self.containers if one.is_job and one.service not in awaited]
+
     def compose_command(self, verb: str, names: Iterable[str] = ()) -> str:
         """Return a Compose command for these containers. With `-p`, most verbs need no Compose file."""
         wanted = set(names)
@@ -145,9 +161,8 @@ def merged_containers(
     earlier = {one.identity: one for one in known}
     was_job = {one.service: one.is_job for one in known}
     replicas = Counter(one.service for one in found)
-    awaited: set[str] = set()
-    for one in found:
-        awaited.update(name for name, condition in one.depends_on.items() if condition == "completed")
+    jobs = _awaited_services(found, "completed")
+    servers = _awaited_services(found, "healthy")
 
     taken = set(with_faults)
     merged = []
@@ -159,9 +174,18 @@ def merged_containers(
             name = _free_name(one, taken, is_replicated=replicas[one.service] > 1)
         taken.add(name)
         # The first look at a service decides. A server that later exits with 0 must not become a job.
-        is_job = one.service in awaited or was_job.get(one.service, one.is_job)
+        looks_like_a_job = was_job.get(one.service, one.is_job)
+        is_job = one.service in jobs or (looks_like_a_job and one.service not in servers)
         merged.append(_with_last_addresses(replace(one, name=name, is_job=is_job), before))
     return tuple(merged)
+
+
+def _awaited_services(containers: Iterable[ProjectContainer], condition: str) -> set[str]:
+    """Return the services for which another one waits with this condition."""
+    awaited: set[str] = set()
+    for container in containers:
+        awaited.update(name for name, wanted in container.depends_on.items() if wanted == condition)
+    return awaited
 
 
 def _free_name(container: ProjectContainer, taken: Collection[str], *, is_replicated: bool) -> str:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from forge.api.runner import OnEvent
-from forge.app.attach.checks import require_working
+from forge.app.attach.checks import refuse_running_jobs, require_working
+from forge.app.attach.lookup import mentioned_names
 from forge.plan.values import Phase, Plan
 from forge.sweep.renewal import LabFacts, LabSurvey, Renewal
 from forge.sweep.rounds import Rounds
@@ -22,13 +23,19 @@ class AttachedRounds(Rounds):
     def begin(self, on_plan: Callable[[Plan], None], on_event: OnEvent) -> None:  # noqa: ARG002 - nothing is planned
         """Check that all of the attachment's services are running. Raises Unhealthy FG0973 otherwise."""
         require_working(self.located)
+        attachment = self.located.required_attachment()
         services = self.lab.spec().services
         self.facts = LabFacts(
             services,
             running=self.services_in(Phase.RUNNING),
             jobs={service.name for service in services if service.job},
+            network_owners=attachment.network_owners,
+            mentioned_names=mentioned_names(attachment),
         )
         self._timeline.find_crashes(report=False)
+
+    def await_first_jobs(self, timeout_s: float) -> None:
+        refuse_running_jobs(self.located.required_attachment(), self.await_jobs(timeout_s))
 
     def repair_command(self) -> str:
         attachment = self.located.required_attachment()

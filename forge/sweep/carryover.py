@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from forge.spec.services import Service
 from forge.sweep.outcomes import Outcome, Row
@@ -25,11 +25,15 @@ class Layout:
     Attributes:
         ports: The listening ports of each running service, or None if they cannot be read.
         entrance: The service that receives the sweep's requests, if known. No other service can replace it.
+        network_owners: For each sidecar, the service whose network it uses.
+        mentioned_names: The host names in each service's settings, where `services` lacks those settings.
     """
 
     services: Mapping[str, Service]
     ports: Mapping[str, set[int] | None]
     entrance: str = ""
+    network_owners: Mapping[str, str] = field(default_factory=dict)
+    mentioned_names: Mapping[str, set[str]] = field(default_factory=dict)
 
     def stand_ins(self, name: str) -> set[str]:
         """Return the services that might take over from this one."""
@@ -41,6 +45,9 @@ class Layout:
         }
 
     def _are_alike(self, first: str, second: str) -> bool:
+        if self.network_owners.get(first, first) == self.network_owners.get(second, second):
+            # Containers that share a network all show the same ports, so those say nothing about them.
+            return self._program(first) == self._program(second)
         ours, theirs = self.ports[first], self.ports[second]
         if ours is None and theirs is None:
             return True
@@ -79,7 +86,7 @@ class Layout:
         """Return the services that a client depends on, or names in its command or environment."""
         service = self.services[client]
         text = " ".join(map(str, (*(service.entrypoint or ()), *service.arguments, *service.env.values())))
-        words = set(re.findall(r"[\w-]+", text))
+        words = set(re.findall(r"[\w-]+", text)) | self.mentioned_names.get(client, set())
         named = {name for name, one in self.services.items() if words & {name, *(one.aliases or ())}}
         return (self._direct(client) | named) - {client}
 
@@ -116,14 +123,17 @@ def remembered_round(
     return None
 
 
-def with_carryover_judged(row: Row, remembered: Experiment | None) -> Row:
+def with_carryover_judged(row: Row, remembered: Experiment | None, *, is_attached: bool = False) -> Row:
     """Make an outage `not-judged` if an earlier round may have caused it."""
     is_outage = row.outcome is Outcome.DOWN or (row.outcome is Outcome.BROKEN and row.failed > 0)
     if remembered is None or not is_outage or row.experiment.is_outage_expected:
         return row
+    other_ways = f"pass --restart, or sweep only {row.experiment} on a newly started lab"
+    if is_attached:  # an attachment refuses --restart
+        other_ways = f"or restart the services yourself and sweep only {row.experiment}"
     return replace(row, outcome=Outcome.NOT_JUDGED).with_notes(
         f"requests failed, but the lab may still remember {remembered}; raise --recovery above its "
-        f"cooldown, pass --restart, or sweep only {row.experiment} on a newly started lab"
+        f"cooldown, {other_ways}"
     )
 
 

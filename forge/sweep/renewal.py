@@ -39,6 +39,8 @@ class LabFacts:
         written: The mounted paths that have changed during the sweep.
         tmpfs: The path of each service's tmpfs, apart from scratch space.
         obstacles: The reasons why replacing all containers and pods would not give a fresh lab.
+        network_owners: For each sidecar of an attachment, the service whose network it uses.
+        mentioned_names: For each service of an attachment, the host names in its command and environment.
     """
 
     services: Sequence[Service] = ()
@@ -51,6 +53,8 @@ class LabFacts:
     written: Sequence[str] = ()
     tmpfs: dict[str, str] = field(default_factory=dict)
     obstacles: list[str] = field(default_factory=list)
+    network_owners: dict[str, str] = field(default_factory=dict)
+    mentioned_names: dict[str, set[str]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

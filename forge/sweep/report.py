@@ -126,7 +126,12 @@ def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
 
 def _differences_from_a_fresh_lab(result: SweepResult) -> Iterator[str]:
     attachment = result.attachment
-    if result.not_started and attachment is None:  # an attachment has only completed jobs there
+    if attachment is not None and attachment.presumed_jobs:
+        yield (
+            f"These had exited with 0, and were left alone as jobs: {', '.join(attachment.presumed_jobs)}. "
+            "If one is a stopped server, start it, and then detach and attach again."
+        )
+    if result.not_started and attachment is None:
         yield (
             f"These had exited, and did not run again: {', '.join(result.not_started)}. "
             f"If the lab lacks their work, run {command_to_run(result.not_started)}."

@@ -186,6 +186,10 @@ class Rounds:
         observed = observe_services(self.located, is_quick=True).live
         return {name for name, live in observed.items() if live.phase in phases}
 
+    def await_first_jobs(self, timeout_s: float) -> None:
+        """Give the jobs time to complete before the baseline."""
+        self.await_jobs(timeout_s)
+
     def await_jobs(self, timeout_s: float) -> set[str]:
         """Wait for the lab's jobs to finish, and return the names of those that are still running.
 

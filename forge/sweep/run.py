@@ -98,7 +98,10 @@ class Sweep:
         self._timing = timing
         self._progress = progress
         self._mask = self._lab.masker()
-        self._layout = Layout({one.name: one for one in rounds.facts.services}, {}, entrance)
+        services = {one.name: one for one in rounds.facts.services}
+        self._layout = Layout(
+            services, {}, entrance, rounds.facts.network_owners, rounds.facts.mentioned_names
+        )
         self._min_uptime_s = configured_uptime_s()
         self._periods = [Period("the baseline", 0.0)]
         self._tries: list[Period] = []  # those of the row that is being made
@@ -187,7 +190,7 @@ class Sweep:
         if problem:
             raise _LabDoesNotWork(problem)
         remembered = remembered_round(experiment, earlier, self._rounds.survey, self._layout)
-        row = with_carryover_judged(self._round(experiment), remembered)
+        row = with_carryover_judged(self._round(experiment), remembered, is_attached=self._lab.is_attached)
         if self._has_met_a_fault:
             if not self._is_first_fault:
                 row = replace(row, carried_data=self._rounds.survey.carried_data)

@@ -43,6 +43,23 @@ def require_working(lab: Lab) -> None:
         time.sleep(_POLL_S)
 
 
+def refuse_running_jobs(attachment: Attachment, running: Collection[str]) -> None:
+    """Raise Unhealthy FG0973 if a presumed job is among the running containers.
+
+    It may be a server that was stopped when the user attached. A sweep would give it no row, and would
+    accept its exit with 0 during a fault.
+    """
+    names = ", ".join(name for name in attachment.presumed_jobs if name in running)
+    if names:
+        raise Unhealthy(
+            "FG0973",
+            f"cannot tell whether these are jobs or servers: {names}",
+            why="they had exited with 0 when Forge first saw them, and now they keep running",
+            hint="wait until a job ends; for a server, run `praxis-forge detach` and `praxis-forge attach`",
+            changed=False,
+        )
+
+
 def _advice(attachment: Attachment, paused: Collection[str], ended: Collection[str]) -> str:
     if attachment.is_cluster or not (paused or ended):
         return "see what is wrong with `praxis-forge status` and `praxis-forge logs`"
@@ -50,5 +67,6 @@ def _advice(attachment: Attachment, paused: Collection[str], ended: Collection[s
         return f"run {attachment.compose_command('unpause', paused)}"
     return (
         f"run {attachment.compose_command('start', ended)}. "
+        f"To test without a service, remove its container with {attachment.compose_command('rm SERVICE')}. "
         "If a container has exited with 0 because its work is done, detach and attach again"
     )

@@ -71,6 +71,21 @@ def engine_of(attachment: Attachment) -> Engine:
     return engine
 
 
+def mentioned_names(attachment: Attachment) -> dict[str, set[str]]:
+    """Return for each container the project's host names that its command or its variables mention.
+
+    A lab has these settings in its spec. An attachment's record leaves them out, since they hold secrets.
+    """
+    if not attachment.containers:
+        return {}
+    by_id = {one.id: one.name for one in attachment.containers}
+    names: set[str] = set()
+    for container in attachment.containers:
+        names.update((container.service, container.container_name))
+    found = compose_containers.names_in_settings(engine_of(attachment), by_id, names)
+    return {by_id[container_id]: mentioned for container_id, mentioned in found.items()}
+
+
 def _names_in_faults(lab: Lab) -> set[str]:
     state = lab.store.read()
     names = set()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
@@ -149,3 +150,15 @@ def read_settings(engine: Engine, container_ids: Collection[str]) -> tuple[list[
         words += [container.get("Path") or "", *(container.get("Args") or ())]
         words += (config.get("Healthcheck") or {}).get("Test") or ()
     return variables, words
+
+
+def names_in_settings(
+    engine: Engine, container_ids: Collection[str], names: Collection[str]
+) -> dict[str, set[str]]:
+    """Return for each container's id those of the names that its command or its variables mention."""
+    mentioned = {}
+    for container in engine.inspect("container", sorted(container_ids)):
+        values = [line.partition("=")[2] for line in container["Config"].get("Env") or ()]
+        text = " ".join([*values, *(container.get("Args") or ())])
+        mentioned[container["Id"]] = set(re.findall(r"[\w-]+", text)).intersection(names)
+    return mentioned

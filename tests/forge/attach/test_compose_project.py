@@ -9,6 +9,8 @@ import httpx
 import pytest
 
 from forge.api import open_lab
+from forge.app.attach.lookup import mentioned_names
+from forge.state import attachments
 from tests.forge.kit.compose import BOX, HEAD, DockerLab, box_image, compose_environ, write_files
 from tests.kit.docker_engine import new_name
 from tests.kit.eventually import eventually
@@ -27,7 +29,7 @@ services:
     <<: *box
     networks: [outer]
     ports: ["127.0.0.1::80"]
-    environment: {{TOKEN: {SECRET}}}
+    environment: {{TOKEN: {SECRET}, BACKENDS: "http://app:80,my_db"}}
   app:
     <<: *box
     networks: [outer, inner]
@@ -220,6 +222,14 @@ def test_a_sweep_kills_only_on_request_and_follows_an_automatic_port(project):
     assert "front came back on the host port" in output
 
 
+@pytest.mark.long
+def test_a_sweep_learns_which_services_a_client_names(project, monkeypatch):
+    for name, value in project.env.items():
+        monkeypatch.setenv(name, value)
+    mentioned = mentioned_names(attachments.read(attachments.state_dir_of(project.folder)))
+    assert (mentioned["front"], mentioned["app-1"]) == ({"app", "my_db"}, set())
+
+
 def test_a_killed_sweep_leaves_no_container_paused(project):
     arguments = ("fault", "sweep", "--url=http://front/passwd", "--hold=5m", "--rest=500ms", "pause:app-1")
     with project.running(*arguments) as process:
@@ -287,6 +297,29 @@ def test_the_attachment_survives_compose_and_never_touches_a_successor(own_proje
     project.docker("stop", f"{project.folder.name}-app-2")
     refusal = project("fault", "sweep", "--command=true", check=6).stderr
     assert f"run `docker compose -p {project.folder.name} start app`" in refusal
+    assert f"-p {project.folder.name} rm SERVICE`" in refusal
+
+
+@pytest.mark.long
+def test_a_worker_that_was_stopped_at_attach_is_not_left_out_silently(own_project):
+    project = own_project
+    worker = {"image": BOX, "command": ["sh", "-c", "trap 'exit 0' TERM; touch /ready; sleep 9999 & wait"]}
+    write_files(project.folder, {"compose.override.yaml": json.dumps({"services": {"worker": worker}})})
+    project.compose("up", "-d", "worker")
+    project.shell("worker-1", "until test -e /ready; do sleep 0.1; done")
+    project.compose("stop", "worker")
+    output, _ = sweep(project, "--url=http://front/passwd", "pause:app-1", check=0)
+    assert "left alone as jobs: worker" in output
+
+    project.compose("start", "worker")
+    refusal = project("fault", "sweep", "--command=true", "--recovery=1s", check=6).stderr
+    assert "jobs or servers: worker" in refusal
+
+    project("detach")
+    project("attach")
+    output, rows = sweep(project, "--url=http://front/passwd", "pause:worker", check=0)
+    assert rows == {"pause:worker": "unaffected"}
+    assert "left alone as jobs" not in output
 
 
 @pytest.mark.long

@@ -63,6 +63,24 @@ def test_what_counts_as_a_job(was_job, has_exited, is_awaited, is_job):
     assert merged_containers(known, found, ())[0].is_job == is_job
 
 
+@pytest.mark.parametrize(
+    ("condition", "is_job", "presumed"),
+    [("healthy", False, []), ("started", True, ["db"]), ("completed", True, [])],
+)
+def test_a_stopped_container_is_presumed_a_job_only_if_no_dependent_says_what_it_is(
+    condition, is_job, presumed
+):
+    found = [container("db", is_job=True), container("web", depends_on={"db": condition})]
+    attachment = Attachment("shop", "id", "/shop", "docker", "", containers=merged_containers([], found, ()))
+    assert (attachment.container("db").is_job, attachment.presumed_jobs) == (is_job, presumed)
+
+
+def test_the_owner_of_a_sidecars_network():
+    found = [container("vpn"), container("web", network_mode="container:vpn1")]
+    attachment = Attachment("shop", "id", "/shop", "docker", "", containers=merged_containers([], found, ()))
+    assert attachment.network_owners == {"web": "vpn"}
+
+
 def test_a_stopped_container_keeps_its_address_and_a_restarted_one_reports_the_change():
     def web(address, port):
         return container(

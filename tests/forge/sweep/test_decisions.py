@@ -136,6 +136,26 @@ def test_an_outage_is_judged_unless_an_earlier_round_may_have_caused_it(survey, 
     assert with_carryover_judged(outage, remembered).outcome == expected
 
 
+@pytest.mark.parametrize("is_attached", [False, True])
+def test_only_a_lab_is_advised_to_pass_restart(is_attached):
+    (note,) = with_carryover_judged(row("b"), SURVIVED.experiment, is_attached=is_attached).notes
+    assert ("--restart" in note) != is_attached
+
+
+@pytest.mark.parametrize(
+    ("owners", "image", "expected"),
+    [
+        pytest.param({"b": "a"}, "other", set(), id="its sidecar"),
+        pytest.param({"a": "vpn", "b": "vpn"}, "other", set(), id="two sidecars of one service"),
+        pytest.param({"a": "vpn", "b": "vpn"}, "box", {"b"}, id="the same program twice"),
+        pytest.param({"a": "vpn", "b": "vpn-2"}, "other", {"b"}, id="sidecars of two services"),
+    ],
+)
+def test_the_ports_of_a_shared_network_make_no_stand_in(owners, image, expected):
+    services = by_name([service("a"), service("b", image=image)])
+    assert Layout(services, {"a": {80, 81}, "b": {80, 81}}, "", owners).stand_ins("a") == expected
+
+
 @pytest.mark.parametrize(
     ("action", "name", "expected"),
     [
@@ -231,3 +251,10 @@ def test_what_depends_on_a_server_is_its_standby_only_if_they_share_a_client(use
     graph = by_name([service("a"), service("b", "a"), service("c"), service("proxy", *used)])
     layout = Layout(graph, {name: {80} for name in ("a", "b", "proxy")}, entrance="proxy")
     assert ("b" in layout.stand_ins("a")) == ("a" in layout.stand_ins("b")) == expected
+
+
+@pytest.mark.parametrize(("mentioned", "expected"), [({"a", "b"}, {"b"}), ({"a"}, set())])
+def test_an_attached_client_that_names_both_servers_makes_one_a_standby(mentioned, expected):
+    graph = by_name([service("a"), service("b", "a"), service("proxy")])
+    layout = Layout(graph, {name: {80} for name in graph}, "proxy", mentioned_names={"proxy": mentioned})
+    assert layout.stand_ins("a") == expected
