@@ -65,7 +65,7 @@ def _read(reference: str, name: str, path: Path) -> str:
 
 def _printable_parts(content: str) -> set[str]:
     """Return each line of a secret, and the value of a line such as `token=VALUE`. Output comes by lines."""
-    parts = set()
+    parts: set[str] = set()
     for line in map(str.strip, content.splitlines()):
         value = re.split(r"=|:\s", line, maxsplit=1)[-1].strip(" \"',")
         parts.update((line, value))
