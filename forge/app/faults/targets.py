@@ -22,6 +22,7 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import Object
 from forge.plan.values import Key, Phase
+from forge.spec.compose.project import lab_name
 from forge.state.model import State
 
 
@@ -52,8 +53,9 @@ class FaultContext:
 
 
 def parse_target(name: str) -> FaultTarget:
+    """Parse a target as the user wrote it, such as `my_db` for `my-db`. Raises UsageError FG0780."""
     try:
-        return parse(name)
+        target = parse(name)
     except ValueError as error:
         raise UsageError(
             "FG0780",
@@ -62,6 +64,8 @@ def parse_target(name: str) -> FaultTarget:
             hint="list targets with `praxis-forge status` or `praxis-forge stack status`",
             changed=False,
         ) from error
+    is_compose_name = "_" in target.name and target.type in (TargetType.SERVICE, TargetType.EITHER)
+    return replace(target, name=lab_name(target.name)) if is_compose_name else target
 
 
 def target_type(context: FaultContext, name: str) -> TargetType:

@@ -145,7 +145,7 @@ def test_status_logs_and_the_bundle(project, tmp_path):
 
 def test_halted_containers_stay_down_and_come_back_with_their_addresses_and_sidecars(project):
     addresses = {name: project.addresses(name) for name in ("app-1", "app-2", "my_db-1")}
-    project("fault", "kill", "my-db", "app-2")
+    project("fault", "kill", "my_db", "app-2")
     project("fault", "stop", "app-1")
     project("fault", "pause", "front")
     states = [project.state(name) for name in ("my_db-1", "app-2", "app-1", "front-1")]
