@@ -174,14 +174,14 @@ AdaptersFactory: TypeAlias = "Callable[[Lab, str, Owner], resource_kind.LabAdapt
 
 
 def namespaces(adapters: LabAdapters, state: State, cluster: str) -> Sequence[str]:
-    """Return the namespaces that the lab uses in an existing cluster, and otherwise "" for all."""
+    """Return the namespaces to read: the lab's own in an existing cluster, and otherwise "" for all."""
     if adapters.clusters.driver(cluster) is Driver.EXISTING:
         return state.used_namespaces(cluster)
     return ("",)
 
 
 def tool_images(spec: Environment) -> tuple[str, ...]:
-    """The images of the lab that have `tc`, best first."""
+    """Return the lab's images that contain `tc`, best first."""
     with IMPORT_LOCK:
         from forge.host.clusters.kind.preflight import node_images
 

@@ -1,4 +1,4 @@
-"""Judge everything in a cluster that `up` waits for or names, for `status` and `stack status`."""
+"""Judge the readiness of a cluster's objects once, for `status` and `stack status`."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ from forge.threads import parallel_map
 
 _WORKERS = 16
 _DEFINITIONS = ("Namespace", "CustomResourceDefinition")
-"""They can fail a step, but do not show that it is healthy."""
+"""Kinds that can make a step unhealthy, but whose presence does not show that it is healthy."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterSurvey:
-    """The objects of one cluster. desired: empty if forge.yaml cannot be loaded."""
+    """Judges the objects of one cluster. `desired` is empty if forge.yaml cannot be loaded."""
 
     lab: LabAdapters
     state_dir: Path
@@ -46,7 +46,7 @@ class ClusterSurvey:
         look: Look,
         on_workload: Callable[[Key, WorkloadStatus], None] = lambda *_: None,
     ) -> list[tuple[Key, ObjectRef, Verdict]]:
-        """Return the verdict on each object of these steps and each workload that they own, with its step."""
+        """Return the verdict on each object of these steps, and on each workload that those objects own."""
         position = {key: index for index, key in enumerate(self.desired)}
         steps = sorted(steps, key=lambda step: position.get(step.key, -1))
         targets = list(self._targets(steps))

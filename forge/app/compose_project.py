@@ -1,4 +1,4 @@
-"""Find out which Compose project a lab is up as, and which one a command means.
+"""Compare the Compose project under which a lab is running with the one that a command means.
 
 `forge.plan.compose_project` refuses the command if they differ.
 """

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 def held_names(lab: Lab, observed: Mapping[Key, Observed]) -> dict[str, set[str]]:
-    """Return, for each named volume that exists, the volumes of Compose whose data it holds."""
+    """Return, for each existing named volume, the names of the Compose volumes whose data it holds."""
     earlier = kept_data.read(lab.state_dir)
     in_this_lab = {}
     with suppress(ForgeError):  # `down` must work with a damaged file
@@ -140,7 +140,9 @@ def _volumes_with_name(loaded: Loaded) -> set[str]:
 
 
 def _without_overruled_variables(lab: Lab) -> Lab:
-    """Return the lab as Compose would read it, for which no earlier `--set` wins over the shell."""
+    """Return the lab with its variables as Compose would read them: the shell wins over an
+    earlier `--set`.
+    """
     given = dict(lab.options.inputs)
     overruled = [name for name in lab.overrides().inputs if name in os.environ and name not in given]
     inputs = (*lab.options.inputs, *((name, None) for name in overruled))

@@ -89,7 +89,7 @@ def doctor(
 
 
 def _kind_nodes(lab: Lab, runtime: str) -> int:
-    """Count from forge.yaml alone, because the desired state needs an engine that responds."""
+    """Count the lab's KIND nodes from forge.yaml alone, so that this works without an engine."""
     if traits_of(runtime).driver is not Driver.KIND:
         return 0
     try:
@@ -115,7 +115,7 @@ def _with_engine_machine(facts: HostFacts, host: Host) -> HostFacts:
 def _observe(
     factories: RuntimeFactories, desired_state: DesiredState, state: State | None
 ) -> Mapping[Key, Observed]:
-    """The lab's services and its own clusters; nothing if the runtime does not respond."""
+    """Observe the lab's services and its own clusters. Returns nothing if the runtime does not respond."""
     if state is None:
         return {}
     services = {key: one.name for key, one in desired_state.resources.items() if key.kind == "service"}

@@ -63,12 +63,12 @@ from forge.state.model import State
 from forge.threads import IMPORT_LOCK
 
 _OPENS_DATA = ("secret", "authority")
-"""The kinds that stay with a kept volume: its database may need the generated password."""
+"""The kinds that `down` keeps together with a volume, whose database may need the generated password."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Removal:
-    """How one command removes resources."""
+    """The settings and callbacks with which one command removes resources."""
 
     listener: RunListener
     cancel: Cancel
@@ -159,7 +159,10 @@ def _with_all_volumes(lab: Lab, state: State) -> State:
 
 
 def _former_root(lab: Lab, state: State, home: Path) -> Path:
-    """Return where a moved lab's forge.yaml was. Of an early release, only the state's *home* is known."""
+    """Return the folder that a moved lab's forge.yaml was in.
+
+    Early releases recorded only its state's *home*.
+    """
     if state.root:
         return Path(state.root)
     for folder in (home, *home.parents):
@@ -169,7 +172,7 @@ def _former_root(lab: Lab, state: State, home: Path) -> Path:
 
 
 def _with_moved_volumes(lab: Lab, state: State) -> State:
-    """Follow the volumes that are directories in the state directory, if that has moved."""
+    """Update the paths of the embedded runtime's volumes in the state, if the state directory has moved."""
     if location.former_home(state, lab.state_dir) is None:
         return state
     for key, record in state.resources.items():

@@ -62,7 +62,7 @@ def _summary(entry: RegistryEntry, engine: Mapping[Owner, int]) -> EnvironmentSu
 
 
 def _without_state(entry: RegistryEntry, on_engine: int, *, is_reused: bool) -> EnvironmentSummary:
-    """Describe a lab whose state is not where it was. `down` still handles a lost state file."""
+    """Describe a lab whose state is not where it was registered: it has moved, or is an orphan."""
     standing = EnvironmentStatus.UP
     state_dir = entry.state_dir
     if location.has_moved(entry):

@@ -17,11 +17,11 @@ from forge.plan.source_files import is_written_by_programs
 
 _POLL_S = 0.05
 _PAUSE_PER_SECOND_SCANNED = 10
-"""A large tree is scanned less often, so that watching takes a tenth of a core at most."""
+"""The pause between scans, for each second of scanning. Watching then takes at most a tenth of a core."""
 
 
 class InputFiles:
-    """Thread-safe."""
+    """Tracks the files that a run has read, and detects changes to them. Thread-safe."""
 
     def __init__(self, config: Path, state_dir: Path) -> None:
         self._state_dir = state_dir
@@ -43,7 +43,10 @@ class InputFiles:
         return _stamp(path, is_written_by_programs if path in self._sources else is_editor_file)
 
     def take_changes(self) -> list[Path]:
-        """Return the changed files, and count them as read. They stay tracked: a failed run reads fewer."""
+        """Return the changed files, and record their current state as read.
+
+        They stay tracked, because a run that fails early reads fewer files than it depends on.
+        """
         changes = self._changes()
         paths = self._paths(changes)
         self._stamps.update(changes)
@@ -71,7 +74,7 @@ class InputFiles:
         return changes
 
     def _paths(self, changes: dict[Path, object]) -> list[Path]:
-        """Name what a folder has gained or lost, rather than the folder."""
+        """Return the changed paths. For a folder, return the entries that were added or removed instead."""
         paths = set()
         for path, stamp in changes.items():
             before = self._stamps[path]

@@ -125,7 +125,7 @@ class Journal:
         self._put(record)
 
     def mark_pruned(self, key: Key, made: ApplyResult) -> None:
-        """Forget a step's leftovers."""
+        """Remove a step's leftovers from its record, after they have been pruned."""
         self._change(
             key,
             lambda r: replace(
@@ -138,13 +138,13 @@ class Journal:
         )
 
     def mark_pending(self, keys: Collection[Key]) -> None:
-        """Remember that steps must run, in case this run ends after it has removed the reason."""
+        """Record that these steps must run, so that the next run does so even if this one is interrupted."""
         records = self.state.resources
         if marked := {key: replace(records[key], pending=True) for key in keys if key in records}:
             self._write(lambda state: replace(state, resources={**state.resources, **marked}))
 
     def hide_captures(self, desired: Mapping[Key, Desired], is_secret: Callable[[str], bool]) -> None:
-        """Move the secret captures that an earlier release left in the state."""
+        """Move the secret captures that an earlier release stored in the state to their separate store."""
         for key, record in self.state.resources.items():
             if record.secret or not record.captures:
                 continue
@@ -163,7 +163,7 @@ class Journal:
             self._put(replace(before, depends_on=desired.depends_on))
 
     def mark_refused(self, key: Key, name: str) -> None:
-        """Record data that a run did not delete, so that the next plan names it."""
+        """Record data that a run refused to delete, so that the next plan warns about it."""
         self._change(key, lambda record: replace(record, refused=(*record.refused, name)))
 
     def mark_ready(self, key: Key) -> None:
@@ -182,7 +182,7 @@ class Journal:
         self._change(key, lambda record: replace(record, stopped=True, ready=False, resume=False))
 
     def mark_lab_stopped(self, keys: Collection[Key], running: Collection[Key]) -> None:
-        """Record a `stop` before it acts. A repeat remembers what the first one found running."""
+        """Record a `stop` before it acts. A second `stop` keeps the list of what the first found running."""
         marked = {
             key: replace(record, stopped=True, ready=False, resume=record.resume or key in running)
             for key, record in self.state.resources.items()

@@ -40,7 +40,7 @@ FILE = "forge.yaml"
 DIRECTORY = ".forge"
 NAMED_LABS = "labs"
 TESTED_LAB = "FORGE_TESTED_LAB"
-"""The variable in which `test` hands its Compose flags to its command, since only `up` records them."""
+"""The variable in which `test` passes its Compose flags on to its command, as only `up` records them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,7 +197,7 @@ class Lab:
         return StateStore(self.state_dir, self._recover, self._accept)
 
     def _accept(self, state: State) -> State:
-        """Every command reads the state through here, and so refuses a moved folder or another file."""
+        """Check a state that was just read, and refuse one from a moved folder or another forge.yaml."""
         attachment = self.attachment
         if attachment is not None:
             return _with_attached_resources(state, attachment, self.state_dir)
@@ -272,7 +272,7 @@ def _required_attachment(state_dir: Path) -> Attachment:
 
 
 def _with_attached_resources(state: State, attachment: Attachment, state_dir: Path) -> State:
-    """Complete the state of an attachment. Only its faults are its own; the rest comes from the record."""
+    """Fill in an attachment's state from its record. The state file itself holds only the faults."""
     with IMPORT_LOCK:
         from forge.plan.attached_lab import records
 

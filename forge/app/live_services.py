@@ -78,7 +78,10 @@ def with_replicas(names: Sequence[str], services: Collection[str]) -> list[str]:
 
 
 def with_created_replicas(lab: Lab, names: Sequence[str], created: Collection[str]) -> list[str]:
-    """As `with_replicas`. Only forge.yaml can tell that `db-2` is no replica of a `db` that is absent."""
+    """Like `with_replicas`, but for the services that exist.
+
+    This reads forge.yaml if needed, because a service called `db-2` may not be a replica of `db`.
+    """
     if all(name in created for name in names):
         return list(names)
     known = set(created)
@@ -114,7 +117,7 @@ def _scaled_up_earlier(loaded: Loaded, created: Collection[str]) -> dict[str, li
 def services_to_remove(lab: Lab, names: Sequence[str], created: Collection[str]) -> list[str]:
     """Return the *created* services that *names* select. Raises UsageError FG0408 for an unknown name.
 
-    A removal deletes data, so a number at the end makes a replica only where a Compose file says so.
+    A removal deletes data, so `db` selects `db-2` only if a Compose file says that this is its replica.
     """
     wanted = [lab_name(name.removeprefix("service/")) for name in names]
     if all(name in created for name in wanted):

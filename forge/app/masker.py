@@ -1,4 +1,4 @@
-"""Mask a lab's text as `export logs` does, with every secret seen so far: a rotated one stays in old logs."""
+"""Mask the secrets in a lab's text. Earlier values are remembered, because old logs still hold them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from forge.spec.redaction.origins import KnownValues
 from forge.spec.redaction.values import MASK
 
 _MAX_LINE = 2000
-"""Characters. A line is cut only after masking, because half a secret is not recognized."""
+"""The longest line shown, in characters. Lines are masked before they are cut, or a secret could slip by."""
 _COLOURS = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|\r(?=\n|\Z)")
 _INVISIBLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 """Control characters, and those that reverse the text after them."""
@@ -20,7 +20,7 @@ _KEY_END = re.compile(r"-----END [A-Z ]{0,20}PRIVATE KEY-----")
 
 
 class Masker:
-    """Thread-safe."""
+    """Replaces every secret that it has been told about. Thread-safe."""
 
     def __init__(self) -> None:
         self._known = KnownValues()
@@ -29,7 +29,7 @@ class Masker:
 
     @contextmanager
     def learning(self) -> Iterator[KnownValues]:
-        """Yield the known values, to add to them."""
+        """Yield the known values, so that the caller can add to them under the lock."""
         with self._lock:
             before = self._size()
             try:

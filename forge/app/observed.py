@@ -66,7 +66,7 @@ class EarlyObservation:
 
 
 def begin_observing(state: State | None, open_host: Callable[[str], Host]) -> EarlyObservation | None:
-    """Start the calls to a container engine, each of which is a process that takes a while."""
+    """Start observing a container engine in the background, because each call to it takes a while."""
     if state is None or not state.resources or not state.runtime or not traits_of(state.runtime).runs_images:
         return None
     return EarlyObservation(open_host(state.runtime), state.owner, state.resources)
@@ -258,7 +258,7 @@ def _recorded_loads(loads: Iterable[Key], recorded: Mapping[Key, Recorded]) -> d
 
 
 def _with_drift(live: Observed, desired: Desired, lab: resource_kind.LabAdapters) -> Observed:
-    """Mark a resource as broken if its kind has a drift check of its own, and that finds something."""
+    """Run the drift check of the resource's kind, if it has one, and mark the resource broken on drift."""
     is_current = live.phase is Phase.PRESENT and live.fingerprint == desired.fingerprint
     kind: object = catalog.KINDS.get(live.key.kind)
     if (
@@ -273,7 +273,7 @@ def _with_drift(live: Observed, desired: Desired, lab: resource_kind.LabAdapters
 def _observe_links(
     live_state: ObservedState, records: Collection[Recorded], desired: Mapping[Key, Desired]
 ) -> Mapping[Key, Observed]:
-    """Links are known from their records. Unless none is desired any more, they are checked for drift."""
+    """Observe the links from their records, and check them for drift if any of them is still desired."""
     is_checked = any(record.key in desired for record in records)
     wanted = links.topology(live_state.recorded, live_state.faults)
     drift = live_state.lab.links.drift(wanted) if is_checked else {}
@@ -304,7 +304,7 @@ def _observe_node_images(
 def from_record(
     live_state: ObservedState, key: Key, record: Recorded, changed: Collection[ObjectRef] = ()
 ) -> Observed:
-    """Convert a record to an observation. An empty fingerprint marks drift, as of the *changed* objects."""
+    """Convert a record to an observation. An empty fingerprint means that the *changed* objects drifted."""
     phase = Phase.PRESENT
     detail = ""
     if record.phase is not RecordPhase.CREATED:

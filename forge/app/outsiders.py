@@ -31,7 +31,7 @@ _LOCALHOST = ("127.0.0.1", "::1", "localhost", "0.0.0.0")  # noqa: S104 - compar
 def refuse_held_ports(lab: Lab, *, of_labs_too: bool = False) -> None:
     """Raise Unhealthy FG0942 if another program holds an unpublished port that a service has asked for.
 
-    It is for a verdict on a command, whose connections Forge cannot follow.
+    This check precedes a user's command, because Forge cannot tell where that command connects to.
 
     Args:
         of_labs_too: Another embedded lab, such as a parallel copy, counts as such a program.
@@ -77,7 +77,7 @@ def _advice(name: str, listener: Listener) -> str:
 
 
 class OutsiderWatch:
-    """Compares this machine's connections from one look to the next."""
+    """Detects connections to another program on a service's port, by comparing socket tables over time."""
 
     def __init__(self, lab: Lab) -> None:
         self._lab = lab
@@ -87,7 +87,9 @@ class OutsiderWatch:
         self._looked_at = time.monotonic()
 
     def look(self) -> list[str]:
-        """Say in which services' place another program was reached since the last look."""
+        """Return a message for each service whose port led a client to another program since
+        the last call.
+        """
         held = self.held_ports()
         if not held:
             self._table = None
@@ -116,7 +118,7 @@ class OutsiderWatch:
         return found
 
     def held_ports(self) -> list[tuple[str, Listener]]:
-        """Return the unpublished ports that other programs hold. A published one has its own address."""
+        """Return the services' unpublished ports on which another program of this machine listens."""
         state = self._lab.store.read()
         if state is None or state.runtime != "embedded" or state.suspension:
             return []
@@ -140,7 +142,7 @@ class OutsiderWatch:
         return held
 
     def _is_published(self, port: int) -> bool:
-        """Any service counts, such as the proxy in front of servers that all use port 8080."""
+        """Whether any service publishes this container port, such as a proxy in front of the others."""
         published: set[int] = set()
         for service in self._services.values():
             published.update(one.container for one in service.ports)
@@ -156,7 +158,7 @@ class OutsiderWatch:
 
 @cache
 def _dial_times() -> dict[int, float]:
-    """From the first call on, record when Python code of this process last dialled each port of localhost."""
+    """Return when this process last connected to each port of localhost. The first call starts recording."""
     times: dict[int, float] = {}
 
     def record(event: str, arguments: tuple[object, ...]) -> None:

@@ -1,4 +1,4 @@
-"""Refuse a file that is given by name, and is not that of the lab whose state lies beside it.
+"""Refuse a `--config` file that does not describe the lab which is up in its folder.
 
 All files of a folder share one state directory, so the folder alone does not say which lab the user means.
 """
@@ -42,7 +42,7 @@ def require_own_file(named: Path, state: State, state_dir: Path) -> None:
 
 
 def _own_file(named: Path, state: State, state_dir: Path) -> Path | None:
-    """Return the present path of the file of the last `up`, or None if nothing tells."""
+    """Return the current path of the file that the last `up` used, or None if that is unknown."""
     if state.file:
         own = Path(state.root, state.file)
     elif entry := registry.find(state.owner.environment_id):  # an earlier release recorded it only there

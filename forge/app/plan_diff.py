@@ -102,7 +102,10 @@ class _ClusterPreview:
         yield from filter(None, (self._kube.get(*address) for address in refs))
 
     def _collect(self, key: Key, step: StepResource, view: ClusterView) -> Iterator[ObjectDiff]:
-        """Note the step's writes, and yield its deletions and what cannot be known yet."""
+        """Record the objects that the step would write.
+
+        Yield its deletions, and notes on what has no preview.
+        """
         sources: dict[HelmRelease | None, list[Object] | None] = {None: None}
         with suppress(OperationFailed):
             sources[None] = [view.to_apply(*pair) for pair in view.manifests_by_part(step)]
@@ -175,7 +178,7 @@ class _ClusterPreview:
         )
 
     def _changes_definition_of(self, ref: ObjectRef) -> bool:
-        """Whether the plan edits the object's CRD, while a dry run is checked against the present one."""
+        """Whether the plan also edits the object's CRD. A dry run validates against the old CRD."""
         for write in self._writes.values():
             spec = write.manifest.get("spec") or {}
             is_crd = write.manifest["kind"] == "CustomResourceDefinition" and bool(write.live)
@@ -212,7 +215,7 @@ def _may_write_input(source: Desired, reader: StepResource) -> bool:
 
 
 def _manager(write: _Write, view: ClusterView) -> str:
-    """Choose the field manager. That of a moving object's old owner shows the fields that will be dropped."""
+    """Choose the dry run's field manager. If the object changes owner, the old one shows dropped fields."""
     ref, holder = ObjectRef.of(write.manifest), release_of(write.live)
     if write.release is not None:
         moves_in = write.live and has_forge_fields(write.live) and not (holder and view.inventory.has(ref))
@@ -221,7 +224,10 @@ def _manager(write: _Write, view: ClusterView) -> str:
 
 
 def _loses_a_writer(write: _Write, view: ClusterView) -> bool:
-    """Whether helm's and Forge's fields go to one of them. A dry run drops only those of one manager."""
+    """Whether helm and Forge both wrote the object, and only one will.
+
+    A dry run cannot preview that fully.
+    """
     is_shared = release_of(write.live) is not None and has_forge_fields(write.live)
     return is_shared and _manager(write, view) != (HELM_MANAGER if write.release else FIELD_MANAGER)
 

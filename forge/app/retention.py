@@ -18,11 +18,11 @@ from forge.state.model import State
 
 @dataclass(frozen=True, slots=True)
 class Retention:
-    """Which volumes go besides those without `keep`.
+    """Says which volumes a `down` deletes, in addition to those without `keep`.
 
     Attributes:
         deletes_declared: For `down -v`: the volumes of the lab's files, unless those ask to keep them.
-        older: For `test`: the volumes from before the lab, by name. They stay, and what it created goes.
+        older: For `test`: the names of the volumes from before the test. They stay, and newer ones go.
     """
 
     deletes_declared: bool = False
@@ -53,7 +53,10 @@ def spared_volumes(
 
 
 def _claims(lab: Lab, state: State, observed: Mapping[Key, Observed]) -> VolumeClaims:
-    """Raises ConfigErrors, because only the files say which volumes `down -v` must spare."""
+    """Collect who declares or uses each volume.
+
+    Raises ConfigErrors, as `down -v` cannot decide without files.
+    """
     loaded = lab.load()
     declared = loaded.environment.spec.volumes
     kept_by_file = set()
@@ -97,7 +100,7 @@ def state_of_kept(lab: Lab) -> State | None:
 
 
 def with_earlier_data(lab: Lab, state: State) -> State:
-    """Add what an earlier `down` has kept and this lab has not used."""
+    """Add records for the data that an earlier `down` kept, and that this lab has not used since."""
     earlier = kept_data.read(lab.state_dir)
     if earlier is None or (earlier.environment, earlier.runtime) != (state.owner.environment, state.runtime):
         return state
@@ -141,7 +144,7 @@ def remember_kept(
 
 
 def existing_volumes(lab: Lab) -> frozenset[str]:
-    """Name the volumes of the embedded runtime, which have no label that says who created them."""
+    """Return the names of the embedded runtime's volumes. They have no label that says who created them."""
     return frozenset(path.name.partition(".")[0] for path in lab.state_dir.glob("volumes/*"))
 
 

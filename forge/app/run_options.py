@@ -1,4 +1,4 @@
-"""The settings and callbacks of a command, apart from the code that plans and applies."""
+"""The settings and callbacks of a command. They can be imported without the code that plans and applies."""
 
 from __future__ import annotations
 

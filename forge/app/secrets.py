@@ -58,7 +58,9 @@ def lab_secrets(lab: Lab, loaded: Loaded, state: State | None, adapters: LabAdap
 
 
 def _add_container_values(known: KnownValues, attachment: Attachment) -> None:
-    """Classify the variables that the project sets as a lab's are. Of all else, take only credentials."""
+    """Learn the secrets in an attached project's containers: their variables, and
+    credentials in arguments.
+    """
     with IMPORT_LOCK:
         from forge.host.engine import Engine, compose_containers
 
@@ -83,7 +85,7 @@ def _flag_as_variable(flag: str) -> str:
 
 
 def captured_secrets(state: State) -> KnownValues:
-    """Return those that are known without forge.yaml."""
+    """Return the secrets that steps have captured. They are known even if forge.yaml cannot be loaded."""
     return KnownValues({value.encode() for value in state.secret_captures})
 
 
@@ -105,7 +107,10 @@ def all_secrets(lab: Lab, *, skip_unreachable: bool = False) -> KnownValues:
 
 
 def add_cluster_secrets(known: KnownValues, kube: Kube, spaces: Iterable[str]) -> None:
-    """Add Secrets and what pods are given. No log quotes a Helm release, which is large and compressed."""
+    """Learn the cluster's Secrets and the credentials in its pods' settings.
+
+    Helm's own Secrets are skipped.
+    """
     for namespace in spaces:
         for pod in kube.select("pods", namespace):
             add_pod_values(known, pod)

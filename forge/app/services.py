@@ -163,7 +163,10 @@ def _note_dependents_left_running(
 
 
 def _finished_one_offs(lab: Lab, request: RunOptions) -> set[Key]:
-    """Return what ended with 0 after `up` and was never seen to listen. It may be a seed."""
+    """Return the services that exited with 0 and were never seen to listen.
+
+    They may be jobs that seed data.
+    """
     if lab.store.read() is None:
         return set()
     found = observe_services(lab, request.open_host, is_quick=True)
@@ -219,7 +222,9 @@ def unfinished(lab: Lab) -> list[str]:
 
 
 def existing(lab: Lab, names: Sequence[str]) -> list[str]:
-    """Leave out the services that forge.yaml has but nothing has started, as Compose's `stop` does."""
+    """Return the names without those that forge.yaml declares but nothing has created, as Compose's `stop`
+    does.
+    """
     state = lab.store.read()
     created = [key.name for key in state.resources if key.kind == "service"] if state else []
     names = with_created_replicas(lab, names, created)
@@ -292,7 +297,10 @@ def _locked_services(
 
 
 def service_runs(lab: Lab) -> dict[str, ServiceRun]:
-    """Observe the services of a lab, which may be down. Those that a run is replacing count as held."""
+    """Observe the services of a lab, which may be down.
+
+    One that Forge has stopped or is replacing is marked held.
+    """
     state = lab.store.read()
     if state is None or not any(key.kind == "service" for key in state.resources):
         return {}

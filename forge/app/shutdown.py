@@ -1,7 +1,8 @@
-"""The one shutdown of services, for `stop`, `down` and a replacement.
+"""Stop services in dependency order, for `stop`, `down` and replacements.
 
-A worker that gets SIGTERM hands its job back, so its queue must still run. Whoever ends a service therefore
-takes its *turn*, which first stops the dependents that end in the same command. Services that do not depend
+A worker that gets SIGTERM hands its job back, so its queue must still run. Code that ends a service therefore
+calls `Shutdown.turn`, which first stops the dependents that the same command ends. Services that do not
+depend
 on each other end in parallel. A turn is exclusive, because many programs take a second signal as an order to
 drop their work. The host knows each service's signal and grace period.
 """
@@ -46,7 +47,7 @@ class Shutdown:
 
     @contextmanager
     def turn(self, key: Key) -> Iterator[None]:
-        """Enclose the removal or replacement of a resource. Only a service that ends has to wait."""
+        """Stop a service's dependents, and hold its lock during the block. Other resources do not wait."""
         if key not in self._locks:
             yield
             return
@@ -73,7 +74,7 @@ class Shutdown:
 def service_dependencies(lab: Lab, state: State, existing: Collection[Key]) -> Dependencies:
     """Return the dependencies that the last `up` recorded for the *existing* services.
 
-    Earlier releases recorded none. Then forge.yaml tells, if it loads.
+    Earlier releases recorded none. In that case, they come from forge.yaml, if it loads.
     """
     dependencies: dict[Key, Collection[Key]] = {}
     for key, record in state.resources.items():

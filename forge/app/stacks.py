@@ -167,7 +167,7 @@ def _object_statuses(survey: ClusterSurvey, steps: Sequence[Recorded], look: Loo
 
 
 def _excuse_deleted(lines: list[ObjectStatus], survey: ClusterSurvey) -> list[ObjectStatus]:
-    """Leave out the objects that a later step has deleted, which `status` does not miss either."""
+    """Leave out the objects that a later step has deleted on purpose. They are not drift."""
     if all(line.readiness is not Readiness.GONE for line in lines):
         return lines
     records = {key: record for key, record in survey.records.items() if key.cluster == survey.cluster}
@@ -185,7 +185,7 @@ def _excuse_deleted(lines: list[ObjectStatus], survey: ClusterSurvey) -> list[Ob
 
 
 def _object_status(lab: LabAdapters, key: Key, ref: ObjectRef, verdict: Verdict | None) -> ObjectStatus:
-    """Use the verdict of `status`, except where this command also requires presence, or an address."""
+    """Return one object's readiness. It follows `status`, but a missing object or address also counts."""
     kube = lab.kube(str(key.cluster))
     instance = kube.get(*ref.address)
     if instance is None and ref.is_self_deleting:

@@ -37,7 +37,7 @@ _GENERATED_FILES = (
     activity.FILE,
     CAPTURES,
 )
-"""Forge's files outside `runtime`, including an earlier release's cache."""
+"""Patterns of the files that Forge writes outside `runtime`, including an earlier release's cache."""
 
 
 def runtime_entries(store: StateStore, kept: Collection[str]) -> list[Path]:

@@ -29,7 +29,7 @@ def stop(
 ) -> tuple[Key, ...]:
     """Stop everything that runs, clusters last, and return what was running. Needs no forge.yaml.
 
-    Raises the first ForgeError after trying the rest, or Interrupted. A repeat finishes the job.
+    Raises the first ForgeError after trying the rest, or Interrupted. A second call completes a partial one.
     """
     environment = lab.state().owner.environment
     with lab.locked(environment, "praxis-forge stop", note, cancel.is_set, if_suspended=True):
@@ -72,7 +72,7 @@ def _stop_all(
 ) -> None:
     """Stop the services, then the forwards that they may use, and then the clusters.
 
-    Even what looks stopped is stopped: a cluster whose API does not answer may still run.
+    That includes those that already look stopped, because a cluster whose API does not answer may still run.
     """
 
     def stop_one(key: Key) -> None:

@@ -20,8 +20,8 @@ class Resumed:
     """The result of resuming a suspended lab.
 
     Attributes:
-        running: What runs again.
-        ended: What did not outlast the break, so that the lab needs a `start`.
+        running: The services and clusters that run again.
+        ended: Those that ended while the lab was suspended, so that it needs a `start`.
     """
 
     running: tuple[Key, ...] = ()
@@ -60,7 +60,7 @@ def resume(lab: Lab, note: Callable[[str], None], cancel: Cancel, request: RunOp
 
 
 def _end_due_faults(lab: Lab, request: RunOptions) -> None:
-    """End the faults whose time ran out during the break. Their timer might do so only after `resume`."""
+    """End the faults that expired while the lab was suspended, without waiting for their timer."""
     due = [fault for fault in lab.state().faults if fault.until is not None and fault.until <= now()]
     try:
         timer.end_expired(lab, [fault.name for fault in due], request)

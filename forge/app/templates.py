@@ -73,7 +73,9 @@ def name_that_fits(name: str, compose_file: Path) -> str:
 
 
 def is_other_input(file: Path) -> bool:
-    """Whether a file has content, and is neither a lab nor called like one. It is never overwritten."""
+    """Whether a file is something other than a lab file, such as a Procfile, and so must not
+    be overwritten.
+    """
     try:
         if file.suffix in (".yaml", ".yml", ".json") or not file.is_file():
             return False
@@ -99,7 +101,7 @@ def write_new_files(files: dict[Path, bytes], *, force: bool) -> None:
 
 
 def _write_public(path: Path, data: bytes) -> None:
-    """Let an image's user read what is new, whatever the umask. What exists keeps its mode."""
+    """Write a file. A new one is readable by all, whatever the umask, so that an image's user can read it."""
     for folder in reversed(path.parents):
         if not folder.exists():
             folder.mkdir()

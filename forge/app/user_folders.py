@@ -94,7 +94,7 @@ def folder_in_use(
 
 
 def _is_data(sharing: _Sharing) -> bool:
-    """Whether the other lab has data there."""
+    """Whether the shared path holds the other lab's data, as opposed to source code, for example."""
     writer = sharing.writer
     if Path(writer.path).is_relative_to(sharing.path):
         return writer.is_at_volume or holds_data(Path(writer.path), writer.target)
@@ -128,7 +128,7 @@ def _mounts_to_start(prepared: PreparedPlan, *, restarts_all: bool) -> Iterator[
 
 
 def _other_writers(prepared: PreparedPlan, paths: Sequence[Path]) -> list[FolderWriter]:
-    """Ask the lab's runtime, those of its other copies, and Docker if a Compose project may run there."""
+    """Find the running programs that write host folders: in this runtime, other labs and Compose projects."""
     owner = prepared.state.owner if prepared.state else None
     projects = prepared.desired_state.loaded.compose_projects
     writers = list(prepared.host.folder_writers(projects))
@@ -152,7 +152,7 @@ def _other_writers(prepared: PreparedPlan, paths: Sequence[Path]) -> list[Folder
 
 
 def _embedded_writers(other: Lab, paths: Sequence[Path]) -> list[FolderWriter]:
-    """Read another lab's file first, so that the supervisor of an unrelated lab delays nothing."""
+    """Return another embedded lab's running services that write one of these paths."""
     declared = []
     for service in other.load().environment.spec.services:
         targets = {(other.root / one.source).resolve(): one.target for one in service.volumes if one.source}

@@ -1,4 +1,4 @@
-"""`up --watch`: run `up` for each save, and let a save end the waits of the run that it outdates."""
+"""`up --watch`: run `up` whenever a file is saved. A save also cancels the waits of the current run."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ from forge.threads import in_background
 
 _POLL_S = 0.02
 _SHORT_WAIT_S = 0.3
-"""A wait that is met at once is not cancelled, because the actions after it would be skipped."""
+"""A run is not cancelled until it has waited this long, because the later actions would be skipped."""
 
 
 class LabWatcher:
     """Runs `up` and tracks its input files.
 
-    Only the first run is one that someone typed. A save may delete no data but the containers' own
-    layers, and repeats no `--replace`.
+    The user has asked only for the first run. A run that a save triggers may therefore delete no data except
+    the containers' writable layers, and does not repeat `--replace`.
     From one edit of sources to the next, it keeps the state and the adapters, with what they know of the
     clusters, nodes and images.
     """
@@ -108,7 +108,9 @@ class LabWatcher:
         self._files.track(path)
 
     def _warn_once(self, service: Key, files: tuple[str, ...], listener: RunListener) -> None:
-        """Name the files of a container's layer that no earlier save has named."""
+        """Warn about files in a container's writable layer, leaving out those that an
+        earlier warning listed.
+        """
         named = self._named_files.setdefault(service, set())
         new = [path for path in files if path not in named]
         named.update(new)
@@ -154,14 +156,14 @@ class LabWatcher:
 
 
 def _is_lab_as_recorded(outcome: RunOutcome) -> bool:
-    """Whether nothing went wrong, except that programs were not seen to work."""
+    """Whether the lab's records can be trusted after a run: it had no failure except unhealthy programs."""
     if not all(isinstance(error, Unhealthy) for error in outcome.failed.values()):
         return False
     return all(key.kind in ("step", "service") for key in (*outcome.failed, *outcome.skipped))
 
 
 class _Run:
-    """Follows one run, to cancel it while it only waits. A half-made cluster or image would be work lost."""
+    """Follows one run, and cancels it after a save, but only while it waits, so that no build is lost."""
 
     def __init__(self, listener: RunListener) -> None:
         self.cancel = threading.Event()
@@ -169,7 +171,7 @@ class _Run:
         self._listener = listener
         self._waiting_steps: set[Key] = set()
         self._waiting_since: dict[Key, float] = {}
-        """For each running action; infinite while it works."""
+        """When each running action began to wait. It is infinite while the action is still working."""
         self._is_applied = False
 
     def on_plan(self, plan: Plan) -> None:

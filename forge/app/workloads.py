@@ -30,7 +30,7 @@ def workloads_of(kube: Kube, record: Recorded) -> Iterator[Object]:
 
 
 def programs_of(kube: Kube, record: Recorded) -> list[ObjectRef]:
-    """The step's objects that run containers. Only a release of an early Forge has to be looked up."""
+    """Return the step's objects that run containers. Releases that an early Forge installed are looked up."""
     refs = [ref for ref in record.objects if (ref.api_version, ref.kind) in _PROGRAMS]
     if record.releases and not any(map(is_helm_ref, record.objects)):
         refs += map(ref_of, workloads_of(kube, replace(record, objects=())))

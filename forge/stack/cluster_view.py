@@ -23,7 +23,10 @@ from forge.stack.string_data import with_data_only
 
 
 class ClusterView:
-    """`step` is any step of the cluster. Make a new view once a capture or an input file has changed."""
+    """Answers questions about the objects and releases that one cluster's steps declare, with caching.
+
+    `step` is any step of the cluster. Make a new view once a capture or an input file has changed.
+    """
 
     def __init__(
         self,
@@ -87,7 +90,7 @@ class ClusterView:
         return holder is not None and holder in self.namespaces.releases and self.has_left(ref, holder)
 
     def chart(self, release: HelmRelease) -> list[Object] | None:
-        """Return the objects of a release's chart: none if no step has it, None if it cannot be rendered."""
+        """Return the objects of a release's chart: [] if no step installs it, or None if that is unknown."""
         if release not in self._helm_steps:
             return [] if self.inventory.has_every_release else None
         return chart.objects if (chart := self.rendered_chart(release)) else None
@@ -124,7 +127,7 @@ class ClusterView:
         ]
 
     def namespace_for(self, resource: str, namespace: str | None) -> str:
-        """Return the namespace that a step means by `deploy/web`."""
+        """Return the namespace in which a step looks for a resource such as `deploy/web`."""
         ref = None if namespace else self.kube.resolve(resource, "")
         return self.namespaces.ref(ref).namespace if ref else namespace or self.namespaces.current
 
@@ -168,7 +171,9 @@ class ClusterView:
 
 
 def _known_refs(resource: StepResource, ask: Callable[[StepType], list[ObjectRef]]) -> list[ObjectRef]:
-    """Collect the answers of the step's parts that can give one yet."""
+    """Collect the objects that *ask* returns for each part of a step, skipping parts that
+    cannot be rendered.
+    """
     found: list[ObjectRef] = []
     for rendered in rendered_so_far(resource):
         with suppress(ForgeError):

@@ -1,7 +1,7 @@
-"""Tell what the lab's own commands did to its objects from what someone did by hand.
+"""Distinguish changes that the lab's own commands made to its objects from changes made by hand.
 
-A command is opaque, so the objects of earlier steps are observed before and after it. What would count as
-drift is kept in the command's record instead, and so stops being excused when that record goes.
+A command is opaque, so the objects of earlier steps are observed before and after it. The differences
+are stored in the command's record, and do not count as drift for as long as that record exists.
 
 Drift is usually seen as a change of a field's manager. A field that `kubectl patch` has taken keeps its
 manager when someone patches it again, so the record also has a hash of the values of such fields.
@@ -67,7 +67,7 @@ def awaiting_edits(
 
     Args:
         planned: The records of the run's steps, as the run found them.
-        steps: Those in forge.yaml. A command that has moved is done once another has changed its object.
+        steps: The steps in forge.yaml. A command that has moved is done once another has edited its object.
     """
     edited_at: dict[str, float] = {}
     for record in sorted(now.values(), key=lambda record: record.at):
@@ -83,7 +83,7 @@ def awaiting_edits(
 
 @dataclass(frozen=True, slots=True)
 class _Before:
-    """An object before the command. edit: what explains its difference from the applied one, if any."""
+    """An object's state before a command ran. `edit` is an earlier command's change to it, if any."""
 
     applied_by: str
     applied: ObjectRef
@@ -92,7 +92,7 @@ class _Before:
 
 
 class EditWatch:
-    """Observes the objects around one command. One that had drifted before stays drifted.
+    """Records which objects one command changes. An object that had drifted before still counts as drifted.
 
     Args:
         step: The command's step.
@@ -124,7 +124,10 @@ class EditWatch:
                 self._before[identity] = _Before(applied_by, ref, seen, edit)
 
     def edits(self, own_objects: Iterable[ObjectRef]) -> tuple[CommandEdit, ...]:
-        """Return what the command did. A for-each may have applied *own_objects* beside it."""
+        """Return the command's changes to objects.
+
+        *own_objects* are those that its for-each step also applied.
+        """
         watched = self._before | {ref.identity: _Before(str(self._step), ref, ref) for ref in own_objects}
         now = observe_objects(self._kube, [one.applied for one in watched.values()])
         found = []

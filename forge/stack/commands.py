@@ -27,7 +27,10 @@ def contexts_of(own: str, contexts: Mapping[str, str], lab: LabAdapters) -> Mapp
 
 
 def first_captures(cluster: str, context: ApplyContext) -> Mapping[str, str]:
-    """The cluster's captures at the run's first call. A step that has moved finds its own value only here."""
+    """Return the cluster's captures as they were at the run's first call.
+
+    A moved step needs its old value.
+    """
     if (name := f"captures of {cluster}") not in context.cache:
         records = (r for r in context.records().values() if r.captures and r.key.cluster == cluster)
         context.cache[name] = {key: value for record in records for key, value in record.captures.items()}

@@ -211,7 +211,7 @@ def _failure_reason(condition: WaitCondition, obj: Object) -> str:
 
 
 def _check_pod(pod: Object) -> WaitResult:
-    """A wait step also gives up on a pod that is blocked, since no later step runs before it has ended."""
+    """Check one pod for a `wait` step. A blocked pod fails it, as no later step can provide what it lacks."""
     name, status = pod["metadata"]["name"], _mapping(pod.get("status"))
     if pod["metadata"].get("deletionTimestamp"):
         return WaitResult(WaitState.MET)

@@ -21,7 +21,7 @@ _RESTART_ANNOTATION = "dev.praxis.forge/corefile"
 _DEPLOYMENT = ObjectRef("apps/v1", "Deployment", "kube-system", "coredns")
 _ROLLOUT_S = 60.0
 _REMOVAL = threading.Lock()
-"""Removed steps are cleaned up in parallel, and their zones share one Corefile."""
+"""The lock for edits of a Corefile. Removed steps are cleaned up in parallel, and share one Corefile."""
 
 
 def remove_zone(zone: str, kube: Kube, context: ApplyContext) -> None:
@@ -59,7 +59,10 @@ def write_corefile(corefile: str, kube: Kube, time_s: float) -> None:
 
 
 def await_coredns(kube: Kube, cancel: Cancel, progress: Progress) -> None:
-    """Raises Unhealthy FG0767 if the new pods fail. Slow ones only cause a warning: they may lack a CNI."""
+    """Wait for CoreDNS to roll out.
+
+    Raises Unhealthy FG0767 if its pods fail, and only warns if they are slow.
+    """
     available = ConditionCheck(kube, parse_condition("available"))
 
     def pending() -> str:

@@ -8,7 +8,7 @@ The first of these that holds decides:
 4. `Ready` is true: ready, or not judged if a false condition reports an error.
    Without `Ready`, it is ready if it meets that step.
 5. It is not judged, where kstatus would call it ready. No rule tells whether another condition is good or bad
-   when false. Without a status it is not even named, since nothing says that it will ever get one.
+   when false. Without a status it gets no warning either, since nothing says that it will ever get one.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from forge.stack.status_conditions import (
 )
 
 _AN_ERROR = re.compile(r"(?!Not?[A-Z])\w*(Error|Failed|Failure)")
-"""A reason such as `ReconcileError`, and not `NoError`."""
+"""Matches a condition's reason that reports an error, such as `ReconcileError`, but not `NoError`."""
 _BUILT_IN_GROUPS = frozenset(
     f"{name}.k8s.io"
     for name in (
@@ -54,8 +54,8 @@ class AwaitedState:
     """What the last `wait` step asks of a resource.
 
     Attributes:
-        is_lasting: No later step is known to have ended that state.
-        has_later_steps: One of them may have ended it all the same, through an operator that is slow.
+        is_lasting: The condition must still hold, because no later step is known to end it.
+        has_later_steps: Other steps follow, and a slow operator may still end the condition because of them.
     """
 
     condition: WaitCondition
@@ -122,7 +122,7 @@ def _has_status(resource: Object) -> bool:
 
 
 def reports_generation(resource: Object) -> bool:
-    """Whether its status tells which version of the spec it is about."""
+    """Whether the resource's status has an `observedGeneration`."""
     return isinstance(status_of(resource).get("observedGeneration"), int)
 
 
@@ -138,7 +138,7 @@ def run_phase(resource: Object) -> str:
 
 
 def _unless_contradicted(resource: Object) -> Verdict:
-    """An operator that cannot apply an edit may leave `Ready` true, and report the error beside it."""
+    """Judge a resource with `Ready=True`. It is not judged if another of its conditions reports an error."""
     errors = [
         str(one) for one in conditions_of(resource) if one.says("false") and _AN_ERROR.fullmatch(one.reason)
     ]
@@ -146,7 +146,7 @@ def _unless_contradicted(resource: Object) -> Verdict:
 
 
 def _reports(resource: Object) -> Iterator[str]:
-    """Yield its conditions and phase. A true condition may be bad news too, as `NotReady` is."""
+    """Yield a description of each of the resource's conditions, and of its phase."""
     yield from dict.fromkeys(map(str, all_conditions(resource)))
     if phase := status_of(resource).get("phase"):
         yield f"its phase is {phase}"

@@ -38,7 +38,7 @@ def names_jobs(resource: str) -> bool:
 
 
 def deleted_job_program(kube: Kube, history: JobHistory, ref: ObjectRef, step: Key) -> Program:
-    """Describe a Job that is gone for `judge`."""
+    """Describe a deleted Job for `readiness.judge`, from its last known status."""
     job = finished_job(kube, history, ref)
     if job is not None:
         return job_program(job, ())
@@ -128,7 +128,7 @@ class LookupWithDeletedJobs:
         return found
 
     def _known_jobs(self, history: JobHistory, namespace: str, wanted_name: str) -> dict[str, ObjectRef]:
-        """Return a namespace's self-deleting Jobs by name, without those that the lab no longer has."""
+        """Return the self-deleting Jobs of a namespace that belong to the lab or to this run, by name."""
         refs = []
         for seen in history.all():
             if seen.is_new or seen.job["metadata"]["name"] == wanted_name:

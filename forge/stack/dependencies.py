@@ -186,7 +186,10 @@ def _cni_steps(cluster: Cluster, own: Sequence[tuple[Key, StepResource]], files:
 def _first_to_need(
     balancer: Desired, own: Sequence[tuple[Key, StepResource]], files: Files | None
 ) -> Key | None:
-    """The step that waits for the load balancer: the very first where there is no MetalLB to install."""
+    """Return the first step that must wait for the load balancer.
+
+    Without MetalLB, that is the first of all.
+    """
     installs = _installs_metallb(balancer)
     return next((key for key, s in own if not installs or needs_load_balancer(s.step, files)), None)
 

@@ -17,7 +17,7 @@ from forge.stack.ignored_fields import placeholders, watched_fields
 _HELM = "helm:"
 """Prefix of `ObjectRef.fields` for an object of a Helm release."""
 _FOREIGN = "helm:foreign"
-"""The whole of it, if the lab did not install the release. Only the loss of such an object is drift."""
+"""The value of `ObjectRef.fields` in a release that the lab did not install. Only deletion is drift there."""
 _WORKERS = 8
 
 T = TypeVar("T")
@@ -25,7 +25,7 @@ R = TypeVar("R")
 
 
 def in_parallel(call: Callable[[T], R], items: Iterable[T]) -> list[R]:
-    """Map a function that waits for the API."""
+    """Call a function on each item in threads, for calls that mostly wait for the API server."""
     with ThreadPoolExecutor(_WORKERS) as pool:
         return list(pool.map(call, items))
 
@@ -50,20 +50,21 @@ def is_foreign_ref(ref: ObjectRef) -> bool:
 
 
 def foreign_ref(live: Object) -> ObjectRef:
-    """Refer to an object of a release that the lab upgrades and judges, but did not install."""
+    """Return a reference to an object of a release that the lab upgrades, but did not install."""
     return replace(ObjectRef.of(live), uid=live["metadata"]["uid"], fields=_FOREIGN).with_ttl_of(live)
 
 
 def tracked_ref(manifest: Object, live: Object, ignored: tuple[str, ...], *, by_helm: bool) -> ObjectRef:
-    """Refer to an object that was just written from the manifest."""
+    """Return a reference to an object that was just written, with the hash that later detects drift."""
     ref = replace(ObjectRef.of(live), ignored=ignored, placeholders=placeholders(manifest, live))
     return _current(replace(ref, fields=_HELM if by_helm else ""), live)
 
 
 def _current(ref: ObjectRef, live: Object) -> ObjectRef:
-    """Hash the set of fields that the writer manages, which another writer shrinks.
+    """Return the reference with a hash of the fields that Forge or helm manages. Another writer changes it.
 
-    A release's own Secret counts its status instead, which a manual upgrade or rollback makes `superseded`.
+    For a release's own Secret, the status is hashed instead. A manual upgrade or rollback makes it
+    `superseded`.
     """
     if is_foreign_ref(ref):
         return foreign_ref(live)

@@ -1,4 +1,4 @@
-"""Name the embedded runtime as the cause when a step needs a kind or kubectl verb that it lacks.
+"""Explain a step's failure when it needs a kind or a kubectl verb that the embedded runtime lacks.
 
 Remote charts and URLs are not checked, so that planning a new lab needs no network.
 """
@@ -30,7 +30,7 @@ _BUILT_IN_GROUPS = frozenset(
         "storage",
     )
 )
-"""Besides groups without a dot. Others under k8s.io, such as the Gateway API, come from CRDs."""
+"""Kubernetes' own API groups with a dot. Others under k8s.io, such as the Gateway API, come from CRDs."""
 
 
 def embedded_limit(resource: StepResource, lab: LabAdapters, cancel: Cancel) -> str:

@@ -23,7 +23,7 @@ from forge.spec.rules.step_links import (
 
 
 class StepDependencies:
-    """The links of a lab's `steps`, which lists every cluster's in apply order."""
+    """Computes the dependencies between steps. `steps` lists those of every cluster, in apply order."""
 
     def __init__(self, spec: Environment, steps: Sequence[tuple[Key, StepResource]]) -> None:
         self._spec = spec
@@ -64,7 +64,9 @@ class StepDependencies:
         return {key: _extended(one, needs[key], follows[key], hosts[key]) for key, one in desired.items()}
 
     def _affected(self, link: Link) -> Iterator[tuple[Key, list[Key]]]:
-        """Treat the awaited stack like earlier steps of the waiting one: say which step follows which."""
+        """For an `after` link, yield each step of the waiting stack with the awaited steps that make it
+        rerun.
+        """
         awaited = self._stack(link.source)
         commands = [k for k in awaited if any(one.RUNS_COMMAND for one in self._steps[k].step.leaves())]
         for key in self._stack(link.step):

@@ -23,7 +23,7 @@ def is_foreign(path: str, records: Mapping[Key, Recorded], files: Files) -> bool
 
 
 def is_users(path: str, records: Mapping[Key, Recorded], files: Files) -> bool:
-    """Whether it is foreign and outside the state directory, where a deleted cluster's steps leave files."""
+    """Whether a file is the user's: no step wrote it, and it is outside the state directory."""
     return PurePosixPath(path).parts[:1] != (".forge",) and is_foreign(path, records, files)
 
 

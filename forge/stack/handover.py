@@ -48,7 +48,7 @@ def helm_marks(release: HelmRelease) -> dict[str, dict[str, str]]:
 
 
 def to_helm(live: Object, release: HelmRelease) -> Object:
-    """Forge's marks stay, so the object is still pruned if helm never gets to it."""
+    """Return the patch that hands an object to helm. Forge's labels stay, in case helm never adopts it."""
     return {"metadata": {**helm_marks(release), **_managed_by(live, HELM_MANAGER)}}
 
 

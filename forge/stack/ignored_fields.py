@@ -62,7 +62,7 @@ def _selects(rule: IgnoredFields, ref: ObjectRef) -> bool:
 
 
 def may_have_placeholders(value: object) -> bool:
-    """Tell from a manifest alone whether its live object is worth reading."""
+    """Whether a manifest may have placeholder fields. If not, its live object need not be read."""
     if isinstance(value, list):
         return any(map(may_have_placeholders, value))
     return isinstance(value, dict) and any(
@@ -121,7 +121,10 @@ def _is_controller(entry: Object) -> bool:
 
 
 def is_ignored(pointer: str, ignored: Iterable[str]) -> bool:
-    """Also true for a field around an ignored one, since Kubernetes tracks some lists only as a whole."""
+    """Whether a field is ignored.
+
+    So is one that contains an ignored field, as some lists are tracked whole.
+    """
     tokens = pointer.split("/")
     return any(
         all(wanted in ("*", token) for wanted, token in zip(one.split("/"), tokens, strict=False))

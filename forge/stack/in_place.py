@@ -71,7 +71,9 @@ def outgoing_containers(pod: Object) -> list[Container]:
 
 
 def terminating_containers(pods: Sequence[Object]) -> list[Container]:
-    """Return the running containers of deleted pods. A pod with a preStop hook has had no SIGTERM yet."""
+    """Return the running containers of deleted pods, except pods with a preStop hook, which get SIGTERM
+    later.
+    """
     found: list[Container] = []
     for pod in pods:
         has_hook = any("preStop" in (one.get("lifecycle") or {}) for one in pod["spec"]["containers"])
@@ -89,7 +91,7 @@ def _running(pod: Object) -> dict[str, Container]:
 
 
 def _updatable_pods(workload: Object, pods: Sequence[Object], images: Collection[str]) -> list[Object] | None:
-    """Return the pods that stay, or None if new images take a rollout."""
+    """Return the workload's pods that are not being deleted, or None if these images need a rollout."""
     if workload["spec"].get("paused"):
         return None
     for container in workload["spec"]["template"]["spec"].get("initContainers") or ():
@@ -129,14 +131,17 @@ def _pod_patch(template: Object, pod: Object, image_ids: Mapping[str, str]) -> O
 
 
 def _can_run_by_id(container: Object, declared_image: str) -> bool:
-    """An id cannot be pulled, and a webhook that rewrote the name would rewrite the id too."""
+    """Whether the container's image may be set to an id.
+
+    An id cannot be pulled, or rewritten by a webhook.
+    """
     if container.get("imagePullPolicy") == "Always":
         return False
     return bool(container["image"] == declared_image or container["image"].startswith(_ID_PREFIX))
 
 
 def pending(pod: Object) -> str:
-    """Name a container of the pod that has yet to start with its new image; empty if there is none."""
+    """Describe a container of the pod that has not yet restarted with its new image, or return ""."""
     if pod["metadata"].get("deletionTimestamp"):
         return ""
     statuses = _statuses(pod)

@@ -1,4 +1,4 @@
-"""What a step reads besides its own fields. A step type may add an input that only it has."""
+"""The files and other inputs that a step reads, besides its own fields. A step type may define more."""
 
 from __future__ import annotations
 
@@ -17,16 +17,19 @@ from forge.stack.template import Scope, render, render_file
 
 @dataclass(frozen=True)
 class StepInput(ABC):
-    """`field` locates `name` within the step, if validation is to check that the path exists in spec.root."""
+    """A file or other input of a step, which becomes part of the step's fingerprint.
+
+    `field` locates `name` within the step, if validation must check that the path exists in spec.root.
+    """
 
     IS_PATH: ClassVar[bool] = True
-    """The step follows earlier steps that may write to `name`."""
+    """True if `name` is a path, so that the step runs again after earlier steps that may write to it."""
     MAY_BE_PATH: ClassVar[bool] = False
-    """It is a path if a step writes one of that name."""
+    """True if `name` counts as a path only when another step writes a file of that name."""
     IS_FILE: ClassVar[bool] = False
-    """It must not be a directory."""
+    """True if `name` must be a file, and not a directory."""
     IS_TEMPLATE: ClassVar[bool] = False
-    """Its content may read captures, certificates and secrets."""
+    """True if the content is a template, which may read captures, certificates and secrets."""
 
     name: str
     field: Path = ()
@@ -48,7 +51,7 @@ class File(StepInput):
 
 
 class Template(StepInput):
-    """A file that counts as rendered, so that the values it reads are inputs too."""
+    """A template file. Its rendered text is hashed, so the values that it reads are inputs too."""
 
     IS_FILE = True
     IS_TEMPLATE = True

@@ -17,7 +17,7 @@ from forge.stack.commands import contexts_of
 NodeChoice = Literal["all", "control-planes", "first-control-plane", "workers"]
 
 _WITH_VARIABLES = ("sh", "-c", 'IFS= read -r line && eval "$line" && shift && exec "$@"', "sh", "\n")
-"""Takes variables from the first line of stdin, in which "$1" stands for a newline.
+"""A shell wrapper that reads variables from the first line of stdin, in which "$1" stands for a newline.
 
 An engine's own flags would put them in argv, or in the environment of its client, or allow only one line.
 """
@@ -25,7 +25,7 @@ An engine's own flags would put them in argv, or in the environment of its clien
 
 @dataclass(frozen=True, slots=True)
 class Invocation:
-    """What a step's command, guard and undo share. contexts: as in `StepResource`."""
+    """The settings that an `exec` step's command, guard and undo share. contexts: as in `StepResource`."""
 
     cluster: str
     contexts: Mapping[str, str]
@@ -34,7 +34,7 @@ class Invocation:
     nodes: NodeChoice | None
 
     def places(self, lab: LabAdapters) -> Sequence[NodeAccess | None]:
-        """The chosen nodes, or None for this machine."""
+        """Return the nodes on which the command runs, or `[None]` if it runs on this machine."""
         if self.nodes is None:
             return [None]
         nodes = lab.clusters.nodes(self.cluster)

@@ -1,4 +1,4 @@
-"""Describe a Job for `judge`.
+"""Describe a Job's state for `readiness.judge`.
 
 A Job is ready once it has completed. Until then, its failures count as those of any container. With
 `restartPolicy: OnFailure` the kubelet counts them. With `Never`, each attempt is a new pod, so we count the

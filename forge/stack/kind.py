@@ -48,7 +48,10 @@ _MARGIN_S = 60.0
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """Raises UsageError FG0790 for a step that needs nodes which its cluster lacks."""
+    """Return the desired state of every step.
+
+    Raises UsageError FG0790 if one needs nodes that are missing.
+    """
     steps, clusters = flatten(spec, context.files), {c.name: c for c in spec.spec.clusters}
     for key, step in steps:
         _require_nodes(key, step, clusters[step.cluster], context)
@@ -185,7 +188,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 
 def _watch_edits(desired: Desired, view: ClusterView, context: ApplyContext) -> dict[str, EditWatch]:
-    """Watch the step's cluster, and those with steps that it waits for. Others may change meanwhile."""
+    """Start recording a command's edits in its own cluster, and in each cluster whose steps it waits for."""
     resource = _resource_of(desired)
     earlier = awaited_steps(desired.key, context.desired)
     earlier[resource.cluster] = keys_before(desired.key, view.steps)

@@ -16,7 +16,7 @@ from forge.spec.redaction.values import MASK
 from forge.stack.step import StepSources
 
 _QUOTED_CONTENT = re.compile(r"(node contents:|in object |invalid map key:|map\[|!!\w+ (?=`)).*", re.DOTALL)
-"""From here on, an error of kustomize's quotes an object or a patch, which may be a Secret's."""
+"""Matches the rest of a kustomize error from where it quotes an object or patch, which may be a Secret."""
 
 
 def build_kustomized(
@@ -53,7 +53,7 @@ def build_kustomized(
 
 
 def unused_images(images: Iterable[ImageOverride], built: Sequence[Object]) -> Iterator[str]:
-    """Yield the name of each entry whose result no object has. kustomize ignores a mistyped one."""
+    """Yield each entry of `images` that has had no effect. kustomize silently ignores a mistyped one."""
     used = list(images_in(list(built)))
     for image in images:
         result = re.escape(image.new_name or re.sub(r"[:@][^/]*$", "", image.name))

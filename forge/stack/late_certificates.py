@@ -1,7 +1,7 @@
 """Order the certificates whose names come from templates.
 
-Other certificates precede every stack. One that names a captured address cannot, so in each cluster it
-precedes the first step that the capture does not itself wait for.
+Other certificates precede every stack. One that includes a captured address has to wait for the capture. In
+each cluster, it is issued before the first step that the capture does not depend on.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from forge.plan.values import Desired, Key, Need
 
 
 def late_keys(desired: Mapping[Key, Desired]) -> list[Key]:
-    """Return the Secrets of such certificates, then the certificates."""
+    """Return the keys of the certificates with templated names. Those of their Secrets come first."""
     leaves = [key for key, d in desired.items() if isinstance(d.resource, LeafResource) and d.resource.reads]
     secrets = [
         key
@@ -26,7 +26,7 @@ def late_keys(desired: Mapping[Key, Desired]) -> list[Key]:
 
 
 def with_late_certificates(desired: Mapping[Key, Desired], steps: Sequence[Key]) -> dict[Key, Desired]:
-    """Make steps, given in apply order, wait as early as they can. Raises UsageError FG0823 for a cycle."""
+    """Make the earliest possible steps wait for these certificates. Raises UsageError FG0823 for a cycle."""
     ordered = dict(desired)
     for key in late_keys(desired):
         before = _needed_by(key, ordered)

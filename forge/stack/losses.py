@@ -41,7 +41,10 @@ def _deletable(record: Recorded) -> list[ObjectRef]:
 
 
 def _goes_with_its_step(live: Object, owner: Owner) -> bool:
-    """Foreign objects stay, and so do a chart's `crds/` and what it tells helm to keep."""
+    """Whether removing its step deletes an object.
+
+    Foreign objects, `crds/` and helm's `keep` objects stay.
+    """
     if release_of(live) is not None:
         return annotation(live, "helm.sh/resource-policy") != "keep"
     return is_owned(live, owner)

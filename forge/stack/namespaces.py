@@ -1,4 +1,4 @@
-"""Choose the namespace of an object or release whose step names none."""
+"""Choose the namespace of an object or release whose step does not specify one."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from forge.plan.values import Recorded
 
 
 class DefaultNamespaces:
-    """New ones go to the context's namespace, and recorded ones stay where they are."""
+    """Fills in missing namespaces. New objects go to the context's, and recorded ones stay where they are."""
 
     def __init__(self, current: str = "default", records: Iterable[Recorded] = ()) -> None:
         self.current = current

@@ -10,7 +10,7 @@ from forge.stack.conditions import current_pods
 
 
 def why_pods_stay(workload: Object) -> str:
-    """Name the setting that keeps old pods through a rollout; empty if there is none."""
+    """Describe the setting that keeps a workload's old pods through a rollout, or return ""."""
     strategy = workload["spec"].get("updateStrategy") or {}
     if workload["spec"].get("paused"):
         return "it is paused"
@@ -24,7 +24,7 @@ def why_pods_stay(workload: Object) -> str:
 def blocking_pods(stateful_set: Object, pods: Iterable[Object], *, has_failed: bool) -> list[Object]:
     """Return the broken pods of older revisions, for which a StatefulSet's rollout would wait for ever.
 
-    has_failed: its last restart did, so a pod that has crashed counts even while it looks ready.
+    has_failed: Its last restart failed, so a pod that has crashed counts even while it looks ready.
     """
     if why_pods_stay(stateful_set):
         return []

@@ -34,7 +34,10 @@ def lab_of_release(release: HelmRelease, kube: Kube) -> Owner | None:
 
 
 def other_lab(target: Object | HelmRelease, kube: Kube, owner: Owner | None) -> Owner | None:
-    """Return the lab, unless it is *owner*, that has the release, or the object or its release."""
+    """Return the other lab that owns a release, an object or the object's release.
+
+    None if it is *owner*'s.
+    """
     if isinstance(target, HelmRelease):
         lab = lab_of_release(target, kube)
     elif (lab := lab_of(target)) is None and (release := release_of(target)):

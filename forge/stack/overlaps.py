@@ -70,9 +70,12 @@ class StepOverlaps:
                     yield other
 
     def _linked_by_edits(self, key: Key, *, is_edited: bool) -> Iterator[Key]:
-        """A command that changes a step's objects runs after that step, and never on its own earlier result.
+        """Yield the steps that must run with this one because a command has edited their objects, or the
+        reverse.
 
-        An unchanged command with a guard sees to the latter itself.
+        A command runs again after the step whose objects it edits. That step runs again before the command,
+        so that the command never sees its own earlier result. An unchanged command with a guard needs no such
+        reset.
         """
         yield from (other for other in self._editors.get(str(key), ()) if other != key)
         step = self._steps.get(key)
@@ -83,7 +86,9 @@ class StepOverlaps:
             yield from (other for other in map(Key.parse, sorted(writers)) if other in self._declared)
 
     def _is_superseded(self, key: Key, by: Key, declared: set[Hashable]) -> bool:
-        """Whether a step only installs releases that a later one has *declared*, and so upgrades whole."""
+        """Whether a step only installs releases that the later step *by* also declares, and so upgrades
+        again.
+        """
         objects = self._records[key].objects
         releases = last_revisions(objects)
         is_only_helm = bool(releases) and all(map(is_helm_ref, objects))

@@ -1,4 +1,4 @@
-"""Name a pod's containers for a reader of logs, and tell their crashes from other exits."""
+"""Label a pod's containers in logs, select them by name, and distinguish crashes from other exits."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ class PodContainer:
 
     @property
     def label(self) -> str:
-        """Such as `east/web-0`, with the container's name unless it is the pod's first."""
+        """The container's name in logs, such as `east/web-0`.
+
+        Any but the pod's first has its own name added.
+        """
         label = f"{self.cluster}/{self.pod['metadata']['name']}"
         is_first = self.status["name"] == self.pod["spec"]["containers"][0]["name"]
         return label if is_first else f"{label}/{self.status['name']}"
@@ -96,7 +99,7 @@ class PodContainer:
 
 
 def containers_of(cluster: str, pod: Object) -> list[PodContainer]:
-    """Return those that have run, and so have a log."""
+    """Return the pod's containers that have run, and so have a log."""
     status = pod.get("status") or {}
     listed = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
     containers = (PodContainer(cluster, pod, one) for one in listed)

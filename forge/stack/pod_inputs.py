@@ -60,7 +60,7 @@ def pod_inputs(workload: Object) -> Iterator[PodInput]:
 
 
 def short_reference(image: str) -> str:
-    """One spelling for equal references: `app` for `docker.io/library/app:latest`."""
+    """Normalize an image reference, so that `docker.io/library/app:latest` becomes `app`."""
     return image.removeprefix("docker.io/").removeprefix("library/").removesuffix(":latest")
 
 

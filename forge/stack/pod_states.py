@@ -1,4 +1,4 @@
-"""Describe the containers of a pod for `judge`, from what its kubelet reports."""
+"""Describe the containers of a pod for `readiness.judge`, from what its kubelet reports."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ _CANNOT_START = frozenset(
 _TRANSIENT = re.compile(
     r"failed to sync \w+ cache|context deadline exceeded|is reserved for|QPS exceeded|TLS handshake timeout"
 )
-"""A busy node reports these messages under the same reasons, and the kubelet's next attempt clears them."""
+"""Matches the errors that a busy node reports, and that the kubelet's next attempt usually clears."""
 _MAX_RESTARTS = 2
-"""Fewer than for a service, because each further one adds at least ten seconds of back-off."""
+"""How often a pod's container may crash. It is low, as each restart adds ten seconds or more of back-off."""
 
 
 def pod_states(pod: Object, builds: Mapping[str, Collection[str]] | None = None) -> list[ContainerState]:
@@ -116,5 +116,5 @@ def _without_containers(name: str, status: Object) -> ContainerState:
 
 
 def _seconds(timestamp: str | None) -> float:
-    """Kubernetes cuts off the fraction of a second, so take the latest moment that it can mean."""
+    """Convert a Kubernetes timestamp to Unix seconds, rounding up, because its fraction was cut off."""
     return datetime.fromisoformat(timestamp).timestamp() + 1 if timestamp else 0.0

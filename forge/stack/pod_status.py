@@ -30,7 +30,7 @@ _EVENTS = 5
 
 @dataclass(slots=True)
 class ConditionCheck:
-    """Remembers what it saw last, for `diagnostics`."""
+    """Checks a condition against objects and their pods, and remembers the last check for `diagnostics`."""
 
     kube: Kube
     condition: WaitCondition
@@ -63,7 +63,9 @@ class ConditionCheck:
         return self._result.state, self._result.reason
 
     def _after_restarts(self) -> WaitResult:
-        """A workload's status says nothing of a restart in place that the kubelet has yet to begin."""
+        """Keep waiting while a pod's restart in place is pending, which the workload's
+        status does not show.
+        """
         for pod in self._pods:
             if in_place.RESTARTS_BEFORE in (pod["metadata"].get("annotations") or {}):
                 verdict = judge(Program(pod_states(pod)))

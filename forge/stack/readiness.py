@@ -61,7 +61,7 @@ def has_pods(ref: ObjectRef) -> bool:
 
 
 def has_own_status(ref: ObjectRef) -> bool:
-    """Whether it runs no containers, and yet can keep a lab from being ready."""
+    """Whether an object runs no containers, but has a status that can keep the lab from being ready."""
     return is_custom(ref.api_version) or (ref.kind in (*_READY_CONDITIONS, "Namespace") and not has_pods(ref))
 
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 _NEVER_RECREATED = ("Namespace", "CustomResourceDefinition", "PersistentVolumeClaim", "PersistentVolume")
-"""Deleting one of these would destroy more than the step can restore."""
+"""The kinds that `--replace` never deletes, because that would destroy more than the step can restore."""
 _IMMUTABLE = re.compile(r"is immutable|may not change|cannot change roleRef|updates to statefulset spec")
 
 

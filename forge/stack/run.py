@@ -48,7 +48,7 @@ def run(
 
 
 def _tracking_releases(context: ApplyContext) -> ApplyContext:
-    """Keep `known` current, so a retry does not mistake its first attempt's release for a foreign one."""
+    """Return a context that tracks the releases installed so far, so that a retry sees them as the lab's."""
     known = set(context.known)
 
     def intend(intent: ApplyIntent) -> None:

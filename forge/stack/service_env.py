@@ -22,7 +22,7 @@ def secret_path(name: str) -> str:
 
 
 def service_env(service: Service, files: Files) -> dict[str, str]:
-    """Raises OperationFailed FG0732 for a missing file, and UsageError FG0104 for a malformed one."""
+    """Return a service's variables. Raises FG0732 for a missing env file, and FG0104 for a malformed one."""
     env = dict(pair for path in service.env_file for pair in read_env_file(path, files))
     secrets = {
         key: read_text(secret_path(name), files).rstrip("\r\n") for key, name in service.secrets.items()

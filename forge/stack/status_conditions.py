@@ -48,7 +48,7 @@ def conditions_of(obj: Object, part: Object | None = None) -> list[StatusConditi
 
 
 def all_conditions(obj: Object) -> list[StatusCondition]:
-    """Also return those of each entry of a list in the status, as a route has them for each parent."""
+    """Return the status's conditions, and those nested in its lists, as a route has them for each parent."""
     found = conditions_of(obj)
     for entries in status_of(obj).values():
         for entry in entries if isinstance(entries, list) else ():

@@ -1,4 +1,4 @@
-"""What every step type states. The types are in forge/stack/steps, and forge/spec/steps.py registers them.
+"""The interface of every step type. The types are in forge/stack/steps, and are registered in spec/steps.py.
 
 A step's dump is its fingerprint. Give a new field `exclude_if`, so that recorded steps do not run again.
 """
@@ -77,36 +77,46 @@ class ObjectLookup(Protocol):
 
 
 class StepType(BaseStep):
-    """What any step but for-each states without running. `RunnableStep` adds how it runs.
+    """Describes a step without running it. Every type but for-each is one, and `RunnableStep` adds `run`.
 
     Methods that get sources, a view or a scope are called on the rendered step. The others may also see its
     templates.
     """
 
     SHOWN: ClassVar[tuple[str, ...]] = ()
-    """The fields that a plan prints to say what it applies. None may hold a secret."""
+    """The fields that a plan prints to describe the step. None of them may hold a secret."""
     RERUNS: ClassVar[bool] = False
-    """It depends on live state or remote files, so it runs whenever an earlier step of its stack does."""
+    """True if the step runs whenever an earlier step of its stack does, as it reads live state or remote
+    files.
+    """
     ONLY_WAITS: ClassVar[bool] = False
-    """It changes nothing, so repeating it is worth a rerun of a whole for-each."""
+    """True if the step changes nothing. A for-each that contains one reruns after earlier steps."""
     RUNS_COMMAND: ClassVar[bool] = False
-    """It may change any file or object."""
+    """True if the step runs a command, which may change any file or object."""
     USES_PROGRAMS: ClassVar[bool] = False
-    """It may talk to the lab's programs, so it runs after the rollouts of earlier steps."""
+    """True if the step may talk to the lab's programs, so that it must wait for earlier steps' rollouts."""
     DECLARES_NOTHING: ClassVar[bool] = False
-    """It never has objects or outputs, so pruning need not wait until it can be rendered."""
+    """True if the step never has objects or outputs, so that pruning need not wait until it
+    can be rendered.
+    """
 
     @abstractmethod
     def inputs(self) -> Iterable[StepInput]:
-        """What it reads besides its fields. Inputs are validated, fingerprinted and watched."""
+        """Return the files and other inputs that the step reads.
+
+        They are validated, fingerprinted and watched.
+        """
 
     @abstractmethod
     def outputs(self) -> Mapping[str, StepOutput]:
-        """The files and DNS zones that it writes, by the key that names each: `target`, or `writes/0`."""
+        """Return the files and DNS zones that the step writes, keyed by their field, such as `writes/0`."""
 
     @abstractmethod
     def objects(self, sources: StepSources) -> Iterable[ObjectRef]:
-        """The objects that it applies itself, which pruning spares. Raises ForgeError if not known yet."""
+        """Return the objects that the step applies, which pruning spares.
+
+        Raises ForgeError if not known yet.
+        """
 
     @abstractmethod
     def programs(self) -> Iterable[str]:
@@ -120,7 +130,10 @@ class StepType(BaseStep):
         return {key: output.name for key, output in self.outputs().items() if output.kind == "file"}
 
     def effect(self, resource: StepResource) -> StepOutput | None:
-        """The name under which the undo of its command is kept. A step that has the same takes it over."""
+        """Return the file in which the step's undo command is saved, or None.
+
+        An identical step takes it over.
+        """
         return None
 
     def declares_nothing(self) -> bool:
@@ -129,7 +142,7 @@ class StepType(BaseStep):
     # Checks before anything changes
 
     def problems(self, environment: Environment, source: Source, path: Path) -> Iterable[Problem]:
-        """Validate it against the rest of forge.yaml, in which it is at *path*."""
+        """Validate the step against the rest of forge.yaml. *path* is the step's place in that file."""
         return ()
 
     def warnings(self, files: Files) -> Iterable[str]:
@@ -140,7 +153,10 @@ class StepType(BaseStep):
         return ()
 
     def missing_on_embedded(self, sources: StepSources) -> Iterable[str]:
-        """The kinds and commands that it needs and the embedded runtime lacks. Must not use the network."""
+        """Return the kinds and commands that the step needs and the embedded runtime lacks.
+
+        Uses no network.
+        """
         return ()
 
     def runs_on_nodes(self) -> bool:
@@ -158,9 +174,9 @@ class StepType(BaseStep):
     # Order
 
     def needs_load_balancer(self, files: Files | None) -> bool:
-        """Whether it may need an assigned address or MetalLB's CRDs. When in doubt, it does.
+        """Whether the step may need a load-balancer address or MetalLB's CRDs. The default is True.
 
-        Creating a LoadBalancer Service does not: it gets its address once the pool exists.
+        Creating a LoadBalancer Service needs neither, because it gets its address once the pool exists.
         """
         return True
 
@@ -214,17 +230,17 @@ class StepType(BaseStep):
         return []
 
     def may_be_edited(self) -> bool:
-        """Whether `is_edited` is worth rendering the step."""
+        """A cheap check of whether `is_edited` can be true, so that other steps need not be rendered."""
         return bool(self.outputs())
 
     def is_edited(self, sources: StepSources) -> bool:
-        """Whether an output now differs from what it would write."""
+        """Whether one of the step's outputs now differs from what the step would write."""
         return False
 
     def keeps_its_file(self, sources: StepSources) -> bool:
-        """Whether its output file already has what it would write."""
+        """Whether the step's output file already has the content that the step would write."""
         return False
 
     def cannot_repeat(self, view: ObjectLookup) -> bool:
-        """Whether its earlier success must stand, because what it acted on is gone."""
+        """Whether the step must not run again after a success, because the object that it needs is gone."""
         return False

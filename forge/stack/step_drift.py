@@ -37,7 +37,7 @@ def steps_of(cluster: str, desired: Mapping[Key, Desired]) -> dict[Key, StepReso
 def with_current_fingerprint(
     record: Recorded, desired: Desired | None, lab: LabAdapters, key: bytes
 ) -> Recorded:
-    """Convert an earlier release's fingerprint of an unchanged step. It hashed other files of a chart."""
+    """Update the fingerprint of an unchanged step that an earlier release recorded with another hash."""
     step = desired and desired.resource
     if desired and desired.fingerprint not in ("", record.fingerprint) and isinstance(step, StepResource):
         with suppress(ForgeError):
@@ -129,7 +129,7 @@ def _has_untracked_release(record: Recorded, step: StepResource, view: Callable[
 
 
 def _superseded(record: Recorded, upgraded_later: Collection[HelmRelease]) -> set[ObjectRef]:
-    """Return a step's objects from revisions that the lab itself replaces: a release is its last step's."""
+    """Return a step's Helm objects from revisions that the lab itself has replaced, or replaces later."""
     refs = list(filter(is_helm_ref, record.objects))
     revisions = last_revisions(refs)
     if not revisions:
@@ -142,7 +142,7 @@ def _superseded(record: Recorded, upgraded_later: Collection[HelmRelease]) -> se
 
 
 def _is_edited(resource: StepResource, lab: LabAdapters) -> bool:
-    """Whether a file or DNS zone differs from what the step writes, or its guard asks for it."""
+    """Whether a file or DNS zone differs from what the step writes, or its `unless` command fails."""
     with suppress(ForgeError):
         if any(leaf.may_be_edited() for leaf in resource.step.leaves()):
             return any(r.step.is_edited(r.sources(resource, lab, Event())) for r in expand_resource(resource))

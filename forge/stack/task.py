@@ -75,7 +75,7 @@ class StepTask:
     def intend_outputs(self) -> tuple[StepOutput, ...]:
         """Record the step's files before its command runs, and return them.
 
-        A file that is there already is recorded as found, so that it never goes with the step.
+        A file that is there already is recorded as found, so that it is not deleted with the step.
         """
         outputs = []
         for path in self.step.output_files().values():

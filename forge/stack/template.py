@@ -74,7 +74,7 @@ def scope(
 
 
 class _Clusters(Mapping[str, object]):
-    """The variable `clusters`. Looking one up asks the engine, so only those that a template reads are."""
+    """The template variable `clusters`. It is lazy, because looking up a cluster calls the engine."""
 
     def __init__(self, environment: Environment, facts: RuntimeFacts) -> None:
         self._clusters = environment.spec.clusters

@@ -26,7 +26,7 @@ from forge.stack.expand import rendered_so_far
 from forge.stack.invocation import Invocation
 
 FOLDER = "secrets/_undo"
-"""In the state directory."""
+"""The folder of the saved undo commands, relative to the state directory."""
 _DAMAGED = (ValueError, KeyError, TypeError)
 
 
@@ -54,7 +54,10 @@ class Undo:
         files.write(output.name, json.dumps(asdict(self)).encode(), 0o600)
 
     def moved(self, folders: Mapping[str, str]) -> Undo:
-        """Return it with the paths in each old folder pointing into the new one."""
+        """Return a copy whose paths point into the new folders.
+
+        *folders* maps each old one to its new one.
+        """
         if not folders or self.invocation.nodes is not None:
             return self
         innermost_first = "|".join(map(re.escape, sorted(folders, key=len, reverse=True)))
@@ -78,14 +81,14 @@ def note_origin(files: Files, root: Path, state_dir: Path) -> None:
 
 
 def effect_of(resource: StepResource, fields: object) -> StepOutput:
-    """Name the undo of the command that *fields* describe. They may hold a password, so the hash is keyed."""
+    """Return the file for a command's undo, named by a keyed hash, because *fields* may hold a password."""
     text = json.dumps([resource.cluster, fields], sort_keys=True)
     name = hmac.digest(resource.key, text.encode(), "sha256").hex()[:32]
     return StepOutput(UNDO, f".forge/{FOLDER}/{name}")
 
 
 def undo_replaced(resource: StepResource, view: ClusterView, context: ApplyContext) -> None:
-    """Undo the commands that have left the step's stack, before a new one can depend on the difference."""
+    """Run the undos of the commands that were removed from the step's stack, before a new command runs."""
     recorded = [
         (key.name.split("/")[1].partition("~")[0], output)
         for key, record in context.records().items()
@@ -158,7 +161,7 @@ def _parse(data: bytes) -> Undo:
 
 
 def _moved_folders(undo: Undo, files: Files) -> dict[str, str]:
-    """Another root alone is no move, because `down --state-dir` runs from anywhere."""
+    """Map the lab's former folders to the current ones, if it has moved since the undo was saved."""
     state_dir = str(files.path(".forge"))
     if not undo.root or (undo.state_dir == state_dir and Path(undo.root).exists()):
         return {}

@@ -18,7 +18,7 @@ from forge.render.status import problems_of
 _ENDED = (Phase.FAILED, Phase.STOPPED, Phase.BROKEN)
 _POLL_S = 0.5
 _STARTING_S = 60.0
-"""How long a container or workload that is still starting may take."""
+"""How long to wait for a container or workload that is still starting."""
 
 
 def require_working(lab: Lab) -> None:

@@ -21,7 +21,7 @@ from forge.state.store import StateStore
 from forge.threads import IMPORT_LOCK
 
 _FOR_A_SERVICE = "To attach a terminal, use `docker attach`; a service's container is called LAB-SERVICE."
-"""Compose has a verb `attach` too, which takes a service."""
+"""Advice for users who expect Compose's own `attach`, which connects a terminal to a service."""
 
 
 def attach(nearest: Lab, name: str | None, note: Callable[[str], None], *, is_cluster: bool) -> Lab:

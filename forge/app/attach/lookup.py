@@ -58,7 +58,10 @@ def looked_up(lab: Lab, known: Attachment) -> Attachment:
 
 
 def engine_of(attachment: Attachment) -> Engine:
-    """Return the attachment's engine. On any other, its containers would seem gone, and their faults over."""
+    """Return the attachment's engine. Raises UsageError FG0972 if the shell now selects another one.
+
+    On another engine, the containers would seem to be gone, and their faults over.
+    """
     engine = Engine(attachment.runtime)
     if engine.endpoint != attachment.endpoint:
         raise UsageError(
@@ -98,7 +101,7 @@ def _names_in_faults(lab: Lab) -> set[str]:
 
 
 def _with_workloads(lab: Lab, known: Attachment, engine: Engine) -> Attachment:
-    """List a cluster's workloads. If it does not answer, the old list stays, and `status` says why."""
+    """Return the record with the cluster's current workloads, or unchanged if the cluster does not answer."""
     with IMPORT_LOCK:
         from forge.host.clusters.attached import connect
 

@@ -1,4 +1,4 @@
-"""What differs for the faults of an attached Compose project, whose containers Compose changes at any time.
+"""The special rules for faults in an attached Compose project, which Compose may change at any time.
 
 A fault records the container that it hit, and that container's start time. Forge then knows when Compose has
 ended the fault early, and a restore never touches the container's successor.
@@ -93,7 +93,7 @@ class ContainerRestore:
         self._lock = threading.Lock()
         self._results: dict[Key, bool | ForgeError] | None = None
         self.notes: list[str] = []
-        """What the user should know about the containers that came back."""
+        """Warnings about the restored containers, such as a changed address."""
 
     def finish(self, key: Key, context: ApplyContext, timeout_s: float) -> None:
         """End one service's fault, and wait until the service is healthy. Raises ForgeError."""
@@ -149,7 +149,7 @@ class ContainerRestore:
         return True
 
     def _keep_network_faults(self, key: Key) -> None:
-        """Give a container that Forge has started its rules again, so that its network faults go on."""
+        """Apply the network rules again to a container that Forge has started, so that its faults go on."""
         for fault in self._journal.state.faults:
             if fault.traffic and _target(fault) == key:
                 self._journal.replace_fault(with_container(fault, self._host.containers()))

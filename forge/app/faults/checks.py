@@ -64,7 +64,7 @@ def unaffected_client(
 
 
 def failures_are_evidence(lab: Lab, name: str) -> bool:
-    """Whether a failed request shows that the active fault of this name had something to act on."""
+    """Return True if a failed request is enough to show that this fault affected some traffic."""
     state = lab.store.read()
     faults = state.faults if state is not None else ()
     named = [fault for fault in faults if fault.name == name]

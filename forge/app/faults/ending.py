@@ -12,7 +12,7 @@ from forge.threads import IMPORT_LOCK
 def restore_fault(
     journal: Journal, links: LinkSync, key: Key, context: ApplyContext, *, faults_remain: bool = False
 ) -> None:
-    """End a fault whose target kept running, or lies in a cluster."""
+    """End a fault that needs no service to be started: one on traffic, on a disk, or inside a cluster."""
     with IMPORT_LOCK:
         from forge.app.faults.kind import RestoreContext
         from forge.app.faults.kinds import KINDS

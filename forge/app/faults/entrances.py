@@ -35,7 +35,7 @@ class OwnConnections:
     """What this machine has connected to during a fault.
 
     Attributes:
-        endpoints: None if the system does not tell.
+        endpoints: Both ends of each connection, or None if the system does not show them.
         forwards: The cluster behind each of `Lab.forward`'s ports.
     """
 
@@ -44,7 +44,7 @@ class OwnConnections:
 
 
 def read_socket_table() -> SocketTable | None:
-    """Return None where only root may read it, as on macOS."""
+    """Return this machine's connections, or None where only root may read them, as on macOS."""
     with IMPORT_LOCK:
         import psutil
 

@@ -40,7 +40,7 @@ def active_faults(lab: Lab) -> tuple[Fault, ...]:
 
 
 def missing_modules(lab: Lab, request: RunOptions = DEFAULTS) -> frozenset[str]:
-    """Return the kernel modules that network faults are known to lack in the running lab."""
+    """Return the kernel modules that network faults need, and that the lab's engine is known to lack."""
     host = request.open_host(lab.state().runtime, lab.state_dir)
     return host.missing_modules(tool_images(lab.load().environment)) or frozenset()
 
@@ -136,7 +136,10 @@ def _require_supported_target_type(kind: FaultKind, context: FaultContext, name:
 def reinstate(
     lab: Lab, earlier: Sequence[Fault], listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS
 ) -> None:
-    """Give active faults the settings and deadline back that they had before they were injected again."""
+    """Restore the earlier settings and deadlines of active faults.
+
+    A nested `with` block can inject the same fault with other settings. This undoes that when the block ends.
+    """
     with locked_context(lab, "praxis-forge fault", listener, cancel, 0.0, request) as context:
         active = {(fault.name, fault.at) for fault in context.state.faults}
         wanted = [fault for fault in earlier if (fault.name, fault.at) in active]

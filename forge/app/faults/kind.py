@@ -1,4 +1,4 @@
-"""What a kind of fault must say about itself. Each class in `kinds` is one."""
+"""The interface that each kind of fault implements. The implementations are in `kinds`."""
 
 from __future__ import annotations
 
@@ -77,7 +77,10 @@ class FaultKind(ABC):
 
     @abstractmethod
     def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
-        """Validate every target and change nothing. Raises UsageError."""
+        """Validate the targets, and return a fault and its action for each.
+
+        Changes nothing; raises UsageError.
+        """
 
     @abstractmethod
     def restore(self, fault: Fault, context: RestoreContext) -> None:
@@ -85,7 +88,7 @@ class FaultKind(ABC):
 
     @abstractmethod
     def lapse(self, fault: Fault, lab: LabView) -> str:
-        """Return how an active fault has lost its effect, or ""."""
+        """Return how an active fault has lost its effect, or "" if it still has it."""
 
     @abstractmethod
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:

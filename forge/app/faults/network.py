@@ -39,7 +39,7 @@ def has_named_peers(fault: Fault) -> bool:
 
 
 def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], at: float) -> Fault:
-    """Name a fault, and fill in its peers if it has none. *ends* are on the lab network.
+    """Build a network fault. Without named peers, it gets all other *ends* of the lab network as peers.
 
     Raises UsageError FG0783 if it could have no effect.
     """

@@ -1,7 +1,7 @@
 """End faults, and change nothing else.
 
 While forge.yaml still describes the targets, a partial `up` does it, with health checks and dependencies.
-After an edit, or if the file does not load, the state alone is enough. So it is for an attachment.
+After an edit, if the file does not load, or in an attachment, the restore works from the state alone.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ def end_faults(
 
 
 def _may_have_exited(lab: Lab, faults: Collection[Fault]) -> tuple[Key, ...]:
-    """Return the services of full disks, except those that a fault or `service stop` keeps down."""
+    """Return the services that may have exited because of a full disk, and that nothing else keeps down."""
     services = []
     for key in dict.fromkeys(services_with_full_disks(faults)):
         record = lab.state().resources.get(key)
@@ -279,7 +279,7 @@ class _AttachedRestore(_StateRestore):
 
 
 def _plan(state: State, keys: Collection[Key]) -> Plan:
-    """Plan the faults that are still active. One inside a cluster that a fault has stopped starts it too."""
+    """Plan the restore of the active faults. If a fault's cluster is stopped, the plan starts that first."""
     active = {fault.key: fault for fault in state.faults}
     actions = {}
     for key in filter(active.__contains__, keys):

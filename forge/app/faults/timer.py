@@ -58,7 +58,7 @@ def started(lab: Lab, names: Collection[str]) -> Iterator[None]:
 
 
 def end_expired(lab: Lab, names: Collection[str], request: RunOptions = DEFAULTS) -> None:
-    """Restore those of the faults whose time is over. Raises ForgeError."""
+    """Restore each of the named faults whose duration is over. Raises ForgeError."""
     due = [fault for fault in _timed(lab, names) if fault.until is not None and fault.until <= now()]
     if not due:
         return

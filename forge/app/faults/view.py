@@ -1,4 +1,4 @@
-"""What the checks of active faults may look at. Each part is read when it is first needed."""
+"""A lazily read view of a lab, for the checks of active faults."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class LabView:
     """A lab at one moment.
 
     Attributes:
-        connections: Those of this machine since the fault began, if they are known.
+        connections: This machine's connections since the fault began, if they are known.
     """
 
     lab: Lab

@@ -32,17 +32,17 @@ KILL_ANNOTATION: Final = "dev.praxis.forge/kill"
 """Pod annotation that makes the embedded kubelet skip SIGTERM and send SIGKILL on deletion."""
 
 ANY_POD: Final = "any"
-"""Lets Forge choose the pod. A workload's pods have a suffix, so none has this name."""
+"""The value of `--pod` that lets Forge choose. No real pod has this name, as they all have a suffix."""
 
 READY_S: Final = 300.0
 """Maximum wait for a restored workload to become available, unless the step times out first."""
 
 _SCALE_DOWN_S: Final = 5.0
-"""How long frozen pods wait for their controller to act on the new replica count."""
+"""How long a kill waits for the controller to act on the new replica count, while the pods are frozen."""
 
 UNREADY_S: Final = 60.0
 _KUBELET_S: Final = 20.0
-"""How long frozen pods wait for a kubelet that is down or cut off."""
+"""How long a kill waits for a kubelet, which may be down or cut off."""
 
 _AVAILABLE = parse_condition("available")
 _READY = parse_condition("ready")
@@ -232,8 +232,11 @@ def _kill(kube: Kube, fault: Fault, selector: str, context: ApplyContext, driver
 def _kill_on_nodes(
     kube: Kube, fault: Fault, selector: str, pods: Sequence[Object], context: ApplyContext
 ) -> None:
-    """Killing first would let the kubelet restart the containers, and deleting first would send SIGTERM.
-    A frozen process handles no signal, and the kubelet does not restart a pod that it is stopping."""
+    """Kill pods on KIND with SIGKILL only: freeze their containers, delete the pods, and then kill them.
+
+    Killing first would let the kubelet restart the containers, and deleting first would send SIGTERM.
+    A frozen process handles no signal, and the kubelet does not restart a pod that it is stopping.
+    """
     placement = _placement(pods)
     try:
         context.clusters.pause_pods(fault.target.cluster, placement)
@@ -248,7 +251,8 @@ def _kill_on_nodes(
 def _await_kubelets(kube: Kube, fault: Fault, pods: Sequence[Object], context: ApplyContext) -> None:
     """Wait for the event with which a kubelet begins to stop each running pod.
 
-    That it knows of the deletion is not enough: a sync that it began before would restart the containers.
+    It is not enough that the kubelet knows of the deletion. A sync that it began earlier would still
+    restart the containers.
     """
     waiting = {pod["metadata"]["uid"] for pod in pods if _is_running(pod)}
     deadline = time.monotonic() + _KUBELET_S
@@ -275,8 +279,11 @@ def _is_active(pod: Object) -> bool:
 def _pods_to_delete(
     kube: Kube, fault: Fault, selector: str, before: Sequence[Object], context: ApplyContext
 ) -> Sequence[Object]:
-    """Return the fault's one pod. Without one, scale to zero, and return the remaining pods once the
-    controller has begun deleting them, and so replaces none."""
+    """Return the pods that a kill must delete: the fault's one pod, or else all of the workload's.
+
+    In the second case, first scale to zero and wait until the controller has begun deleting, so that it
+    replaces none.
+    """
     if fault.pod:
         return before
     _scale_to_zero(kube, fault)

@@ -77,7 +77,7 @@ def export_logs(
 
 
 def _cut_logs(bundle: LogBundle, tail: int) -> None:
-    """Each log was read with one line to spare, which shows whether it has more."""
+    """Cut each log to *tail* lines, and note it. Each was read with one more line, to detect that."""
     for name, text in bundle.files.items():
         if not isinstance(text, str) or not name.endswith(".log") or name.endswith(".failed.log"):
             continue
@@ -88,7 +88,7 @@ def _cut_logs(bundle: LogBundle, tail: int) -> None:
 
 
 def workload_logs(lab: Lab, name: str) -> dict[str, object]:
-    """Return masked files about the pods named after a fault's target, or none if it cannot be read."""
+    """Return the masked logs and status of a fault target's pods, or nothing if they cannot be read."""
     with suppress(ForgeError, ValueError):
         target, state = parse(name), lab.state()
         if Key("cluster", target.cluster) not in state.resources:

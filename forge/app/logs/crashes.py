@@ -1,4 +1,4 @@
-"""Report each crash when it happens. A wait gives a program several attempts, which can take a minute."""
+"""Report each crash as it happens, since a wait may give a program a minute of further attempts."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Crash:
 
     Attributes:
         source: A service or container, as `logs` names it.
-        program: The same for all replicas of a version.
+        program: Identifies the program. It is the same for all replicas of one version.
         read_log: Returns its last lines, masked.
         is_clean: The exit code was 0, so the log need not be shown.
     """

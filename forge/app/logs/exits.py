@@ -16,7 +16,7 @@ from forge.plan.values import Observed, RecordPhase
 
 _POLL_S = 0.5
 _ENGINE_POLL_S = 2.0
-"""Each look at an engine starts its client twice."""
+"""The polling interval on a container engine, where each check starts the engine's client twice."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class ExitWatch:
         return _ENGINE_POLL_S if is_engine else _POLL_S
 
     def _look(self) -> LiveServices | None:
-        """Return None if the lab is down, has no services, or cannot be seen at the moment."""
+        """Observe the services, or return None if the lab is down, has none, or cannot be read now."""
         try:
             if not any(key.kind == "service" for key in self._lab.state().resources):
                 return None

@@ -64,7 +64,10 @@ class LogRequest:
 
 
 class LabLogs:
-    """The logs that a request selects. `follow` goes on where `stored` has ended."""
+    """Reads the logs that a request selects.
+
+    `follow` continues after the last line that `stored` returned.
+    """
 
     def __init__(
         self,
@@ -82,7 +85,7 @@ class LabLogs:
         self._applied: set[tuple[str, str, str, str]] = set()
         self._floor = time.time() if request.tail == 0 else request.since or 0.0
         self._read_until: dict[object, float] = {}
-        """By a service's key or a container's id, the time of its last line so far."""
+        """The time of the last line read so far, for each service's key or container's id."""
         self._followers: dict[tuple[str, str], ContainerFollower] = {}
 
     def stored(self) -> list[LogLine]:
@@ -161,7 +164,7 @@ class LabLogs:
         start_thread(run)
 
     def _follow_services(self, emit: Emit, cancel: Cancel) -> None:
-        """Start a stream for each selected service, and again whenever one has ended."""
+        """Start a log stream for each selected service, and start it again whenever it ends."""
         streams: dict[Key, Future[None]] = {}
         failures: dict[Key, int] = {}
         was_up = True
@@ -274,12 +277,12 @@ class LabLogs:
 
 
 def _opened(lines: Iterator[LogLine]) -> Iterator[LogLine]:
-    """Wait for the first line here, so that many logs can open at once."""
+    """Read the first line now, in the calling thread, so that many logs can be opened in parallel."""
     return chain(list(islice(lines, 1)), lines)
 
 
 def _why_without_log(state: State, name: str) -> str:
-    """Say why a name that `status` lists selects no log. Returns "" for any other name."""
+    """Explain why a forward or workload that `status` lists has no log. Returns "" for any other name."""
     for key, record in state.resources.items():
         if key.kind == "forward" and name == str(key):
             return "has no log of its own; name the workload that it leads to"

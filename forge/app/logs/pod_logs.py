@@ -14,7 +14,7 @@ from forge.plan.interfaces.progress import Cancel
 from forge.stack.pod_containers import PodContainer
 
 MAX_FAILURES = 5
-"""Consecutive errors after which a log counts as unreadable. A replacement causes a few."""
+"""After this many consecutive errors, a log counts as unreadable. Replacing a container causes a few."""
 
 
 def stored_lines(kube: Kube, container: PodContainer, tail: int | None, since: float) -> list[LogLine]:

@@ -19,7 +19,7 @@ from forge.state.model import State
 POLL_S = 1.0
 
 PodCallback = Callable[[Kube, str, Object, bool], None]
-"""Gets a cluster's client and name, a pod, and whether the pod is gone."""
+"""A callback that receives a cluster's client and name, a pod, and whether the pod was deleted."""
 
 
 def running_clusters(state: State) -> list[str]:
@@ -31,7 +31,7 @@ def running_clusters(state: State) -> list[str]:
 
 
 def states(lab: Lab, cancel: Cancel, pause_s: float = POLL_S) -> Iterator[State]:
-    """Yield the lab's state at intervals. That of a lab which is down is empty."""
+    """Yield the lab's state at intervals, until cancelled. While the lab is down, the state is empty."""
     while not cancel.is_set():
         with suppress(ForgeError):
             yield lab.store.read() or State(Owner("", ""))

@@ -42,7 +42,7 @@ KINDS = {
     ("v1", "Pod"): "pods",
 }
 _USUALLY_OWNED = ("ReplicaSet", "Pod")
-"""Listed only if a step of the lab applied one."""
+"""Kinds that usually belong to another workload. They are listed only if a step applied one directly."""
 LOG_LINES = 200
 _EVENTS = 20
 _PODS_WITH_EVENTS = 3
@@ -63,7 +63,7 @@ class Workload:
 
 
 class ClusterReader:
-    """Methods raise ForgeError if the cluster does not answer, or refuses a request."""
+    """Reads one cluster for the page. Its methods raise ForgeError if the cluster fails or refuses."""
 
     def __init__(self, name: str, adapters: LabAdapters, masker: Masker) -> None:
         self._name = name
@@ -163,7 +163,7 @@ class ClusterReader:
         return Details(addresses, facts, self._events(kube, events))
 
     def log(self, ref: ObjectRef, source: str, tail: int = LOG_LINES) -> LogTail:
-        """The log of a container that `sources` lists, or else of the first one."""
+        """Return the end of the log of a workload's container. An unknown *source* selects the first one."""
         kube = self._adapters.kube(self._name)
         sources = dict(_containers(self._with_pods(kube, ref)[1]))
         if not sources:
@@ -179,7 +179,7 @@ class ClusterReader:
         return LogTail(self._masker.log(lines), source, tuple(sources))
 
     def unmasked_logs(self, state: State, tail: int) -> list[list[LogLine]]:
-        """The log of each container but those of Kubernetes itself. The masker then knows their secrets."""
+        """Return the log of each container outside Kubernetes itself, and teach the masker their secrets."""
         kube = self._adapters.kube(self._name)
         containers = []
         for pod in _list(kube, "pods", self._namespaces(state)):
@@ -230,7 +230,7 @@ def recorded_workloads(state: State, cluster: str) -> Iterator[ObjectRef]:
 
 
 def _list(kube: Kube, resource: str, spaces: Iterable[str]) -> list[Object]:
-    """List what the cluster lets this user read."""
+    """List a resource in these namespaces, skipping those that the user may not read."""
     found = (unless_refused(partial(kube.select, resource, space)) for space in spaces)
     return [one for part in found for one in part or ()]
 
@@ -265,7 +265,7 @@ def _workload(one: Object, pods: Sequence[Object], verdict: Verdict, now: float)
 
 
 def _containers(pods: Iterable[Object]) -> Iterator[tuple[str, tuple[str, str]]]:
-    """Name each log that exists, with its pod and container."""
+    """Yield a label for each container log that exists, with the names of its pod and container."""
     for pod in pods:
         name, status = pod["metadata"]["name"], pod.get("status") or {}
         for one in (*status.get("containerStatuses", ()), *status.get("initContainerStatuses", ())):

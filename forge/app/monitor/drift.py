@@ -1,4 +1,4 @@
-"""Read a lab's drift and dependencies. This renders every step, so it is the dearest reading."""
+"""Read a lab's drift and dependencies. This renders every step, so it is the monitor's most costly read."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from forge.stack.drift import observe_objects
 from forge.state.model import State
 
 Edit = tuple[str, ObjectRef, Key, bool]
-"""A changed workload's cluster, ref and step, and whether it is gone."""
+"""A workload that was changed outside Forge: its cluster, ref and step, and whether it was deleted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,11 +67,11 @@ def _edited(report: LabStatus, adapters: LabAdapters) -> Iterator[Edit]:
 
 
 def dependencies(desired: Mapping[Key, Desired]) -> tuple[tuple[str, str], ...]:
-    """Pairs of clusters and services, of which the first, or something in it, needs the second."""
+    """Return the ids of clusters and services in pairs, where the first depends on the second."""
     pairs = ((item_of(one.key), item_of(need.key)) for one in desired.values() for need in one.needs)
     return tuple(sorted({(one, other) for one, other in pairs if one and other and one != other}))
 
 
 def item_of(key: Key) -> str:
-    """The id of the cluster or service that a resource is, or is in; otherwise empty."""
+    """Return the id of the cluster or service that a resource belongs to, or "" if there is none."""
     return f"cluster/{key.cluster}" if key.cluster else str(key) if key.kind in ("cluster", "service") else ""

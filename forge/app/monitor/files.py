@@ -24,9 +24,10 @@ _DOWN = State(Owner("", ""))
 
 
 class WatchedFiles:
-    """Not thread-safe. `stamp` changes with forge.yaml and the state.
+    """Caches a lab's parsed files, and parses one again when it changes. Not thread-safe.
 
-    While `config_error` is set, the lab's secrets are unknown.
+    `stamp` changes whenever forge.yaml or the state does. While `config_error` is set, the lab's secrets are
+    unknown.
     """
 
     def __init__(self, lab: Lab, masker: Masker) -> None:
@@ -72,7 +73,10 @@ class WatchedFiles:
         return {self._lab.config, self._lab.state_dir / OVERRIDES_FILE, self._attachment_file, *self._read}
 
     def _load(self) -> None:
-        """Stamp each file before it is read, so that an edit during the load causes another."""
+        """Load forge.yaml.
+
+        Each file's version is noted before the read, so that a later edit causes a reload.
+        """
         self._read = set()
         stamps = _stamp(self._config_files())
 

@@ -59,8 +59,8 @@ class LabObservations:
 def items(found: LabObservations) -> Iterator[Item]:
     """Yield each cluster, workload and service with its health and its active faults.
 
-    A fault that takes its target down is named after that target, and replaces its health. Others, such as a
-    delay, are only listed.
+    If a fault has taken an item down, the item's health is `faulted`. Other faults, such as a delay, are
+    only listed.
     """
     by_name = {fault.name: fault for fault in found.state.faults}
     by_target: dict[str, list[str]] = {}

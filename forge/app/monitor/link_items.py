@@ -1,4 +1,4 @@
-"""A link item for each pair of clusters or services that has a declared link or a fault between them."""
+"""Build the page's links: one for each pair of clusters or services with a declared link or a fault."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from forge.plan.interfaces.host import LogLine
 
 
 def merged_lines(logs: Sequence[Sequence[LogLine]], masker: Masker) -> list[str]:
-    """Return the lines in the order of time, each after its time and source."""
+    """Return the masked lines of all logs in time order, each prefixed with its time and source."""
     width = max((len(lines[0].service) for lines in logs if lines), default=0)
     timed = []
     for lines in logs:

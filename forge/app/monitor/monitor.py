@@ -53,7 +53,7 @@ _SEARCHED_LINES = 2000
 _SECRETS_WAIT_S = 5.0
 _TIMELINE = 100
 _BUSY = "busy"
-"""The stamp of readings during a command, whose many writes must not each cause one."""
+"""The stamp used while a command runs, so that its many state writes do not each trigger a read."""
 _WITHHELD = "Logs and events are hidden until it is fixed, because its secrets cannot be masked."
 
 
@@ -87,7 +87,7 @@ class Monitor:
         self._changes = timeline.HealthChanges()
 
     def close(self) -> None:
-        """End its connections. It stays usable."""
+        """Close the monitor's connections. The next call opens them again."""
         session, self._session = self._session, None
         if session is not None:
             for reading in (*session.readings(), session.drift):
@@ -99,7 +99,7 @@ class Monitor:
         return self._masker.text(text)
 
     def snapshot(self, wait_s: float = 0.3) -> Snapshot:
-        """Return the lab's health, waiting at most this long for what is being read."""
+        """Return the lab's health. Reads that are in progress get at most *wait_s* to finish."""
         with self._lock:
             return self._snapshot(wait_s)
 
@@ -168,7 +168,10 @@ class Monitor:
         return self._searched(read, search, _MERGED_LINES)
 
     def _searched(self, read: Callable[[], LogTail | None], search: str, most: int) -> LogTail:
-        """Search the masked text, so that a search cannot tell anything about a secret."""
+        """Read a log, and keep the lines that match.
+
+        Only masked text is searched, so no secret can be guessed.
+        """
         if self._files.config_error:
             return LogTail(problem=f"{self._lab.config.name} cannot be loaded. {_WITHHELD}")
         try:
@@ -180,7 +183,10 @@ class Monitor:
         return replace(found, text="\n".join(lines[-most:]))
 
     def _find(self, item_id: str) -> tuple[Item | None, _Session | None, State]:
-        """Also wait for each cluster's first reading, which learns its Secrets."""
+        """Look up an item.
+
+        First wait for each cluster's first read, from which the masker learns its Secrets.
+        """
         with self._lock:
             found = self._snapshot(0)
             unread = [r for r in self._session.readings() if r.result.stamp is None] if self._session else []
@@ -190,7 +196,9 @@ class Monitor:
             return (self._snapshot(0) if unread else found).item(item_id), self._session, self._files.state
 
     def _reader(self, session: _Session, item: Item) -> tuple[ClusterReader | None, ObjectRef | None]:
-        """The reader of a cluster or a workload, if it answers, and the workload's ref."""
+        """Return the reader of the item's cluster, if that answers, and the item's ref if it
+        is a workload.
+        """
         name = (item.parent or item.id).removeprefix("cluster/")
         reader, reading = session.clusters.get(name, (None, None))
         if reading is None or reading.is_overdue or (workloads := reading.result.value) is None:

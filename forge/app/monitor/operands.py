@@ -1,4 +1,4 @@
-"""Read what `status` judges in a cluster, and the page's lists of the usual workloads do not show."""
+"""Read the other objects that `status` judges, which the page's lists of workloads leave out."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def other_verdicts(
 
 
 def _read_resources(kube: Kube, refs: Collection[ObjectRef]) -> Iterator[Object]:
-    """Make one request for each kind and namespace, since the page asks every few seconds."""
+    """Fetch these objects with one request for each kind and namespace, because the page polls often."""
     identities = {ref.identity for ref in refs}
     for group, kind, namespace in {identity[:3] for identity in identities}:
         for live in unless_refused(partial(kube.select, f"{kind}.{group}", namespace)) or ():

@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 _PAUSE_PER_SECOND_READ = 30
 _REST_PER_SECOND_READ = 3
-"""Also after a change, because a lab under test changes all the time."""
+"""The shortest pause for each second that a read took. It also applies after the lab has changed."""
 _OVERDUE_S = 10.0
 
 
@@ -27,7 +27,8 @@ class Result(Generic[T]):
     """The outcome of the latest background read.
 
     Attributes:
-        stamp: What the lab looked like when the read began. With neither value nor error, none has ended.
+        value, error: Both are empty until the first read has ended.
+        stamp: The version of the lab's files when the read began.
     """
 
     value: T | None = None
@@ -36,7 +37,7 @@ class Result(Generic[T]):
 
 
 class PolledValue(Generic[T]):
-    """Not thread-safe, except for `result` and `wait`."""
+    """Holds the latest result of a background read. Only `result` and `wait` are thread-safe."""
 
     def __init__(self, longest_pause_s: float) -> None:
         self.result: Result[T] = Result()

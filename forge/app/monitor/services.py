@@ -59,7 +59,7 @@ class LiveService:
 
 
 class ServiceReader:
-    """Methods raise ForgeError if the container engine does not answer."""
+    """Reads the lab's services for the page. Its methods raise ForgeError if the engine does not answer."""
 
     def __init__(self, host: Host, masker: Masker) -> None:
         self._host = host
@@ -95,7 +95,7 @@ class ServiceReader:
     def log(
         self, live: Observed, desired: Callable[[], Mapping[Key, Desired]], tail: int = LOG_LINES
     ) -> LogTail:
-        """The log, if forge.yaml and this process's inputs tell which secrets the service was given."""
+        """Return the masked end of a service's log. It is withheld if the service's secrets are unknown."""
         if not self._knows_secrets(live, desired):
             return LogTail(problem=f"The log is not shown: {_UNKNOWN_SECRETS}.")
         return LogTail(self._masker.log(line.text for line in self._host.logs(live, tail=tail)))
@@ -103,7 +103,9 @@ class ServiceReader:
     def unmasked_logs(
         self, services: Sequence[Observed], desired: Callable[[], Mapping[Key, Desired]], tail: int
     ) -> tuple[list[list[LogLine]], list[str]]:
-        """The logs whose secrets the masker knows, and a note on each other service."""
+        """Return the logs of the services whose secrets are known, and a note for each one
+        that is left out.
+        """
         shown = [live for live in services if self._knows_secrets(live, desired)]
         with ThreadPoolExecutor(8) as pool:
             logs = list(pool.map(lambda live: list(self._host.logs(live, tail=tail)), shown))

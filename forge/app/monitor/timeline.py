@@ -16,7 +16,7 @@ _EVENTS = 20
 
 
 def current_run(log: Sequence[Activity], holder: LockHolder | None) -> Run | None:
-    """The progress of the lock's holder. A run that began before it took the lock is another command's."""
+    """Return the progress of the command that holds the lab's lock, or None if no command does."""
     if holder is None:
         return None
     run = Run(holder.command.removeprefix("praxis-forge "), holder.since)
@@ -38,7 +38,7 @@ def _is_of(holder: LockHolder | None, entry: Activity) -> bool:
 
 
 def runs(log: Sequence[Activity], holder: LockHolder | None) -> Iterator[TimelineEntry]:
-    """An entry for each run, with its first failure. One without an end was killed, unless it still runs."""
+    """Yield a timeline entry for each run, with its first failure. A killed run is shown as unfinished."""
     groups: list[list[Activity]] = []
     for entry in log:
         if entry.type == "begin":
@@ -77,7 +77,7 @@ def faults(log: Sequence[Activity], active: Sequence[Fault]) -> Iterator[Timelin
 
 
 class HealthChanges:
-    """When items began and ceased to fail, as far as a monitor saw. No process records that for it."""
+    """Records when items began and stopped failing, while this monitor was watching. It is not stored."""
 
     def __init__(self) -> None:
         self._failing: dict[str, TimelineEntry] = {}
@@ -101,7 +101,7 @@ class HealthChanges:
 def events(
     log: Sequence[Activity], changes: Iterable[TimelineEntry], item_id: str, mask: Callable[[str], str]
 ) -> tuple[ItemEvent, ...]:
-    """What Forge did to a service and saw of it, newest first. An engine keeps no events of its own."""
+    """Return a service's events, newest first: Forge's actions on it, and the failures that were seen."""
     found = [ItemEvent(c.at, mask(c.detail) or c.text, warning=True) for c in changes if c.item == item_id]
     for entry in (one for one in log if one.subject == item_id and one.word != "started"):
         if entry.word == "failed":

@@ -80,7 +80,7 @@ class TimelineEntry:
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """A fact about the whole lab. `excerpt` has several lines."""
+    """A message about the whole lab, such as "The lab is stopped". `excerpt` may have several lines."""
 
     health: ItemHealth
     title: str
@@ -124,7 +124,10 @@ class ItemEvent:
 
 @dataclass(frozen=True, slots=True)
 class Details:
-    """addresses, facts: pairs of a label and a value. events: newest first. problem: why some are missing."""
+    """What the page shows about one item.
+
+    addresses, facts: pairs of a label and a value. events: newest first. problem: why some are missing.
+    """
 
     addresses: tuple[tuple[str, str], ...] = ()
     facts: tuple[tuple[str, str], ...] = ()
@@ -134,7 +137,10 @@ class Details:
 
 @dataclass(frozen=True, slots=True)
 class LogTail:
-    """The end of a log, or the `problem` that withholds it. sources: a workload's containers."""
+    """The end of a log.
+
+    If it cannot be shown, `problem` says why. `sources` lists a workload's containers.
+    """
 
     text: str = ""
     source: str = ""

@@ -20,7 +20,10 @@ PULL_POLICY_HINT = (
 
 
 def build_ids(lab: LabAdapters, image: Desired | None, current: Recorded | None) -> frozenset[str]:
-    """Return the ids of a built image's last full build and its live updates; none for another image."""
+    """Return the ids of an image's last full build and its live updates.
+
+    Empty if the lab does not build it.
+    """
     resource = image and image.resource
     if not isinstance(resource, ImageResource) or resource.build is None or current is None or not current.id:
         return frozenset()
@@ -34,7 +37,7 @@ def build_ids(lab: LabAdapters, image: Desired | None, current: Recorded | None)
 
 
 class NodeBuilds:
-    """The built images on the nodes of one cluster. Only KIND nodes get any."""
+    """Knows which builds of the lab's images are on a cluster's nodes. Only KIND nodes are given images."""
 
     def __init__(
         self,
@@ -69,7 +72,9 @@ class NodeBuilds:
         return self._resolved.get(reported, reported)
 
     def pulls_instead(self, pod: Object) -> bool:
-        """Whether a container of the pod asks a registry for a built image, and has not got the build."""
+        """Whether the pod pulls a published image, with `imagePullPolicy: Always`, instead of the lab's
+        build.
+        """
         reported = {}
         for kind in ("initContainerStatuses", "containerStatuses"):
             for status in pod.get("status", {}).get(kind) or ():
@@ -83,7 +88,9 @@ class NodeBuilds:
         return False
 
     def earlier_builds(self, records: Mapping[Key, Recorded]) -> Iterator[str]:
-        """Name the workloads that run an earlier build and that no step applies, such as an operator's."""
+        """Yield a warning for each workload that runs an outdated build and that no step
+        applies or restarts.
+        """
         if not any(self._ids.values()):
             return
         named = set()

@@ -23,7 +23,7 @@ _RETRY_S = 1.0
 
 
 class JobWatches:
-    """The watches of one run.
+    """Runs the threads that watch Jobs during one run.
 
     Args:
         state: Returns the lab's present state.
@@ -37,7 +37,7 @@ class JobWatches:
         self._lock = threading.Lock()
 
     def follow(self, cluster: str) -> None:
-        """Start the watches that the cluster still lacks."""
+        """Start watching each namespace of the cluster that is not watched yet."""
         if self._lab.clusters.driver(cluster) is Driver.EMBEDDED:  # it has no Jobs
             return
         with self._lock:

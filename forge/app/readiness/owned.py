@@ -31,7 +31,7 @@ _PARTS = {
     ("apps/v1", "DaemonSet"): "Pod",
     ("batch/v1", "Job"): "Pod",
 }
-"""By a workload's kind, the kind of its parts. They are judged with it, and not by themselves."""
+"""For each kind of workload, the kind of its children, which are judged together with their owner."""
 _NOT_FOLLOWED = (("batch/v1", "CronJob"), ("v1", "Node"))
 """A CronJob's Jobs come and go on a schedule of their own. A Node owns its static pods."""
 
@@ -56,7 +56,7 @@ class OwnedWorkload:
 
 
 class OwnedWorkloads:
-    """Searches one cluster, as often as asked.
+    """Finds the workloads in one cluster that the lab's objects own. `find` may be called repeatedly.
 
     Args:
         steps: The records of the cluster's steps. An object that several of them write belongs to the last.
@@ -105,7 +105,7 @@ class OwnedWorkloads:
             yield from objects
 
     def _namespaces(self) -> set[str]:
-        """Return where to look, with "" for everywhere. Only a cluster-scoped owner crosses namespaces."""
+        """Return the namespaces to search, where "" means all. Only a cluster-scoped owner needs that."""
         refs = [ref for ref, _ in self._applied.values()]
         if self._driver is not Driver.EXISTING:
             return {""}

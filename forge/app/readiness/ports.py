@@ -14,7 +14,7 @@ from forge.plan.values import Key
 
 
 class PortsTarget:
-    """The ports of one service. They fail if the lab has reached another program on one of them.
+    """Checks that a service listens on its ports. Fails if the lab has reached another program on one.
 
     Args:
         host: The lab's runtime.

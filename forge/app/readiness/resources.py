@@ -35,7 +35,10 @@ def resources_of(record: Recorded) -> list[ObjectRef]:
 def resource_targets(
     lab: LabAdapters, steps: Iterable[Recorded], waits: Mapping[Identity, LastWait]
 ) -> list[ResourceTarget]:
-    """Select what `up` and `status` judge by its status. What several steps write belongs to the last."""
+    """Return the objects that are judged by their status.
+
+    One that several steps write belongs to the last.
+    """
     targets = {}
     for step in steps:
         refs = [ref for ref in step.objects if has_own_status(ref)]
@@ -65,7 +68,7 @@ def unprovided(kube: Kube, steps: Iterable[Recorded]) -> Iterator[tuple[Key, Obj
 
 @dataclass(eq=False)
 class ResourceTarget:
-    """An object that is judged by its status alone. A deleted one leaves nothing to wait for.
+    """An applied object that is judged by its status alone. If it was deleted, there is nothing to wait for.
 
     Attributes:
         owner: The step.

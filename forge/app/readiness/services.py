@@ -37,7 +37,7 @@ from forge.threads import in_background
 LOG_LINES = 20
 """Log lines shown with a service failure; enough for the end of a traceback."""
 _MAX_COMPOSE_RESTARTS = 9
-"""Compose files often let a service crash until its database is up. Docker's backoff makes this 25 s."""
+"""How often a Compose service may crash, as many do until their database is up. In Docker this takes 25 s."""
 _REINSPECT_S = 0.8
 
 
@@ -68,9 +68,11 @@ class ServiceTarget:
         self.owner = desired.key
         self.reloaded_at = 0.0
         self.awaits_first_check = False
-        """The first `observe` waits a moment for its health check, which saves polls if that passes."""
+        """If set, the next `observe` waits a moment for its health check, which saves polls
+        if that passes.
+        """
         self.failures = 0
-        """The consecutive failures of its health check."""
+        """The number of consecutive failures of the service's health check."""
         self._host = host
         self._desired = desired
         self._resource = desired.resource
@@ -219,9 +221,9 @@ class ServiceTarget:
 
 
 def _state_of(live: Observed, host: Host) -> ContainerState:
-    """Describe a service for the readiness judge, with the time that it has waited for a CPU.
+    """Describe a service for `readiness.judge`, with the time that it has spent waiting for a CPU.
 
-    An uptime that the user has set is taken as it is, however busy the machine.
+    If the user has set FORGE_MIN_UPTIME, that time is not extended on a busy machine.
     """
     return replace(service_state(live), cpu_wait_s=0.0 if is_uptime_configured() else host.cpu_wait_s(live))
 

@@ -14,10 +14,10 @@ from forge.state.model import State
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """One look at a lab.
+    """The times against which a single observation of a lab is judged.
 
     Attributes:
-        at: The Unix time before it was observed, so that a slow answer does not count as uptime.
+        at: The Unix time just before the observation, so that a slow answer does not count as uptime.
         crashes_since: As in `judge`.
     """
 
@@ -25,13 +25,13 @@ class Look:
     crashes_since: float
 
     def judge(self, program: Program) -> Verdict:
-        """Only a program that has exited before must have stayed up."""
+        """Judge a program. The minimum uptime applies only if the program has restarted before."""
         has_exited = any(container.restarts for container in program.containers)
         return judge(program, self.at, configured_uptime_s() if has_exited else 0.0, self.crashes_since)
 
 
 def faults_ended_at(state: State) -> float:
-    """Return when the lab's last fault ended. A crash until then may be the fault's doing."""
+    """Return when the lab's last fault ended. The fault may have caused any crash before that time."""
     if state.faults:
         return math.inf
     entries = ActivityLog(Path(state.home)).read() if state.home else ()

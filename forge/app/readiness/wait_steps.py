@@ -1,7 +1,8 @@
 """Find the last `wait` step of each custom resource, which says what ready means for it.
 
-A lab may also wait for a passing state, such as `Pending`, which a later step ends. Forge cannot tell that
-from the steps, so it looks: a wait that other steps follow binds once a run has ended with its state intact.
+A lab may also wait for a transient state, such as `Pending`, which a later step ends. Forge cannot tell that
+from the steps alone. So if other steps follow a wait, its condition is required only after a whole run has
+ended with that condition still true.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ class LastWait:
     """A resource and its last `wait` step.
 
     Attributes:
-        is_met: As it was found.
+        is_met: The resource met the condition when it was read.
         is_applied: A step applied the resource, and not a command or an operator.
         followers: The later steps that do more than wait.
     """
@@ -80,7 +81,7 @@ def last_waits(
 def before_run(
     waits: Iterable[LastWait], planned: Collection[Key], records: Mapping[Key, Recorded]
 ) -> list[Recorded]:
-    """Return the waits' records without the states that hold now, and that a planned step may end."""
+    """Return updated records of `wait` steps, without the lasting conditions that a planned step may end."""
     changed: dict[Key, Recorded] = {}
     for wait in waits:
         if wait.is_met and not wait.followers.isdisjoint(planned):
@@ -91,7 +92,7 @@ def before_run(
 
 
 def after_run(waits: Iterable[LastWait], records: Mapping[Key, Recorded]) -> list[Recorded]:
-    """Return the waits' records with the states that have outlasted the later steps."""
+    """Return updated records of `wait` steps, with the conditions that still hold after the later steps."""
     lasting: dict[Key, list[str]] = {}
     for wait in waits:
         if wait.is_met or wait.state.is_lasting:

@@ -1,8 +1,8 @@
-"""The one wait for services, workloads and forwards, which every action of a run shares.
+"""Wait for services, workloads and forwards. All actions of a run share this mechanism.
 
 A crash does not always mean failure: an application may exit until its database is up. So each wait polls its
-targets, and all waits of a run share one record of what is still starting. `readiness.judge` says how a
-target is, and `patience.decide` whether to wait on.
+targets, and all waits of a run share one record of what is still starting. `readiness.judge` gives a
+target's state, and `patience.decide` says whether to keep waiting.
 
 Two things must stay true. A crash loop fails the run only once nothing else is starting that could end it.
 And a wait succeeds only on a poll that found all of its targets ready together.
@@ -30,7 +30,7 @@ from forge.threads import parallel_map
 _WORKERS = 8
 _VARIABLE = "FORGE_MIN_UPTIME"
 _LOADING_UPTIMES = 2.5
-"""A program without a probe may take this many minimal uptimes until it serves those that need it."""
+"""The time that a program without a probe may need before it serves, in multiples of the minimum uptime."""
 _CLOCK_TOLERANCE_S = 1.0
 """Kubernetes rounds its times down to whole seconds."""
 _UNSEEN = Verdict(Cause.STARTING)
@@ -38,7 +38,7 @@ _WAITING = (Decision.WAIT, Decision.FAIL_UNLESS_OTHERS_START)
 
 
 class Target(Protocol):
-    """A service, workload or forward. owner: the resource that stands for it in a plan."""
+    """A service, workload or forward that can be awaited. `owner` is its resource in the plan."""
 
     @property
     def owner(self) -> Key: ...
@@ -74,11 +74,14 @@ class Awaited:
 
 
 Search = Callable[[bool], Sequence[Awaited] | None]
-"""Returns new targets, or None if it cannot tell. Its argument says that the wait would otherwise end."""
+"""Finds further targets during a wait, or returns None if it cannot tell.
+
+Its argument is True if the wait would end without them.
+"""
 
 
 class Waits:
-    """Knows when something last came up, and so whether a crash may still pass.
+    """Runs the waits of one run. Tracks when anything last came up, to tell whether a crash may be transient.
 
     Attributes:
         workload_ready_at: When a workload that the run has changed last became ready, in Unix seconds.
@@ -97,7 +100,9 @@ class Waits:
 
     @contextmanager
     def acting(self, key: Key, *, runs_command: bool) -> Iterator[None]:
-        """Enclose the action on a resource, which may bring what a crashing program lacks."""
+        """Mark an action as running during the block, because it may provide what a crashing
+        program lacks.
+        """
         self._action_began[key] = time.time()
         token = object()
         self._busy.add(token)
@@ -119,9 +124,10 @@ class Waits:
         search: Search = lambda _: (),
         crashes_since: float = math.inf,
     ) -> None:
-        """Update each verdict and decision, until one fails or none is worth a wait. Raises Interrupted.
+        """Poll the targets until one fails, or none is worth waiting for any longer. Raises Interrupted.
 
-        What *search* finds is appended to *awaited*. *crashes_since* is as in `judge`.
+        Each verdict and decision is updated in place. The targets that *search* finds are appended to
+        *awaited*. *crashes_since* is as in `judge`.
         """
         began = time.time()
         token = object()
@@ -181,7 +187,7 @@ class Waits:
         return replace(clock, other_started_at=max(others.values(), default=-math.inf))
 
     def _record(self, one: Awaited, program: Program, verdict: Verdict) -> None:
-        """Keep a new verdict, and note the progress that it shows."""
+        """Store a target's new verdict, and record the time if it shows that something has come up."""
         now = time.time()
         was_waiting = one.verdict is not _UNSEEN and one.verdict.cause is not Cause.NONE
         was_at_work = was_waiting and one.verdict.cause > Cause.TOO_NEW and one.target.owner.kind == "step"

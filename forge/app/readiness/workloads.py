@@ -27,7 +27,7 @@ from forge.stack.rollout import KINDS
 from forge.stack.workload_status import workload_status
 
 _EVENT_DELAY_S = 2.0
-"""How long after a Job's deletion its last status or Event may still be on its way."""
+"""How long after a Job's deletion its last status or Event may still arrive."""
 
 
 @dataclass(eq=False)
@@ -84,19 +84,22 @@ class WorkloadTarget:
         return replace(program, containers=containers, reloaded_at=self.reloaded_at)
 
     def status(self, verdict: Verdict) -> WorkloadStatus | None:
-        """Return what the last `observe` has seen, unless the workload is gone."""
+        """Return the status from the last `observe`, or None if that did not find the workload."""
         if not self._objects:
             return None
         return workload_status(str(self.owner.cluster), self._objects[0], self._pods, verdict)
 
     def earlier_build(self) -> str:
-        """Return the outdated image, if any, of an observed kind that no new build restarts."""
+        """Return the outdated image that a Job or bare pod runs, or "". New builds do not restart those."""
         if self.builds is None or self.ref.kind in KINDS:
             return ""
         return next(filter(None, map(self.builds.earlier_build_in, self._pods)), "")
 
     def _as_operand(self, kube: Kube, live: Object, program: Program) -> Program:
-        """Allow for what an operator does itself: it replaces old pods, and has runs of its own."""
+        """Adjust the state of an operator's workload.
+
+        The operator replaces old pods and retries Jobs itself.
+        """
         if program.controller.cause is Cause.HELD:
             reason = f"its operator has yet to replace its pods: {program.controller.reason}"
             return replace(program, controller=Verdict(Cause.STARTING, reason))
@@ -133,7 +136,7 @@ class WorkloadTarget:
     def _allowed_images(self, live: Object) -> Mapping[str, Collection[str]]:
         """Return the image ids that each container of a restartable workload may run.
 
-        Other kinds are not restarted for a new build, and are only named.
+        Other kinds are not restarted for a new build, and only get a warning.
         """
         if self.builds is None or self.ref.kind not in KINDS:
             return {}

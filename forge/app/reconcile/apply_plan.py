@@ -44,7 +44,7 @@ from forge.threads import IMPORT_LOCK
 
 
 class RestoreFault(Protocol):
-    """Ends the fault with this key, whose target kept running or lies in a cluster."""
+    """Ends a fault whose target kept running or is inside a cluster, such as a delay or a killed workload."""
 
     def __call__(
         self, journal: Journal, links: LinkSync, key: Key, context: ApplyContext, *, faults_remain: bool

@@ -75,14 +75,14 @@ class RunWaits:
         self.services = ServiceWaits(prepared, journal, desired)
         self._faults_ended_at = faults_ended_at(journal.state)
         self.remarks: list[str] = []
-        """What the last wait has seen that fails nothing. Not masked."""
+        """The warnings from the run's final wait. Their secrets are not masked yet."""
         self._planned_records = [r for key, r in journal.state.resources.items() if key in self._planned]
         self._earlier_uids: set[str] = set()
         for record in journal.state.resources.values():
             self._earlier_uids.update(ref.uid for ref in record.objects)
 
     def note_ready_operands(self) -> None:
-        """Note what operators have made ready, before the run's edits reach it."""
+        """Record which of the operators' workloads are ready, before the run's edits can affect them."""
         for cluster, steps in self._steps_by_cluster(self._desired).items():
             live = self._prepared.observed.get(Key("cluster", cluster))
             is_edited = any((key.kind, key.cluster) == ("step", cluster) for key in self._planned)
@@ -142,7 +142,8 @@ class RunWaits:
         """Wait for everything, or in a partial run for what it has changed.
 
         Args:
-            on_started: Called once all that is left to see of the changed programs is that they stay up.
+            on_started: Called once the changed programs have started, and only their uptime remains to be
+                checked.
         """
         keys = [key for key in self._desired if key in self._planned or not self._prepared.partial]
         services = self.services.awaited(keys, self.waits.min_uptime_s, require_all=self._require_all)
@@ -196,7 +197,9 @@ class RunWaits:
         return steps
 
     def earlier_builds(self) -> Iterator[str]:
-        """Name the pods of operators and commands that run an earlier build."""
+        """Yield a warning for each pod that an operator or a command made, and that runs an
+        outdated build.
+        """
         for key, cluster in self._prepared.desired_state.clusters.items():
             if key in self._desired and not self._prepared.partial:
                 records = self._journal.state.resources
@@ -213,7 +216,7 @@ class RunWaits:
         search: Search = lambda _: (),
         crashes_since: float = math.inf,
     ) -> None:
-        """Wait, and report under each owner why its first program is awaited."""
+        """Wait, and report for each resource why its first unready program is still awaited."""
         reported: dict[Key, str] = {}
 
         def report() -> None:
@@ -239,7 +242,10 @@ class RunWaits:
             self._events.emit(owner, ActionEventType.DONE, f"not ready: {reported[owner]}")
 
     def _raise_failures(self, awaited: Sequence[Awaited]) -> None:
-        """Report one failure for each owner. A workload's log says more than the resource that owns it."""
+        """Report one failure for each resource, and raise the first.
+
+        A workload's is preferred to its owner's.
+        """
         errors: dict[Key, ForgeError] = {}
         for one in sorted(awaited, key=lambda one: bool(one.parts)):
             if one.decision is Decision.FAIL and not one.is_only_observed and one.target.owner not in errors:
@@ -286,7 +292,7 @@ class RunWaits:
                 yield Awaited(target, expected, is_changed, is_new=ref.uid not in self._earlier_uids)
 
     def _add_operands(self, keys: Collection[Key], awaited: list[Awaited]) -> Search:
-        """Add the steps' custom resources to *awaited*, and return the search for what their objects own."""
+        """Add the steps' custom resources to *awaited*. Returns a search for the workloads that they own."""
         steps = self._steps_by_cluster(keys)
         if not steps:
             return lambda _: ()

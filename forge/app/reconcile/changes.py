@@ -78,7 +78,7 @@ def plan_changes(
 
 
 class _Clusters:
-    """What the steps of each running cluster declare. It is worked out once, and only if a plan needs it."""
+    """Lazily computes, once for each running cluster, which objects its steps declare."""
 
     def __init__(
         self, live: ObservedState, desired: Mapping[Key, Desired], observed: Mapping[Key, Observed]
@@ -121,7 +121,7 @@ class _Clusters:
 
 
 def _as_broken(observed: Mapping[Key, Observed], causes: Mapping[Key, str]) -> dict[Key, Observed]:
-    """Make the diff redo the resources that have a cause."""
+    """Return the observations with the resources in *causes* marked broken, so that the diff redoes them."""
     result = dict(observed)
     for key in causes.keys() & observed.keys():
         result[key] = replace(observed[key], phase=Phase.BROKEN, detail=causes[key])
@@ -129,7 +129,7 @@ def _as_broken(observed: Mapping[Key, Observed], causes: Mapping[Key, str]) -> d
 
 
 def _steps_that_run(changes: Iterable[Change]) -> dict[Key, None]:
-    """Return them as an ordered set."""
+    """Return the keys of the steps that the changes run, as an ordered set."""
     steps: dict[Key, None] = {}
     for change in changes:
         if change.verb is not Verb.KEEP and change.key.traits.in_sequence:

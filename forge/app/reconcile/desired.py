@@ -37,7 +37,7 @@ from forge.state.model import State
 
 Note = Callable[[str], None]
 AdaptersByRuntime = Callable[[str], resource_kind.LabAdapters]
-"""Returns the adapters of a runtime."""
+"""A function that returns the adapters for a runtime's name."""
 
 DEFAULT_POOL_SIZE = 20
 """Default number of load-balancer addresses per cluster."""
@@ -45,7 +45,7 @@ DEFAULT_POOL_SIZE = 20
 
 @dataclass(frozen=True, slots=True)
 class RuntimeFactories:
-    """Factories that take a runtime name."""
+    """Functions that open the host and the adapters of a runtime, given its name."""
 
     host: Callable[[str], Host]
     adapters: AdaptersByRuntime

@@ -21,7 +21,7 @@ class Dispatcher:
     """The scheduler's callbacks.
 
     Attributes:
-        on_applied: Gets what was `reloaded` or `restarted`, once it runs.
+        on_applied: Receives `reloaded` or `restarted` for each updated program, once those have started.
     """
 
     journal: Journal

@@ -14,7 +14,7 @@ from forge.plan.values import Key, Verb
 
 
 class TaskEvents:
-    """A task that has nothing to say is silent."""
+    """Reports the events of restarts and waits under their resources. One without progress is not shown."""
 
     def __init__(self, on_event: Callable[[ActionEvent], None], masking: RunMasking) -> None:
         self._on_event = on_event

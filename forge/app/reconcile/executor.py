@@ -100,8 +100,8 @@ class Executor:
         """Prepare a run.
 
         Args:
-            actions: What it applies, in dependency order.
-            dependencies: Those of the services as they run now, which order their shutdown.
+            actions: The run's actions, in dependency order.
+            dependencies: The running services' dependencies, which decide the order in which they stop.
         """
         for change in (action.change for action in actions):
             live = self._observed.get(change.key)
@@ -160,14 +160,16 @@ class Executor:
 
     @contextmanager
     def _turn(self, key: Key) -> Iterator[None]:
-        """Wait for a service's turn to end. After an interrupt, its dependents may still run."""
+        """Wait until a service's dependents have stopped. Raises Interrupted, as they may still run then."""
         with self._shutdown.turn(key):
             if key in self._ending and self._cancel.is_set():
                 raise interrupt_error(key)
             yield
 
     def _stop_early(self, key: Key) -> None:
-        """Stop a service ahead of its own action, because one that it depends on ends now."""
+        """Stop a service before its own action begins, because a service that it depends on
+        is about to stop.
+        """
         desired = self.desired.get(key)
         may_stay = self._ending[key] is Verb.UPDATE and not self._tools.is_outdated(self.desired[key])
         if may_stay or self._cancel.is_set():
@@ -181,7 +183,9 @@ class Executor:
             report_forced_end(key, self._host.stop_service(self._observed[key]), self._tools.note)
 
     def _prune_leftovers(self, last: Key, progress: Progress, cancel: Cancel) -> None:
-        """At the end of a cluster's sequence, remove what its resources dropped and no later one adopted."""
+        """After a cluster's last step, delete the objects that its steps have dropped and no other has
+        adopted.
+        """
         kind = catalog.KINDS[last.kind]
         if not isinstance(kind, SequenceKind):
             return
@@ -244,7 +248,10 @@ class Executor:
         return found.fingerprint == desired.fingerprint and not self._tools.is_outdated(desired)
 
     def _has_drifted(self, key: Key) -> bool:
-        """Check what the plan could not, because its cluster was stopped or had new credentials."""
+        """Check a step for drift now.
+
+        The plan could not, as its cluster was stopped or had new credentials.
+        """
         kind, state = catalog.KINDS[key.kind], self._journal.state
         return isinstance(kind, SequenceKind) and kind.has_drifted(
             state.resources[key], self.desired, self._tools.lab, faulted_uids(state.faults)

@@ -17,7 +17,7 @@ from forge.threads import IMPORT_LOCK
 def held_ports(
     desired: DesiredState, keys: Collection[Key], state: State | None, factories: RuntimeFactories
 ) -> tuple[PortHolder, ...]:
-    """Check the ports of these resources. One that the lab holds itself is no conflict."""
+    """Return who holds the host ports that these resources need, except for the lab itself."""
     recorded = state.resources if state is not None else {}
     tcp = []
     held = []

@@ -20,7 +20,7 @@ from forge.threads import IMPORT_LOCK
 
 
 class LinkSync:
-    """Applies the journal's links and faults. Thread-safe: each call reads the journal in its turn."""
+    """Applies the links and network faults that the journal records. Thread-safe."""
 
     def __init__(self, journal: Journal, adapters: LabAdapters) -> None:
         self._journal = journal
@@ -32,7 +32,7 @@ class LinkSync:
             self._adapters.links.apply(self._topology(), ends)
 
     def end(self, fault: Fault) -> None:
-        """Take a network fault away, and only then forget it."""
+        """Remove a network fault from the network, and then from the state."""
         with self._lock:
             self._adapters.links.apply(self._topology(fault), fault.traffic.ends if fault.traffic else ())
             self._journal.remove_fault(fault)

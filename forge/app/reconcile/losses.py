@@ -1,4 +1,4 @@
-"""Look at the lab to find the data that a plan's changes delete."""
+"""Inspect the lab to find the data that a plan's changes would delete."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ _MAY_DELETE = (Verb.UPDATE, Verb.REPLACE, Verb.REMOVE)
 
 
 class LossFinder:
-    """Marks the changes that delete data, for the plan's reader and for the policy.
+    """Marks the changes that delete data, so that the plan shows them and the deletion policy can refuse
+    them.
 
     Args:
         view_of: Returns the view of a running cluster that has steps.
@@ -133,7 +134,9 @@ class LossFinder:
 
     @cached_property
     def _declared_outputs(self) -> frozenset[StepOutput]:
-        """Of all steps in forge.yaml: a partial run leaves some out, which may take over an output."""
+        """The outputs that all steps in forge.yaml declare, including the steps that a partial run leaves
+        out.
+        """
         any_step = {}
         for key, one in self._desired.items():
             if isinstance(one.resource, StepResource):

@@ -22,11 +22,11 @@ from forge.scheduler import SchedulerCallbacks
 from forge.spec.redaction.origins import KnownValues
 
 _MAX_PROGRESS = 400
-"""Characters. A line is cut only after masking, because half a secret is not recognized."""
+"""The longest line of progress, in characters. Lines are masked before they are cut."""
 
 
 class RunMasking:
-    """The secrets are collected again whenever the run has generated, captured or written something."""
+    """Masks a run's progress and errors. It reloads the secrets whenever the run may have added one."""
 
     def __init__(self, prepared: PreparedPlan, journal: Journal) -> None:
         self._prepared = prepared
@@ -78,7 +78,7 @@ class RunMasking:
     def mask_error(self, key: Key, error: ForgeError) -> None:
         """Mask the lab's secrets in a resource's error, in place.
 
-        An error's own sentences keep unclassified values, such as a port in use.
+        The error's message keeps values that are not known to be secret, such as a port. Its detail does not.
         """
         known = deepcopy(self.secrets())
         if key.cluster is not None and isinstance(error, Unhealthy) and error.detail:  # a pod's log
@@ -93,7 +93,10 @@ class RunMasking:
             error.hint += self._save_log(error.log[0], known.redactor().text(error.log[1]))
 
     def _save_log(self, name: str, text: str) -> str:
-        """Write a tool's output and return the end of a hint. A failed write must not hide the error."""
+        """Save a tool's output, and return text for the hint that says where.
+
+        A failed write does not raise.
+        """
         lab = self._prepared.lab
         path = f"logs/{name}.failed.log"
         try:

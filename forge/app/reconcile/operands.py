@@ -21,11 +21,14 @@ from forge.plan.values import Desired, Key, Recorded
 from forge.threads import parallel_map
 
 _SEARCH_EVERY_S = 2.0
-"""A search lists every workload and pod, which is too much for each look."""
+"""The pause between searches for owned workloads.
+
+A search lists all pods, which is too slow for each poll.
+"""
 
 
 class Operands:
-    """What operators are to act on, and what they have made so far.
+    """Tracks the lab's custom resources during a wait, and the workloads that operators create for them.
 
     Args:
         steps: By cluster, the records of the steps that the run waits for.

@@ -52,7 +52,7 @@ class PreparedPlan:
 
     `state` is None for a new lab. `partial` means that only selected resources were planned. `forced` steps
     run even if their fingerprint is unchanged. `named` is what the command names. `repeats` are the one-offs
-    that have succeeded before; for them and `is_whole_up`, see forge/plan/lifetimes.py.
+    that have succeeded before; for these and `is_whole_up`, see forge/plan/lifetimes.py.
     """
 
     lab: Lab
@@ -208,7 +208,9 @@ def _explained(
     faults: tuple[Fault, ...],
     live_updates: LiveUpdates,
 ) -> tuple[Change, ...]:
-    """Name the link, live update or fault behind a change, in place of the general cause."""
+    """Return the changes with specific causes, such as a link, live update or fault, instead
+    of general ones.
+    """
     changes = with_link_causes(changes, desired)
     changes = tuple(live_updates.with_causes(changes))
     return with_fault_causes(faults, changes)
@@ -234,7 +236,7 @@ def _plan(
 def _requested_state(
     desired_state: DesiredState, state: State, only: tuple[Key, ...], reach: Reach, *, rebuild: bool
 ) -> DesiredState:
-    """Turn what forge.yaml describes into what this command must bring about."""
+    """Adjust the desired state of forge.yaml for this command's selection, rebuilds and active faults."""
     faulted = {fault.key for fault in state.faults}
     resources: Mapping[Key, Desired] = with_resumed(desired_state.resources, state.resources)
     if rebuild:
@@ -271,7 +273,9 @@ def _select(desired_state: DesiredState, keys: tuple[Key, ...], reach: Reach) ->
 
 
 def _unscaled(desired_state: DesiredState, named: Collection[Key], reach: Reach) -> set[str]:
-    """Return the named Compose services of which the command must leave no container."""
+    """Return the selected Compose services that have zero replicas, so that no container is
+    created for them.
+    """
     if reach.with_unscaled:
         return set()
     without_replicas = {name for name, names in desired_state.loaded.compose_replicas.items() if not names}

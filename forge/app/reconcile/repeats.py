@@ -7,10 +7,13 @@ from forge.plan.readiness import Cause, Program, judge
 
 
 class RepeatTarget(ServiceTarget):
-    """A one-off that has succeeded before. It may fail because its work is done, as `createdb` does."""
+    """Awaits a one-off that has succeeded before.
+
+    It may now fail because its work is done, as `createdb` does.
+    """
 
     def observe(self) -> Program:
-        """Return its state, or nothing to wait for once it has failed for good."""
+        """Return the one-off's state. A final failure is reported as nothing left to wait for."""
         program = super().observe()
         has_failed = judge(program).cause in (Cause.ENDED, Cause.KEEPS_EXITING)
         return Program() if has_failed else program

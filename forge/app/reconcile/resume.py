@@ -1,4 +1,6 @@
-"""Adjust the desired state for what is not running, so that the next run picks up where the lab left off."""
+"""Adjust the desired state for stopped or exited resources, so that a run continues where
+the lab left off.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +13,7 @@ from forge.plan.values import Desired, Key, Need, Observed, Owner, Phase, Record
 
 
 def with_resumed(desired: Mapping[Key, Desired], recorded: Mapping[Key, Recorded]) -> dict[Key, Desired]:
-    """Start what ran until `stop`, even with `autoStart: false`."""
+    """Mark the resources that were running before `stop` to be started, even with `autoStart: false`."""
     return {
         key: replace(one, start=True) if key in recorded and recorded[key].resume else one
         for key, one in desired.items()
@@ -21,9 +23,9 @@ def with_resumed(desired: Mapping[Key, Desired], recorded: Mapping[Key, Recorded
 def with_left_alone(
     desired: Mapping[Key, Desired], observed: Mapping[Key, Observed], keys: Collection[Key]
 ) -> Mapping[Key, Desired]:
-    """Want these built images and exited services as they are, even if edited.
+    """Change the desired state so that the run leaves these built images and exited services untouched.
 
-    The dependents of such a service inherit what it needs.
+    That holds even if they were edited. The dependents of such a service inherit its dependencies.
     """
     if not keys:
         return desired
@@ -55,7 +57,9 @@ def without_reruns(
     observed: Mapping[Key, Observed],
     recorded: Mapping[Key, Recorded],
 ) -> Mapping[Key, Desired]:
-    """Run no command or release again only because its cluster resumes: it might reset the lab's data.
+    """Keep commands and releases from running again just because their cluster resumes.
+
+    That could reset data.
 
     Such steps are still checked for drift. The steps that wait still wait, and what a node loses when it
     restarts, such as its routes or a sysctl, is set again.

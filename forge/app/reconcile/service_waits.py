@@ -1,4 +1,4 @@
-"""The services of one run: what it waits for, and what it records and reports of them at its end."""
+"""Wait for the services of one run, and record and report their state at its end."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from forge.plan.values import Condition, Desired, Key, Need, Observed, Phase, Re
 from forge.spec.lifetime import Lifetime
 
 _PORT_PATIENCE_S = 15.0
-"""The wait for a service to listen, before it is named. Some publish a port that they use only at times."""
+"""How long to wait for a service to listen before warning. Some publish a port that they rarely use."""
 _MAKES_ANEW = (Verb.CREATE, Verb.REPLACE)
 _UNDECLARED = (Lifetime.UNKNOWN, Lifetime.SERVER_OR_SETUP)
 
@@ -56,7 +56,9 @@ class ServiceWaits:
         return kind(self._host, self._desired[key], condition, builds, self._passed)
 
     def _may_fail(self, key: Key) -> bool:
-        """Whether it is a repeat that the command does not name, and whose health no service waits for."""
+        """Whether a one-off's failure is tolerated: it has succeeded before, and nothing
+        depends on this run.
+        """
         if key not in self._prepared.repeats or key in self._prepared.named:
             return False
         if self._prepared.repeats_must_succeed and self._desired[key].lifetime is not Lifetime.JOB:
@@ -64,9 +66,10 @@ class ServiceWaits:
         return not any(Need(key, Condition.HEALTHY) in one.needs for one in self._desired.values())
 
     def awaited(self, keys: Collection[Key], min_uptime_s: float, *, require_all: bool) -> Iterator[Awaited]:
-        """Yield what the last wait of the run looks at.
+        """Yield a wait for each service and its ports, for the run's final wait.
 
-        A restore has waited for its service already, and other faults may keep that from being healthy.
+        The target of a fault is left out. Its restore has already waited, and other faults may keep it
+        unhealthy.
         """
         records = self._journal.state.resources
         for key in keys:
@@ -162,7 +165,10 @@ class ServiceWaits:
                 note(text)
 
     def _name_unfinished_jobs(self, note: Callable[[str], None]) -> None:
-        """`service start` does not wait for a job, which may be a load test that runs beside a fault."""
+        """Warn about jobs that still run.
+
+        `service start` does not wait, as a job may be a load test for a fault.
+        """
         jobs = {}
         for key, desired in self._desired.items():
             if key in self._prepared.named and desired.lifetime is Lifetime.JOB:
@@ -180,7 +186,9 @@ class ServiceWaits:
         return key in self._planned and record is not None and (earlier is None or record.at != earlier.at)
 
     def _record_phases(self, note: Callable[[str], None]) -> None:
-        """Record what lifetimes.py needs to know of the services that may or may not be jobs."""
+        """Record how the run has left each service that may be a job. lifetimes.py decides from that next
+        time.
+        """
         state = self._journal.state
         names = {}
         for key, desired in self._desired.items():
@@ -193,7 +201,7 @@ class ServiceWaits:
         self._journal.update_records(records)
 
     def _as_left(self, live: Observed, note: Callable[[str], None]) -> Recorded:
-        """Return a service's record, with what the run has learnt of whether it is a job."""
+        """Return a service's record, updated with what this run has shown about whether it is a job."""
         key = live.key
         record = self._journal.state.resources[key]
         earlier = self._prepared.state.resources.get(key, record) if self._prepared.state else record

@@ -1,7 +1,7 @@
 """Freeze a lab's processes in memory, and let them run again.
 
-The state names what is frozen before anything is, so `resume` also undoes an interrupted `suspend`. What a
-fault has paused is not named, and so stays paused.
+The list of resources is saved before any is frozen, so `resume` also undoes an interrupted `suspend`. A
+service that a fault has paused is not on the list, and so stays paused.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ Note = Callable[[str], None]
 
 @dataclass(frozen=True, slots=True)
 class Thawed:
-    """What `thaw` found.
+    """The result of resuming a suspended lab.
 
     Attributes:
-        ended: Those that no longer run, as after a restart of the engine.
+        ended: The frozen resources that no longer run, as after a restart of the engine.
     """
 
     suspension: Suspension
@@ -44,7 +44,10 @@ class Thawed:
 
 
 def freeze(journal: Journal, factories: RuntimeFactories) -> tuple[Key, ...]:
-    """Freeze the lab's running services and clusters, under its lock. A repeat finishes the job."""
+    """Freeze the lab's running services and clusters.
+
+    Hold its lock. A second call completes a partial one.
+    """
     state = journal.state
     host = factories.host(state.runtime)
     clusters = factories.adapters(state.runtime).clusters
@@ -157,7 +160,7 @@ def await_serving(
 
 
 def _on_each(keys: Iterable[Key], action: Callable[[Key], T]) -> dict[Key, T]:
-    """Act on all at once, so that none sees the others hang. Raises the first error after all have ended."""
+    """Run an action on all keys at once, so that no service sees another hang. Raises the first error."""
     keys = tuple(keys)
     with ThreadPoolExecutor(len(keys) or 1) as pool:
         futures = {key: pool.submit(action, key) for key in keys}

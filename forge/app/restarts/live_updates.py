@@ -24,7 +24,10 @@ from forge.stack.pod_inputs import short_reference
 
 
 class LiveUpdates:
-    """A *user* of an image is a service or a workload, such as `service/db` or `deployment/web`."""
+    """Tracks the pending live update of each image, and which programs it restarts or reloads.
+
+    A *user* of an image is a service or a workload, such as `service/db` or `deployment/web`.
+    """
 
     def __init__(
         self,
@@ -62,7 +65,7 @@ class LiveUpdates:
                 self._skipped_runs[name] = _skipped_runs(update, sources)
 
     def _has_same_parents(self, key: Key) -> bool:
-        """Whether the image sits on its parents as they are now, and this run leaves them so."""
+        """Whether the image was built from the current versions of its parents, and this run changes none."""
         if key not in self._observed or self._observed[key].phase is Phase.BROKEN:
             return False
         for parent in self._desired[key].follows:
@@ -72,7 +75,7 @@ class LiveUpdates:
         return True
 
     def needed_by(self, user: str, reference: str, image_id: str) -> str:
-        """Return the version that a user must run while the image has that id."""
+        """Return the id of the version that a user must run, given the image's current id."""
         history = self._histories.get(short_reference(reference))
         return image_id if history is None else history.needed_by(user, image_id)
 
@@ -84,7 +87,10 @@ class LiveUpdates:
         )
 
     def may_restart(self, user: str, reference: str) -> bool:
-        """Whether this run's change of an image, if there is one, may concern a user."""
+        """Whether a change of the image in this run may restart this user.
+
+        Also records that it uses the image.
+        """
         name = short_reference(reference)
         self._users.setdefault(name, set()).add(user)
         return name not in self._pending or concerns(self._pending[name].restart, user)
@@ -119,7 +125,9 @@ class LiveUpdates:
                 yield replace(change, cause=self._full_builds.get(name) or change.cause)
 
     def skipped_runs(self) -> Iterator[str]:
-        """Name the commands that a pending update leaves out, since Forge cannot tell what they read."""
+        """Yield a warning for the RUN instructions that a pending update skips, as they may read the edited
+        files.
+        """
         for name, lines in self._skipped_runs.items():
             if lines:
                 listed = ", ".join(map(str, lines))
@@ -130,9 +138,10 @@ class LiveUpdates:
                 )
 
     def unmatched(self) -> Iterator[str]:
-        """Describe the patterns that match none of the users that `may_restart` was asked about.
+        """Yield a warning for each `restart` or `reload` pattern that matches no user of its image.
 
-        Every plan says so, not only the one of an edit: what the pattern misses goes on running old code.
+        Every plan warns, even without an edit, because a program that the pattern misses keeps running old
+        code.
         """
         for name, patterns in self._patterns.items():
             users = sorted(self._users.get(name, ()))

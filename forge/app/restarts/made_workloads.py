@@ -14,7 +14,7 @@ from forge.stack.pod_containers import SYSTEM_NAMESPACES
 from forge.stack.rollout import KINDS
 
 _ENTRY = "made by commands"
-"""Stored beside the digests of workloads: by UID, the step and the workload's kind, namespace and name."""
+"""The store's entry for these workloads. It maps a UID to the step and the kind, namespace and name."""
 
 
 class MadeWorkloads:

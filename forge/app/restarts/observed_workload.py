@@ -12,9 +12,9 @@ from forge.plan.values import Recorded
 from forge.stack.pod_inputs import PodInput
 
 _ROLLING: Final = "rolling"
-"""Stored among the digests of a workload that must become ready, until a run has seen that."""
+"""A marker among a workload's digests. It means that the workload must become ready, and has not yet."""
 UNKNOWN_DIGEST: Final = "unknown"
-"""Stands for the digest of an input that a workload's pods may not agree on."""
+"""Stored instead of an input's digest while a workload's pods may have different versions of it."""
 
 
 @dataclass(frozen=True, slots=True)

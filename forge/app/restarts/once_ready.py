@@ -11,11 +11,11 @@ from forge.stack.readiness import program_of
 from forge.stack.rollout import KINDS
 
 _ENTRY = "owned and ready"
-"""Stored beside the digests of workloads: by UID, the last generation that was seen ready."""
+"""The store's entry for these workloads. It maps a UID to the last generation that was seen ready."""
 
 
 class OnceReady:
-    """The owned Deployments, StatefulSets and DaemonSets of one cluster, during one run."""
+    """Remembers which Deployments, StatefulSets and DaemonSets of a cluster's operators have been ready."""
 
     def __init__(self, store: InputDigests) -> None:
         self._store = store
@@ -30,7 +30,10 @@ class OnceReady:
         self._store.put(_ENTRY, generations)
 
     def must_become_ready(self, live: Object) -> bool:
-        """Whether it was ready in this run, or before its last edit. One that keeps old pods is exempt."""
+        """Whether a workload was ready in this run or before its last edit.
+
+        One that keeps old pods is exempt.
+        """
         uid = live["metadata"]["uid"]
         ready_generation = self._store.get(_ENTRY).get(uid)
         if ready_generation is None or _cause(live) is Cause.HELD:

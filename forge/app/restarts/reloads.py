@@ -22,7 +22,7 @@ _WORKERS = 8
 
 @dataclass(frozen=True, slots=True)
 class ReloadTarget:
-    """A service or workload that is up to date but for the pending live update.
+    """A service or workload that can reload the pending live update, and is otherwise up to date.
 
     Attributes:
         mark_outdated: Called with the paths that are about to be written.
@@ -39,7 +39,7 @@ class ReloadTarget:
 def copy_update(
     live: ObservedState, image: ImageResource, targets: Sequence[ReloadTarget], progress: Progress
 ) -> set[Container]:
-    """Return the containers that now have the update. The other targets get a restart later in the run."""
+    """Copy a live update into the targets, and return the containers that have it. The rest restart later."""
     if not targets:
         return set()
     try:

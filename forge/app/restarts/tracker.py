@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 
 _PROXY_SYNC_S = 1.0
-"""kube-proxy rewrites its rules at most once in this time."""
+"""The shortest interval at which kube-proxy updates its rules."""
 
 
 class RestartTracker:
@@ -154,7 +154,9 @@ class RestartTracker:
         return found
 
     def note_applied(self, key: Key, record: Recorded | None) -> None:
-        """Take note of the inputs that an action has written."""
+        """Record the images and files that an action has just written, for the later decisions about
+        restarts.
+        """
         self._pending.discard(key)
         if record is None:
             return
@@ -208,12 +210,14 @@ class RestartTracker:
             self._cancel.wait(_PROXY_SYNC_S)
 
     def await_endpoints(self) -> None:
-        """Let pods that restarted in place rejoin their Services. In a rollout, the old pods cover that."""
+        """Give pods that restarted in place time to rejoin their Services. A rollout needs no such wait."""
         if any(cluster.has_restarted_in_place for cluster in self._clusters.values()):
             self._cancel.wait(_PROXY_SYNC_S)
 
     def outdated(self, records: Mapping[Key, Recorded], planned: Iterable[Action] = ()) -> Iterator[str]:
-        """Describe what runs an earlier image and is not restarted, or will after the *planned* actions."""
+        """Yield a warning for each program that keeps an outdated image, now or after the
+        *planned* actions.
+        """
         changes = [action.change for action in planned]
         changing = [change.key.name for change in changes if change.key in self._built]
         replaced = {change.key for change in changes if change.verb is Verb.REPLACE}

@@ -1,4 +1,4 @@
-"""Name the Jobs and other objects of one cluster that ran an image's earlier version.
+"""Warn about the Jobs and other objects of one cluster that ran an outdated version of an image.
 
 Forge does not run them again unasked: a Job may load or delete data.
 """
@@ -34,7 +34,7 @@ class UnrestartedObjects:
         """By an object's UID, the digest of each image that it was created with."""
 
     def observe(self, kube: Kube, records: Iterable[Recorded]) -> None:
-        """Take each object that is seen for the first time to have the present images."""
+        """Record the images of each object that is new to us. It is assumed to have the current versions."""
         for _, ref in _objects(records):
             if ref.uid not in self._started:
                 self._started[ref.uid] = self._store.get(ref.uid) or self._digests(kube, ref)
@@ -87,7 +87,7 @@ class UnrestartedObjects:
 
 
 def _objects(records: Iterable[Recorded]) -> Iterator[tuple[Recorded, ObjectRef]]:
-    """The Secret of a Helm release's revision stands for its hooks."""
+    """Yield the records' Jobs and bare pods, and each Helm release's Secret, which holds its hooks."""
     for record in records:
         for ref in record.objects:
             if ref.uid and (ref.api_version, ref.kind) in _KINDS:

@@ -38,7 +38,7 @@ from forge.stack.workloads import pod_selector
 
 
 class WorkloadRestarts:
-    """Compares inputs with the stored digests. An input without one is assumed to be up to date.
+    """Compares the inputs of a cluster's workloads with stored digests, and restarts those that differ.
 
     Args:
         built: The images that the lab builds.
@@ -55,9 +55,9 @@ class WorkloadRestarts:
         self._live_updates = live_updates
         self._image_ids: dict[str, str] = {}
         self._pushed: dict[str, str] = {}
-        """By each name of a pushed image, its name in the engine."""
+        """Maps each name of a pushed image to its name in the engine."""
         self._observed: dict[tuple[str, ...], ObservedWorkload] = {}
-        """By address, as they were before the run."""
+        """The workloads as they were before the run, by address."""
         self._readers: dict[tuple[str, str], dict[Key, None]] = {}
         """By kind and name of an input, the steps whose workloads were seen to read it."""
         self._rolling: dict[Key, set[str]] = {}
@@ -134,7 +134,7 @@ class WorkloadRestarts:
         self._unrestarted.save()
 
     def outdated(self, records: Iterable[Recorded], changing: Collection[str]) -> Iterator[str]:
-        """Describe what a restart does not reach.
+        """Yield warnings about the Jobs, bare pods and hooks that a new image does not restart.
 
         Args:
             changing: The images that a plan may replace.
@@ -162,7 +162,10 @@ class WorkloadRestarts:
         *,
         only_broken: bool = False,
     ) -> None:
-        """Digests are saved after the restart, so an interrupted run can repeat one but never lose it."""
+        """Restart or reload each of the records' workloads whose inputs have changed.
+
+        Digests are saved after the restart, so an interrupted run may repeat a restart but never skips one.
+        """
         with self._lock:
             if self._image_ids:
                 self._unrestarted.observe(kube, records)
@@ -205,7 +208,10 @@ class WorkloadRestarts:
         return self._rolling.get(step, ())
 
     def must_become_ready(self, ref: ObjectRef, *, is_whole: bool) -> bool:
-        """Whether it was ready before or was restarted, or has no probe that could excuse the lab's build."""
+        """Whether the run must fail if this workload does not become ready.
+
+        That holds if it was ready before or was restarted, or if it runs the lab's build without a probe.
+        """
         if any(ref.uid in uids for uids in self._rolling.values()):
             return True
         return is_whole and (_was_ready(self._observed.get(ref.address)) or ref.uid in self._unprobed_builds)
@@ -215,7 +221,7 @@ class WorkloadRestarts:
             save_digests(self._store, uid, self._store.get(uid), rolling=False)
 
     def outdated_containers(self, kube: Callable[[], Kube]) -> list[Container]:
-        """Return what still runs an earlier image on KIND nodes, although its rollout is complete."""
+        """Return the terminating containers on KIND nodes that still run the image from before a rollout."""
         found = []
         for workload in self._with_new_image:
             found += in_place.terminating_containers(_all_pods(kube(), workload))
@@ -298,7 +304,10 @@ def _all_pods(kube: Kube, workload: ObservedWorkload) -> tuple[Object, ...]:
 
 
 def _unblock(kube: Kube, workload: ObservedWorkload, progress: Progress, cancel: Cancel) -> None:
-    """Delete a StatefulSet's broken old pods. One that names its image by id would outlive every fix."""
+    """Delete a StatefulSet's broken old pods.
+
+    Its controller would wait for them instead of replacing them.
+    """
     refs = []
     for pod in blocking_pods(workload.live, _all_pods(kube, workload), has_failed=workload.is_rolling):
         name = pod["metadata"]["name"]

@@ -85,7 +85,7 @@ def objects_with_readiness(record: Object) -> list[ObjectRef]:
 
 
 def check_hook(ref: ObjectRef, kube: Kube) -> Unready | None:
-    """Return None if the hook has succeeded or is gone."""
+    """Return why helm is still waiting for a hook, or None if the hook has succeeded or is gone."""
     live = kube.get(*ref.address)
     if live is None:
         return None
@@ -105,7 +105,7 @@ def check_hook(ref: ObjectRef, kube: Kube) -> Unready | None:
 
 
 def check_object(ref: ObjectRef, kube: Kube) -> Unready | None:
-    """Return None if the object is ready."""
+    """Return why helm is still waiting for an object, or None if the object is ready."""
     live = kube.get(*ref.address)
     if live is None:
         return Unready(ref, "it does not exist yet")

@@ -54,7 +54,10 @@ def local_chart(chart: str, files: Files) -> LocalChart | None:
 
 
 def chart_arguments(options: ChartOptions, release: HelmRelease, sources: StepSources) -> ChartArguments:
-    """Raises OperationFailed FG0766 if the chart's dependencies cannot be built."""
+    """Build helm's arguments for a chart and its values.
+
+    Raises FG0766 if its dependencies cannot be built.
+    """
     files = {_VALUES: yaml.dump(_plain(options.values), Dumper=_ValuesDumper).encode()}
     transport = ["--plain-http"] if options.plain_http else []
     if options.repo:

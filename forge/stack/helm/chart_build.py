@@ -62,7 +62,7 @@ def _copies(chart: LocalChart, dependency: Dependency) -> list[str]:
 
 
 def _usable_copies(chart: LocalChart, dependency: Dependency) -> list[str]:
-    """An archive whose name has another version than the pinned one is left over from before an edit."""
+    """Return a dependency's copies in `charts/`, except archives of another version than the pinned one."""
     pinned = _pinned(dependency).removeprefix("v")
     return [
         name

@@ -37,7 +37,9 @@ class ReleaseObjects:
     def offer(
         self, view: ClusterView, step: StepResource, key: str, context: ApplyContext
     ) -> list[ObjectRef]:
-        """Make step *key* the owner of objects that leave the chart for another step, until that one runs."""
+        """Hand the objects that move from this chart to another step to Forge, so that helm does not delete
+        them.
+        """
         later, offered = view.releases_after(step), []
         for stored, live in self.live.items():
             ref = ObjectRef.of(live)
@@ -75,7 +77,7 @@ class ReleaseObjects:
                 self._kube.patch(*ref.address, claim)
 
     def strays(self, current: Collection[ObjectRef]) -> list[ObjectRef]:
-        """Return the objects outside *current*. Helm overlooks those of a revision that failed."""
+        """Return the release's live objects that are not in *current*. Helm overlooks a failed revision's."""
         kept = identities(current)
         return [
             ref
@@ -133,7 +135,7 @@ def reset_adopted(task: StepTask, release: HelmRelease, errors: str) -> bool:
 
 
 def is_known(task: StepTask, release: HelmRelease) -> bool:
-    """Whether the lab installed the release. After a loss of the state, the id in its label tells."""
+    """Whether the lab installed the release, according to its records or else to the release's label."""
     if release in map(task.view.namespaces.recorded, task.context.known):
         return True
     lab = lab_of_release(release, task.kube)

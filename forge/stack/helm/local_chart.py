@@ -149,7 +149,10 @@ def _entries(document: Mapping[str, object]) -> list[_Entry]:
 
 
 class HelmIgnore:
-    """Unlike in git, a pattern has no `**`, and `!pattern` excludes everything that it does not match."""
+    """The rules of a `.helmignore` file.
+
+    Unlike in git, a pattern has no `**`, and `!pattern` excludes everything that it does not match.
+    """
 
     def __init__(self, text: str) -> None:
         lines = (line.strip() for line in (*text.splitlines(), "templates/.?*"))

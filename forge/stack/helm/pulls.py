@@ -16,7 +16,7 @@ _JUST_FAILED = "ErrImagePull"
 _RETRIED = (_JUST_FAILED, "ImagePullBackOff")
 _NEVER_PULLED = ("ErrImageNeverPull", "InvalidImageName")
 _RETRY_S = 20.0
-"""Long enough for the kubelet to try again, which it first does after ten seconds."""
+"""How long a pull must keep failing. The kubelet's first retry comes after ten seconds."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,7 +41,7 @@ def track_own(
 
 
 def track_foreign(status: Object, kube: Kube) -> tuple[ObjectRef, ...]:
-    """Return the same for a release that the lab did not install, and write nothing."""
+    """Return references to the objects of a release that the lab did not install. Changes nothing."""
 
     def track(manifest: Object) -> ObjectRef | None:
         live = kube.get(*ObjectRef.of(manifest).address)
@@ -54,6 +54,8 @@ def track_foreign(status: Object, kube: Kube) -> tuple[ObjectRef, ...]:
 
 
 def _finished_job(manifest: Object) -> ObjectRef | None:
-    """Refer to a missing object if it is a Job that may have deleted itself while helm waited."""
+    """Return a reference to a missing object if it is a Job that may have deleted itself,
+    and otherwise None.
+    """
     ref = ObjectRef.of(manifest).with_ttl_of(manifest)
     return ref if ref.is_self_deleting else None

@@ -30,7 +30,7 @@ from forge.threads import repeating
 
 _INTERVAL_S = 1.0
 _FAILED_HOOK_S = 10.0
-"""helm normally ends by itself after a failed hook, and then applies the hook's deletion policy."""
+"""How long helm gets to end by itself after a failed hook, so that it can apply the deletion policy."""
 _IN_PROGRESS = "status in (pending-install,pending-upgrade)"
 _NAMED_IN_PROGRESS = 3
 _DIAGNOSED = 3
@@ -224,7 +224,7 @@ class ReleaseWatch:
 
 
 def timeout_advice(unready: list[Unready], cluster: str, *, has_own: bool) -> str:
-    """Say what can help. More time does not, if nothing will ever provide an address or a volume.
+    """Return advice for a timeout. More time cannot help if nothing will provide an address or a volume.
 
     Args:
         has_own: The step has its own `timeout`.

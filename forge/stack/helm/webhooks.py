@@ -53,7 +53,10 @@ def outlast_webhooks(
 
 
 def _silent_webhook(manifest: Object, kube: Kube) -> str:
-    """Return a reason to wait, if any. Every other error is helm's to report."""
+    """Dry-run an object, and return a reason to wait if a webhook does not answer.
+
+    Other errors are ignored.
+    """
     try:
         kube.dry_run(manifest, HELM_MANAGER)
     except OperationFailed as error:

@@ -1,1 +1,1 @@
-"""One module for each step type. forge/stack/step.py says what a type states."""
+"""One module for each step type. Their interface is in forge/stack/step.py."""

@@ -97,7 +97,7 @@ class CaptureStep(WaitingStep):
         return self.key
 
     def captures_secret(self) -> bool:
-        """Whether it says so or reads a Secret, or may because its kind is a template."""
+        """Whether the value is secret: it is marked so, comes from a Secret, or its kind is a template."""
         kind = self.resource.partition("/")[0].lower()
         return self.secret or "{{" in kind or kind.partition(".")[0] in ("secret", "secrets")
 

@@ -49,7 +49,7 @@ _MISSING_VERBS = frozenset({"attach", "cp", "debug", "drain", "exec", "port-forw
 """The kubectl commands that the embedded runtime does not serve."""
 _MAX_CAPTURE = 64 * 1024
 _GUARD_S = 30.0
-"""How long `plan` and `status` give the guard of a step without a timeout."""
+"""The time limit of an `unless` command during `plan` and `status`, if the step has no timeout."""
 
 
 @final
@@ -143,7 +143,7 @@ class ExecStep(RunnableStep):
         return self.nodes is not None
 
     def run(self, task: StepTask) -> StepResult:
-        """Run the command where its guard asks for it. On this machine, that is in forge.yaml's directory.
+        """Run the command wherever `unless` fails. On this machine, it runs in forge.yaml's directory.
 
         Its kubeconfig has every lab cluster as `kind-<prefix>-<name>`, with the step's cluster current.
         """
@@ -200,7 +200,7 @@ class ExecStep(RunnableStep):
         return value
 
     def _needed_at(self, sources: StepSources, value: str) -> Sequence[NodeAccess | None]:
-        """Ask the guard where the command must run. A missing capture or file overrules it."""
+        """Return the places where `unless` fails. If a capture or an output file is missing, return all."""
         guard = self._invocation(sources, value)
         places = guard.places(sources.lab)
         if not self.unless or (self.capture and not value) or self._missing_files(sources.files):
@@ -243,7 +243,7 @@ class ExecStep(RunnableStep):
         return tuple(self._located(_resolve_argument(files, w, i), files) for i, w in enumerate(words))
 
     def _located(self, text: str, files: Files) -> str:
-        """Give the real path of a file in `reads` or `writes`, since `.forge` may be elsewhere."""
+        """Replace a path that `reads` or `writes` lists by its real path, since `.forge` may be elsewhere."""
         flag, sign, path = text.rpartition("=")
         return f"{flag}{sign}{files.path(path)}" if path in (*self.reads, *self.writes) else text
 
@@ -251,7 +251,7 @@ class ExecStep(RunnableStep):
         return bool(self.unless)
 
     def is_edited(self, sources: StepSources) -> bool:
-        """Whether the guard asks for the command, or gives no answer."""
+        """Whether the `unless` command fails or cannot be run, so that the step is due again."""
         deadline = Deadline(sources.cancel, seconds(self.timeout) if self.timeout else _GUARD_S)
         try:
             value = self._known_value(sources)

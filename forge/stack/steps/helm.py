@@ -60,7 +60,7 @@ _RECOVERY = {
     "pending-upgrade": "failed",
     "pending-rollback": "failed",
 }
-"""Statuses that a killed helm leaves, which block upgrades, and those from which it starts over.
+"""Maps each status that a killed helm leaves, which blocks upgrades, to one from which helm can go on.
 
 Unlike `helm uninstall` or `rollback`, a change of status deletes no object that the release had adopted.
 """
@@ -235,7 +235,7 @@ class _RepositoryChart(StepInput):
 
 
 class _ValuesFile(File):
-    """A file of any size, since only helm reads it."""
+    """A values file. It has no size limit, because only helm parses it."""
 
     def hashes(self, scope: Scope, files: Files) -> Iterator[tuple[str, str]]:
         yield self.name, files.digest(self.name)

@@ -22,7 +22,7 @@ from forge.stack.template import Scope
 
 _UNKNOWN_KIND = "FG0733"
 _CRD_RETRIES = 10
-"""About a minute for MetalLB's CRDs to be served after its installation."""
+"""How often to retry until MetalLB's CRDs are served. That adds up to about a minute."""
 
 
 @final

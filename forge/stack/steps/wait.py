@@ -118,5 +118,5 @@ class WaitStep(WaitingStep):
 
 
 def _counts_as_match(live: Object) -> bool:
-    """The old pods of a rollout never get ready. A finished Job keeps its outcome while it is deleted."""
+    """Whether a selector's match counts. An object that is being deleted does not, except a finished Job."""
     return not live["metadata"].get("deletionTimestamp") or (live["kind"] == "Job" and has_finished(live))

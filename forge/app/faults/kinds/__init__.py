@@ -23,4 +23,4 @@ _ALL: Final[tuple[FaultKind, ...]] = (
 )
 
 KINDS: Final[Mapping[FaultMode, FaultKind]] = {kind.mode: kind for kind in _ALL}
-"""A name without a class here raises KeyError before anything changes."""
+"""The implementation of each kind of fault, by its mode."""

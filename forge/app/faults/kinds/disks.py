@@ -25,7 +25,7 @@ from forge.threads import parallel_map
 _NEEDS_A_DISK = "give the volume a `size`, and run on Docker or as root"
 
 _freeing = threading.Lock()
-"""Without it, two faults that end together would each leave a shared volume to the other."""
+"""A lock for freeing disks. Two faults that end together would each leave a shared volume to the other."""
 
 
 @final
@@ -169,7 +169,10 @@ class DiskFull(FaultKind):
             journal.remove_fault(fault)
 
     def lapse(self, fault: Fault, lab: LabView) -> str:  # noqa: ARG002 - it cannot lapse
-        """Space that the service frees by itself is a result of the fault, and does not end it."""
+        """Return "", because this fault cannot lapse.
+
+        Space that the service frees itself is part of its effect.
+        """
         return ""
 
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:  # noqa: ARG002 - the injection shows it
@@ -177,7 +180,10 @@ class DiskFull(FaultKind):
 
 
 def _unused_volumes(context: FaultContext, service: Observed, volumes: Sequence[Observed]) -> tuple[Key, ...]:
-    """Return the volumes if a running service has written to none. If it left out only some, warn of them."""
+    """Return the volumes if the running service has written to none of them, and otherwise nothing.
+
+    If it has written to only some, warn about the others.
+    """
     started_at = service.started_at
     if service.phase is not Phase.RUNNING or started_at is None:
         return ()

@@ -31,7 +31,10 @@ from forge.stack.drift import observe_objects
 
 
 class HaltingFault(FaultKind):
-    """A fault whose target does not run. The plan starts a service or a cluster again, like any other."""
+    """A fault that stops, kills or pauses its target.
+
+    `up`'s planner later starts a service or cluster again.
+    """
 
     @abstractmethod
     def halt_service(self, context: FaultContext, service: Observed) -> None: ...
@@ -40,7 +43,10 @@ class HaltingFault(FaultKind):
     def halt_workload(self, fault: Fault, context: ApplyContext) -> None: ...
 
     def restore_workload(self, fault: Fault, context: RestoreContext) -> int | None:
-        """Return the workload's generation if the restore changed it, and nobody else did."""
+        """End the fault of a workload.
+
+        Return its generation if the restore changed it, and nobody else did.
+        """
         return workloads.scale_up(fault, context.applying, faults_remain=context.faults_remain)
 
     def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
@@ -104,7 +110,7 @@ class HaltingFault(FaultKind):
         return fault, lambda recorded: self.halt_workload(recorded, context.apply_context(name))
 
     def _require_replaceable(self, context: FaultContext, target: FaultTarget, pod: Object) -> None:
-        """Refuse to end a pod for good. Without an owner, only the kubelet can bring its containers back."""
+        """Refuse to stop or kill an ownerless pod, unless the kubelet will restart its containers."""
         if not self.ends_processes or not workloads.is_unowned_pod(pod):
             return
         clusters = context.adapters.clusters
@@ -151,7 +157,7 @@ def _require_nodes(context: FaultContext, fault: Fault, hint: str) -> None:
 
 
 def service_lapse(fault: Fault, lab: LabView) -> str:
-    """Say how a service that a fault has halted runs all the same, if it does."""
+    """Return how a halted service is running in spite of its fault, or ""."""
     live = lab.services.get(fault.key) if fault.key.kind == TargetType.SERVICE else None
     if live is not None and live.phase is Phase.RUNNING:
         return f"{fault.key} runs again"

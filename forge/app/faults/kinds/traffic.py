@@ -91,9 +91,9 @@ class TrafficFault(FaultKind):
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:
         """Return why the fault has had nothing to act on, or an empty string.
 
-        A fault around the target that the requests enter must have met some traffic with a peer.
-
-        Any other target, and the way to a named peer, may simply be something that they do not need.
+        If the test's requests go directly to the target, the fault must have met some traffic with a peer.
+        For any other target, or with named peers, no traffic may simply mean that the requests do not need
+        it.
         """
         target = Key(fault.target.type.value, fault.target.name)
         if fault.has_named_peers or not lab.gets_requests(target) or self.has_met_traffic(fault, lab):
