@@ -4,6 +4,7 @@ import logging
 import select
 import shutil
 import socket
+import subprocess
 import time
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -11,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from forge.errors import UsageError
+from tests.forge.kit.desktop import block_host_to_bridge
 from tests.forge.kit.runtime_labs import running_lab, write_lab
 from tests.kit.images import python_image
 
@@ -23,14 +25,14 @@ PATIENCE_S = 60
 
 
 @contextmanager
-def echo_lab(request, runtime, folder, names):
+def echo_lab(request, runtime, folder, names, bind="127.0.0.1"):
     shutil.copy(Path(__file__).parent / "kit" / "echo_server.py", folder)
     service = {
         "image": "echo:1",
         "network": "environment",
         "args": ECHO,
         "volumes": [{"source": "echo_server.py", "target": "/echo_server.py", "readOnly": True}],
-        "ports": ["127.0.0.1::7000"],
+        "ports": [f"{bind}::7000"],
         "stopGracePeriod": "1s",
         "healthCheck": {"type": "tcp", "port": 7000, "interval": "200ms", "retries": 300},
     }
@@ -44,6 +46,18 @@ def echo_lab(request, runtime, folder, names):
 def lab(request, tmp_path_factory):
     with echo_lab(request, request.param, tmp_path_factory.mktemp("host"), ("db", "web")) as lab:
         yield lab
+
+
+@contextmanager
+def another_address_of_this_machine():
+    """Add an address that is neither loopback nor a bridge's, in the tests' own network namespace."""
+    routes = subprocess.run(["ip", "route", "show", "default"], capture_output=True, check=True).stdout
+    assert not routes, "this adds an address: run under tests/real/isolated"
+    subprocess.run(["ip", "address", "add", "192.0.2.77/32", "dev", "lo"], check=True)
+    try:
+        yield "192.0.2.77"
+    finally:
+        subprocess.run(["ip", "address", "delete", "192.0.2.77/32", "dev", "lo"], check=True)
 
 
 def ways_to(lab, name):
@@ -136,6 +150,30 @@ def test_a_delay_slows_new_connections_and_the_open_one_to_a_published_port(lab)
             for connection in later:
                 connection.sendall(b"x")
             assert select.select(later, [], [], SILENCE_S)[0] == []
+
+
+@pytest.mark.long
+@pytest.mark.docker
+def test_a_machine_that_is_not_on_the_containers_network_is_refused(request, tmp_path):
+    with echo_lab(request, "docker", tmp_path, ("db",)) as lab:
+        with block_host_to_bridge(ways_to(lab, "db")[1][0]), pytest.raises(UsageError) as refusal:
+            lab.fault.partition("db", peers="host")
+        assert refusal.value.code == "FG0990"
+        assert lab.fault.active() == ()
+
+
+@pytest.mark.long
+@pytest.mark.docker
+def test_a_port_that_is_published_on_all_addresses_is_cut_on_each(request, tmp_path):
+    with (
+        another_address_of_this_machine() as address,
+        echo_lab(request, "docker", tmp_path, ("db",), bind="0.0.0.0") as lab,
+    ):
+        ways = [(host, lab.address("db").port) for host in (address, "127.0.0.1")]
+        for way in ways:
+            call(way)
+        with lab.fault.partition("db", peers="host"):
+            assert [way for way in ways if not is_silent(way)] == []
 
 
 @pytest.mark.parametrize("lab", ["embedded"], indirect=True)

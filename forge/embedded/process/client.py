@@ -111,9 +111,9 @@ class SupervisorClient:
         raw = self._request({"op": "links", "reload": reload})
         return None if raw is None else dict(raw["ok"])
 
-    def host_survey(self, name: str) -> dict[str, Any] | None:
+    def host_survey(self, name: str, *, is_cut: bool) -> dict[str, Any] | None:
         """Return `Switch.host_survey`, or None without a daemon. One of an older Forge raises FG0506."""
-        raw = self._request({"op": "host_survey", "name": name})
+        raw = self._request({"op": "host_survey", "name": name, "is_cut": is_cut})
         return None if raw is None else dict(raw["ok"])
 
     def bindings(self, name: str, *, offers_ports: bool = False) -> dict[str, Any] | None:

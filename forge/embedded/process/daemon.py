@@ -134,7 +134,7 @@ class SupervisorDaemon:
             case "exec":
                 return await self._exec(request, client)
             case "host_survey":
-                return self._switch.host_survey(request["name"])
+                return self._switch.host_survey(request["name"], is_cut=request["is_cut"])
             case "links":
                 return self._links(reload=request["reload"])
             case "bindings":

@@ -98,15 +98,15 @@ class HostLink:
             self._held.discard(inode)
             admit_only_the_lab(own, is_on=False)
 
-    def survey(self) -> dict[str, object]:
-        """Describe what a fault could not reach: the direct connections, and the UDP ports."""
+    def survey(self, *, is_cut: bool = False) -> dict[str, object]:
+        """Describe what a fault could not reach: UDP ports, and direct connections unless it is a cut."""
         if self._pid is None:
             return {"error": "", "direct": [], "udp": []}
         try:
             sockets = ServiceSockets(self._pid)
         except OSError as error:
             return {"error": _cannot_inspect(error), "direct": [], "udp": []}
-        direct = list(sockets.direct_connections(sockets.listeners()))
+        direct = [] if is_cut else list(sockets.direct_connections(sockets.listeners()))
         return {"error": "", "direct": direct, "udp": sockets.udp_ports()}
 
     def problem(self) -> str:

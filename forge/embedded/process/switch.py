@@ -77,12 +77,14 @@ class Switch:
             self._host_links[name].follow(self._route(HOST, name))
         return self._host_links[name]
 
-    def host_survey(self, name: str) -> dict[str, object]:
+    def host_survey(self, name: str, *, is_cut: bool) -> dict[str, object]:
         """Return `HostLink.survey`, with the ports of this machine to which the service has connected."""
         member = self._members.get(name)
         if member is not None and member.unseen:
             return {"error": member.unseen}
-        return self.host_link(name).survey() | {"reached": sorted(member.localhost_ports) if member else []}
+        return self.host_link(name).survey(is_cut=is_cut) | {
+            "reached": sorted(member.localhost_ports) if member else []
+        }
 
     def attach(self, spec: ProcessSpec, pid: int, unseen: str) -> None:
         """Note that a service has started. unseen: why it has no filter."""

@@ -19,12 +19,12 @@ def prepare(supervisor: SupervisorClient, service: Key, *, is_cut: bool) -> list
 
     Raises ToolMissing FG0991 if it would miss the service, or UsageError FG0992 for an open connection.
     """
-    survey = _survey(supervisor, service)
-    lasting = set() if is_cut else _direct_connections(survey)
+    survey = _survey(supervisor, service, is_cut=is_cut)
+    lasting = _direct_connections(survey)
     deadline = time.monotonic() + _SHORT_CONNECTION_S
     while lasting and time.monotonic() < deadline:  # a single request may just be under way
         time.sleep(_POLL_S)
-        lasting &= _direct_connections(_survey(supervisor, service))
+        lasting &= _direct_connections(_survey(supervisor, service, is_cut=is_cut))
     if lasting:
         address, port = min(lasting)[0]
         raise UsageError(
@@ -37,13 +37,15 @@ def prepare(supervisor: SupervisorClient, service: Key, *, is_cut: bool) -> list
     return list(_warnings(service, survey))
 
 
-def _survey(supervisor: SupervisorClient, service: Key) -> dict[str, Any]:
+def _survey(supervisor: SupervisorClient, service: Key, *, is_cut: bool) -> dict[str, Any]:
     try:
-        survey = supervisor.host_survey(service.name) or {"error": "the lab's supervisor is not running"}
+        survey = supervisor.host_survey(service.name, is_cut=is_cut)
     except OperationFailed as error:
         if error.code != "FG0506":
             raise
         survey = {"error": "an older Forge started the lab's supervisor"}
+    if survey is None:
+        survey = {"error": "the lab's supervisor is not running"}
     if survey["error"]:
         raise ToolMissing(
             "FG0991",

@@ -176,6 +176,7 @@ def test_a_failed_restore_keeps_the_fault(lab):
         ("partition", "a", {"peers": ("b", "a")}, "FG0783.*cluster/a is on both sides"),
         ("partition", "a", {"peers": ("outside",)}, "FG0783.*service/outside is not on the lab network"),
         ("partition", "a", {"peers": ("nobody",)}, "FG0780"),
+        ("partition", "a", {"peers": ("host",)}, "FG0990.*only a service"),
         ("loss", "a/deploy/x", {"loss": 1}, "FG0783.*a/deploy/x.*only services and clusters"),
     ],
 )
