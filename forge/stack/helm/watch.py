@@ -193,7 +193,7 @@ class ReleaseWatch:
         return Unhealthy(
             "FG0980",
             f"{self._task.name}: release {self._release.name} cannot pull an image",
-            why=f"{one.name} needs {pull.image}\npod {pull.pod}: {pull.reason}",
+            why=f"{one.name} needs {pull.image} ({pull.reason})",
             hint="correct the image's name, or list it in spec.images with `load`; then run `up` again",
             changed=True,
             detail=self._diagnostics(one, pull.pod),
