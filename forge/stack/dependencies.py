@@ -13,7 +13,7 @@ A resource also *follows* the sources of its values: it is re-evaluated when the
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
 
@@ -48,6 +48,15 @@ def reruns(step: Step) -> bool:
     return step.RERUNS
 
 
+def _self_contained(steps: Sequence[tuple[Key, StepResource]], files: Files | None) -> set[Key]:
+    """Return the steps that need not run again after earlier ones, unless one of those is a command."""
+    found = set()
+    for key, resource in steps:
+        if not isinstance(resource.step, ForEachStep) and resource.step.is_self_contained(files):
+            found.add(key)
+    return found
+
+
 def with_dependencies(
     spec: Environment,
     desired: Mapping[Key, Desired],
@@ -56,7 +65,9 @@ def with_dependencies(
 ) -> dict[Key, Desired]:
     """Fill in each resource's `needs` and `follows`. `steps` lists every cluster's steps in apply order."""
     producers = _capture_producers(steps)
-    links = StepDependencies(spec, steps)
+    readable = None if files is None else files.within(spec.spec.root)
+    self_contained = _self_contained(steps, readable)
+    links = StepDependencies(spec, steps, self_contained)
     outputs = [*_material_paths(spec), *links.written_files()]
     found: dict[Key, _Edges] = {key: _Edges() for key in desired}
     for key in desired:
@@ -67,9 +78,9 @@ def with_dependencies(
     for cluster in spec.spec.clusters:
         own = [(key, step) for key, step in steps if step.cluster == cluster.name and key in desired]
         _add_step_edges(cluster, own, desired, producers, found)
+        _add_rerun_edges(own, self_contained, found)
         _add_file_edges(cluster, own, outputs, found)
         if balancer := desired.get(Key("balancer", cluster.name)):
-            readable = None if files is None else files.within(spec.spec.root)
             cni = _cni_steps(cluster, own, readable) if _installs_metallb(balancer) else []
             found[balancer.key].needs |= {Need(key) for key in cni[-1:]}
             if first := _first_to_need(balancer, own[len(cni) :], readable):
@@ -80,6 +91,11 @@ def with_dependencies(
             _add_service_edges(service, outputs, desired, steps, edges)
             _add_template_edges(_service_paths(service, spec), producers, desired, edges)
     merged = links.add_to({key: _merge_edges(d, found[key]) for key, d in desired.items()})
+    commands = {key for key, step in steps if _runs_a_command(step)}
+    for key in self_contained & merged.keys():
+        # It may still follow a capture or a file, and then runs only if the value has changed.
+        if commands.isdisjoint(merged[key].follows):
+            merged[key] = replace(merged[key], always_runs=False)
     return with_late_certificates(merged, [key for key, _ in steps])
 
 
@@ -117,7 +133,6 @@ def _add_step_edges(
 ) -> None:
     """Chain one cluster's steps in order and link each to the values it reads."""
     before: list[Key] = []
-    since_rerun: dict[str, list[Key]] = {}  # by stack; the steps before these are followed transitively
     material = {k for k in desired if k.kind in ("certificate", "secret")}
     for key, step in own:
         edges = found[key]
@@ -131,9 +146,6 @@ def _add_step_edges(
             edges.needs -= set(map(Need, late_keys(desired)))
             home = Need(Key("cluster", cluster.name))  # replies need the routes of its peers too
             edges.needs |= {Need(k) for k, d in desired.items() if k.kind == "routes" and home in d.needs}
-        if reruns(step.step):
-            edges.follows.update(since_rerun.pop(step.stack, ()))
-        since_rerun.setdefault(step.stack, []).append(key)
         paths = _paths(texts(step.step.model_dump(by_alias=True)), _static_scope(cluster, step.stack))
         _add_template_edges((*paths, *step.sources), producers, desired, edges)
         for capture in step.reads:
@@ -143,6 +155,26 @@ def _add_step_edges(
         if isinstance(step.step, ForEachStep) or any(one.IS_TEMPLATE for one in step.step.inputs()):
             edges.follows |= material
         before.append(key)
+
+
+def _add_rerun_edges(
+    own: Sequence[tuple[Key, StepResource]], self_contained: Collection[Key], found: Mapping[Key, _Edges]
+) -> None:
+    """Make each step that reruns follow the earlier steps of its stack, or only their commands."""
+    since_rerun: dict[str, list[Key]] = {}  # by stack; the steps before these are followed transitively
+    commands: dict[str, list[Key]] = {}
+    for key, step in own:
+        if key in self_contained:
+            found[key].follows.update(commands.get(step.stack, ()))
+        elif reruns(step.step):
+            found[key].follows.update(since_rerun.pop(step.stack, ()))
+        since_rerun.setdefault(step.stack, []).append(key)
+        if _runs_a_command(step):
+            commands.setdefault(step.stack, []).append(key)
+
+
+def _runs_a_command(resource: StepResource) -> bool:
+    return any(leaf.RUNS_COMMAND for leaf in resource.step.leaves())
 
 
 def _add_file_edges(

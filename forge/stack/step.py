@@ -180,6 +180,10 @@ class StepType(BaseStep):
         """
         return True
 
+    def is_self_contained(self, files: Files | None) -> bool:
+        """Whether a step that `RERUNS` gives the same result after any earlier step but a command."""
+        return False
+
     def may_install_cni(self) -> bool:
         """Whether it can be part of a CNI's installation, even though it may need the load balancer."""
         return False
