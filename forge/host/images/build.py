@@ -43,9 +43,10 @@ def build_image(engine: Engine, image: ImageResource, progress: Progress, cancel
     if engine.is_podman:
         argv += ["--tag", qualify(reference)]  # Podman files a short name under localhost/; kind does not
     else:
-        env["DOCKER_BUILDKIT"] = "1" if has_buildx(engine) else "0"
-        if flags.argv and env["DOCKER_BUILDKIT"] == "0":
+        uses_buildkit = has_buildx(engine)
+        if flags.argv and not uses_buildkit:
             raise _needs_buildx(reference)
+        env["DOCKER_BUILDKIT"] = "1" if uses_buildkit else "0"
         env["BUILDKIT_PROGRESS"] = "plain"
         # The containerd store keeps BuildKit's timestamped attestation, so each build would have a new id.
         env["BUILDX_NO_DEFAULT_ATTESTATIONS"] = "1"
