@@ -79,7 +79,7 @@ class FakeLab:
 
     def down(self) -> RunOutcome | None:
         ended = down_case.down(self.lab, self.listener, self.cancel, request=self.request)
-        down_case.sweep(self.lab)
+        down_case.remove_empty_state_dir(self.lab)
         return None if ended is None else ended[1]
 
     def running(self) -> set[str]:
