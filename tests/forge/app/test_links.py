@@ -177,7 +177,7 @@ def test_a_failed_restore_keeps_the_fault(lab):
         ("partition", "a", {"peers": ("outside",)}, "FG0783.*service/outside is not on the lab network"),
         ("partition", "a", {"peers": ("nobody",)}, "FG0780"),
         ("partition", "a", {"peers": ("host",)}, "FG0990.*only a service"),
-        ("loss", "a/deploy/x", {"loss": 1}, "FG0783.*a/deploy/x.*only services and clusters"),
+        ("delay", "a/deploy/x", {"delay_s": 1}, "FG0783.*a/deploy/x.*only services and clusters"),
     ],
 )
 def test_a_fault_is_refused_before_any_change(lab, how, name, options, error):
