@@ -28,6 +28,8 @@ _SKIPPED: Final = _MEDIA | _LABELS
 _ROLES: Final = ("user", "assistant", "system", "developer", "tool")  # a template may print any other
 _OUTPUTS: Final = ("choices", "output", "content")
 _UNFINISHED: Final = ("queued", "in_progress")
+_REASONING_TYPES: Final = ("reasoning", "thinking", "redacted_thinking", "thinking_delta", "signature_delta")
+_REASONING_MEMBERS: Final = ("reasoning", "reasoning_content", "reasoning_details")
 
 
 def text_tokens(value: object, bytes_per_token: int) -> int:
@@ -89,6 +91,27 @@ def event_bytes(event: Event) -> int:
     for choice in choices:
         size += _delta_bytes(choice.delta or choice.text)
     return size
+
+
+def shows_reasoning(event: Event) -> bool:
+    """Return whether a stream event begins or continues the model's reasoning, as opposed to its answer."""
+    if event.choices is not None:
+        for choice in event.choices:  # noqa: SIM110 - mypyc compiles a loop, and not a generator
+            if _has_only_reasoning(choice.delta):
+                return True
+        return False
+    if event.type is None or event.type.endswith(".done"):  # a part may be closed after the next has begun
+        return False
+    if event.type.startswith("response.reasoning"):
+        return True
+    part = event.item or event.content_block or event.delta
+    return isinstance(part, dict) and part.get("type") in _REASONING_TYPES
+
+
+def _has_only_reasoning(delta: object) -> bool:
+    if not isinstance(delta, dict) or delta.get("content") or delta.get("tool_calls"):
+        return False
+    return any(delta.get(name) for name in _REASONING_MEMBERS)
 
 
 def _holds_parts(part: dict[str, object], key: str) -> bool:

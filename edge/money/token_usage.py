@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from edge.money.model_text import body_tokens, event_bytes
+from edge.money.model_text import body_tokens, event_bytes, shows_reasoning
 from edge.money.usage_fields import (
     INVALID,
     Usage,
@@ -56,7 +56,8 @@ class UsageReader(BodyObserver):
     unreported: the estimated output since the last report; None if the body's text could not be read.
     is_object: the body is a JSON object.
     has_begun: the body has more than whitespace and comment lines.
-    has_text: an event of the stream has had generated text. Known only with `bytes_per_token`.
+    is_answering: the stream has had text of the answer, and no sign of reasoning since. Known only with
+        `bytes_per_token`.
     is_done: the stream's last event, `[DONE]`, has arrived. Clients often leave as soon as they have it.
     has_other_model: `tokens` includes those of a further model, such as Anthropic's advisor.
     error: what the body or an event says about its failure, despite the status; empty if none does.
@@ -79,7 +80,7 @@ class UsageReader(BodyObserver):
         self.is_running_total = False
         self.unreported: int | None = None
         self.has_begun = False
-        self.has_text = False
+        self.is_answering = False
         self.is_done = False
         self.has_other_model = False
         self.error = b""
@@ -223,7 +224,12 @@ class UsageReader(BodyObserver):
     def _read_event(self, text: bytes) -> None:
         event = read_event(text)
         if self.bytes_per_token:
-            self._count_text(event_bytes(event))
+            size = event_bytes(event)
+            self._count_text(size)
+            if shows_reasoning(event):
+                self.is_answering = False
+            elif size:
+                self.is_answering = True
         if event.choices is None:
             usage = usage_of(event)
             if usage is not None:
@@ -250,7 +256,6 @@ class UsageReader(BodyObserver):
     def _count_text(self, size: int) -> None:
         """An event with text has at least one token, however short it is."""
         if size:
-            self.has_text = True
             self._text_bytes += size
             self._text_events += 1
             if self.is_batch:

@@ -84,6 +84,8 @@ class Event(Body, gc=False):
     choices: list[Choice] | None = None
     delta: object = None
     content: object = None  # in llama.cpp's own API
+    item: object = None  # the part of an answer that begins or ends, in the Responses API
+    content_block: object = None  # the part that begins, in Anthropic's API
 
 
 INVALID: Final = (ValueError, msgspec.DecodeError, RecursionError)

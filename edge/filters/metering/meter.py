@@ -146,9 +146,10 @@ class TokenMeter(UsageReader):
     def _worked_until(self, now: float) -> float:
         """Return until when the API is assumed to have generated tokens.
 
-        Silence before the first text may be hidden reasoning, so it counts. Silence after it is a stall.
+        Silence after text of the answer is a stall. Any other silence may be hidden reasoning, so it counts:
+        before the first text, after a summary of the reasoning, or once the model has begun to reason again.
         """
-        if self.has_text and self._last_event_at is not None:
+        if self.is_answering and self._last_event_at is not None:
             return self._last_event_at
         return now
 

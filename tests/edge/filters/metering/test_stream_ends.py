@@ -11,6 +11,15 @@ from tests.edge.kit.metering import PROMPT, Attempt, encoded
 WORD = [{"choices": [{"delta": {"content": "word"}}]}]
 ROLE = [{"choices": [{"delta": {"role": "assistant"}}]}]
 PING = b'event: ping\ndata: {"type": "ping"}\n\n'
+THOUGHT = [{"choices": [{"delta": {"content": "", "reasoning": "Planning"}}]}]
+LAST_THOUGHT = [{"choices": [{"delta": {"content": "word", "reasoning_content": "."}}]}]
+OUTPUT_TEXT = [{"type": "response.output_text.delta", "delta": "word"}]
+REASONING_ITEM = [{"type": "response.output_item.added", "item": {"type": "reasoning"}}]
+REASONING_DONE = [{"type": "response.output_item.done", "item": {"type": "reasoning"}}]
+SUMMARY = [{"type": "response.reasoning_summary_text.delta", "delta": "Planning"}]
+TEXT_DELTA = [{"type": "content_block_delta", "delta": {"type": "text_delta", "text": "word"}}]
+THINKING_BLOCK = [{"type": "content_block_start", "content_block": {"type": "thinking", "thinking": ""}}]
+THINKING = [{"type": "content_block_delta", "delta": {"type": "thinking_delta", "thinking": "Planning"}}]
 
 
 @pytest.mark.parametrize(
@@ -20,6 +29,14 @@ PING = b'event: ping\ndata: {"type": "ping"}\n\n'
         pytest.param([WORD, WORD, WORD], 4, id="the clock runs to the last event"),
         pytest.param([ROLE, WORD, b": keep-alive\n\n", PING], 2, id="keep-alives are no events"),
         pytest.param([ROLE], 12, id="without text, all of the silence may be reasoning"),
+        pytest.param([THOUGHT], 12, id="chat: a summary of the reasoning is not the answer"),
+        pytest.param([THOUGHT, LAST_THOUGHT], 2, id="chat: a stall after the reasoning"),
+        pytest.param([REASONING_ITEM, SUMMARY], 14, id="responses: a summary is not the answer"),
+        pytest.param([OUTPUT_TEXT, REASONING_ITEM], 14, id="responses: reasoning after text"),
+        pytest.param([SUMMARY, OUTPUT_TEXT, REASONING_DONE], 4, id="responses: a stall after the reasoning"),
+        pytest.param([TEXT_DELTA, THINKING_BLOCK], 14, id="messages: thinking after text"),
+        pytest.param([THINKING_BLOCK, THINKING], 14, id="messages: a summary is not the answer"),
+        pytest.param([THINKING, TEXT_DELTA], 2, id="messages: a stall after the thinking"),
     ],
 )
 def test_the_clock_of_an_estimate_stops_at_the_last_event_after_text(pieces, seconds):
