@@ -6,6 +6,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
 
 from forge.app import lab as labs
 from forge.app.lab import Lab
@@ -13,8 +14,10 @@ from forge.errors import ForgeError, UsageError
 from forge.plan.interfaces.host import Host
 from forge.plan.values import Observed
 from forge.spec.compose.project import lab_name
-from forge.spec.load import Loaded
 from forge.state.model import State
+
+if TYPE_CHECKING:  # `logs` must start without loading the model
+    from forge.spec.load import Loaded
 
 
 @dataclass(frozen=True, slots=True)
