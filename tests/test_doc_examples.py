@@ -77,6 +77,8 @@ def check(example):
             pass  # tests/forge/compose/test_include.py loads these with Compose
         case {"kind": "Environment"}:
             load_text(yaml.safe_dump(example))
+        case {"kind": "StatefulSet" | "Service"}:
+            pass  # tests/real/plain_kind applies these to a cluster
         case {"kind": _}:
             check_manifest(example)
         case {"spec": spec}:  # uses `include`, `repeat` or `extends`
