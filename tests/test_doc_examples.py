@@ -63,7 +63,7 @@ def check_resource(value, schema):
 def check_manifest(example):
     if example["kind"] == "Secret":
         assert parse_manifests("example", yaml.safe_dump(example).encode(), "grid-system")
-    else:
+    elif example["kind"] not in ("StatefulSet", "Service"):  # tests/real/plain_kind applies these
         check_resource(example, CRDS[example["kind"]])
 
 
@@ -77,8 +77,6 @@ def check(example):
             pass  # tests/forge/compose/test_include.py loads these with Compose
         case {"kind": "Environment"}:
             load_text(yaml.safe_dump(example))
-        case {"kind": "StatefulSet" | "Service"}:
-            pass  # tests/real/plain_kind applies these to a cluster
         case {"kind": _}:
             check_manifest(example)
         case {"spec": spec}:  # uses `include`, `repeat` or `extends`
