@@ -1,3 +1,3 @@
-"""The released name of `edge.cli.arguments`."""
+"""An alias of `edge.cli.arguments`, which keeps the released import path working."""
 
 from edge.cli.arguments import *  # noqa: F403

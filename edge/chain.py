@@ -1,4 +1,4 @@
-"""The filter chain, and the names that a filter needs.
+"""The filter chain, and the types and functions that a filter imports.
 
 A filter implements one or more of the hooks below. Hooks are synchronous and do no I/O. Returning a Response
 from the first two ends the request. Each Exchange field has one writer and is None until that filter runs;

@@ -24,7 +24,10 @@ class CertificateExpiry:
 
 
 def read_expiry(config: RuntimeConfig) -> CertificateExpiry:
-    """Read the expiry times. A file that became unreadable after loading counts as valid. Blocks."""
+    """Read the expiry times of the listener and client certificates from disk.
+
+    A file that became unreadable after loading counts as valid. This call blocks.
+    """
     return CertificateExpiry(tuple(tuple(map(_not_after, paths)) for paths in _certificates(config) if paths))
 
 

@@ -52,7 +52,7 @@ class ReloaderView(Protocol):
 
 
 class Endpoints(Protocol):
-    """The routes of the admin address, and the two that can have addresses of their own."""
+    """The routes of the admin address. `/readyz` and `/status` can also have their own addresses."""
 
     def pages(self) -> Iterator[AdminRoute]: ...
     def readyz(self) -> AdminRoute: ...

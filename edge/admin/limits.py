@@ -79,7 +79,7 @@ def _snapshots(chain: Chain) -> Iterator[Snapshot]:
 
 
 def _candidates(chain: Chain) -> Iterator[Candidate]:
-    """Yield what the chain can route. A logical model is priced as the model that serves it."""
+    """Yield the chain's model candidates. A logical model is priced as the model that serves it."""
     for snapshot in _snapshots(chain):
         for route in snapshot.routes.values():
             if route.kind == INFERENCE_MODEL:
@@ -95,7 +95,10 @@ def _tariffs_of(chain: Chain, candidate: Candidate) -> Iterator[Tariff]:
 
 
 def _passes_budgets(chain: Chain, quotas: list[Quota], candidate: Candidate) -> bool:
-    """Return whether a route without a tariff adds to a tenant's budget, which only a tariff enforces."""
+    """Return whether a route without a tariff uses up a tenant's budget but cannot be stopped by it.
+
+    Quota prices add to the budget, but only a tariff enforces it.
+    """
     usages = [step.filter for step in chain.steps if isinstance(step.filter, Usage)]
     if not any(read_budgets(usage.options).are_set for usage in usages):
         return False
@@ -103,7 +106,7 @@ def _passes_budgets(chain: Chain, quotas: list[Quota], candidate: Candidate) -> 
 
 
 def _is_unpriced_api(chain: Chain, candidate: Candidate) -> bool:
-    """Return whether a route without a price leads past the budgets to a third party that may bill."""
+    """Return whether an unpriced route goes to an external API that may bill, bypassing the budgets."""
     if not candidate.external:
         return False
     for step in chain.steps:

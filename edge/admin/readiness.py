@@ -42,7 +42,7 @@ class ServerView(Protocol):
         """Return the number of open connections per listener; empty if none is listening."""
 
     def lacks_shared_state(self) -> bool:
-        """Return whether the gateway is new, and has yet to get the keys or the spend from its store."""
+        """Return whether a new gateway is still waiting for the keys or the spend from its store."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -65,7 +65,7 @@ def status(readiness: Readiness) -> GatewayStatus:
 
 
 def full_status(readiness: Readiness) -> GatewayStatus:
-    """Return the current status, with what the latest requests met and the limits that cannot apply."""
+    """Return the current status, plus recent request outcomes and the limits that cannot apply."""
     outcomes: list[Outcome] = []
     for route in readiness.routes():
         outcomes += route.routing.outliers.outcomes()
@@ -75,9 +75,10 @@ def full_status(readiness: Readiness) -> GatewayStatus:
 
 
 def as_asked(full: GatewayStatus, query: bytes) -> GatewayStatus:
-    """Leave out what the reader did not ask for, because an older operator rejects unknown fields.
+    """Remove the optional status fields that *query* did not ask for.
 
-    One of 0.1.0 does not know `spend` either, so prices in `usage` alone do not add it to a plain `/status`.
+    An older operator rejects unknown fields. The operator of 0.1.0 does not know `spend` either, so prices in
+    `usage` alone do not add that field to a plain `/status`.
     """
     asked = query.decode(errors="replace").split("&")
     has_quota_prices = full.limits is not UNSET and full.limits.has_quota_prices
@@ -90,7 +91,7 @@ def as_asked(full: GatewayStatus, query: bytes) -> GatewayStatus:
 
 
 def _spend(config: RuntimeConfig | None) -> tuple[SpendReport, ...]:
-    """Return this process's report if a filter has prices. All filters share one counter."""
+    """Return this process's spend report if a filter has prices. All filters share one counter."""
     for chain in config.chains.values() if config else ():
         for step in chain.steps:
             if isinstance(step.filter, Quota | Usage) and step.filter.spend is not None:

@@ -49,7 +49,10 @@ class _Outcome(NamedTuple):
 
 
 def edit_keys(args: argparse.Namespace, config: Path) -> int:
-    """Print a new key alone on stdout, so that a shell can capture it."""
+    """Run `key create`, `key list` or `key revoke`, and return the exit code.
+
+    A new key is printed alone on stdout, so that a shell can capture it.
+    """
     file = args.keys_file or configured_key_file(config, os.environ)
     if args.action == "list":
         return print_text(key_report(list_keys(file), time.time(), as_json=args.json, names=read_names(file)))
@@ -119,9 +122,10 @@ def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> 
 
 
 def _share(file: Path, configs: tuple[Path, ...], *, is_new: bool = False) -> _Outcome:
-    """Merge *file* with the store, if one of *configs* shares it.
+    """Merge the key file with the store, if one of *configs* turns on key sharing.
 
-    A file that *is_new* sends nothing under a wrong secret: its gateway would take that for the shared keys.
+    If the file *is_new* and the signing secret is wrong, nothing is sent, because the file's gateway would
+    mistake those records for the shared keys.
     """
     try:
         for config in configs:
@@ -152,7 +156,10 @@ def _warn(text: str) -> None:
 
 
 def _warn_of_unknown_models(models: list[str], config: Path) -> None:
-    """It is no error, since the model may be added later."""
+    """Warn about each of a key's models that the configuration does not have.
+
+    This is not an error, since the model may be added later.
+    """
     known = configured_models(config, os.environ)
     if known is None:
         return

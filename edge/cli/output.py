@@ -1,4 +1,4 @@
-"""What the commands of `praxis-edge` print."""
+"""Write the output of the `praxis-edge` commands to stdout."""
 
 from __future__ import annotations
 

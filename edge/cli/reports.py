@@ -54,7 +54,7 @@ def configured_usage_file(config: Path, environ: Mapping[str, str]) -> Path:
 
 
 def sum_totals(by_file: Iterable[Mapping[UsageKey, Amounts]], *, daily: bool) -> dict[UsageKey, Amounts]:
-    """Add up the rows of several files, in the order of one file's rows."""
+    """Add up the usage rows of several files, and return them sorted by key."""
     sums: dict[UsageKey, Amounts] = {}
     for totals in by_file:
         for account, amounts in totals.items():

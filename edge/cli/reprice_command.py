@@ -29,7 +29,10 @@ from edge.money.usage_file import ROUNDING_USD, UsageFileError, writing
 
 
 def reprice_day(args: argparse.Namespace, config: Path) -> int:
-    """Raises ConfigRejected or UsageFileError."""
+    """Run `reprice`: correct a model's cost on one day, and print what changed.
+
+    Raises ConfigRejected or UsageFileError.
+    """
     file = _usage_file(args, config)
     if args.upstream is not None and args.usd is None:
         raise UsageFileError("nothing was changed, because --upstream needs that upstream's total in --usd")
@@ -57,7 +60,10 @@ def reprice_day(args: argparse.Namespace, config: Path) -> int:
 
 
 def _grid_budget_note(change: Correction, config: Path) -> str:
-    """A grid's own counters only grow, so no correction reaches them."""
+    """Return a note that a grid's budgetPolicy was not corrected, or "" if no note is needed.
+
+    A grid's own counters only grow, so a correction never reaches them.
+    """
     excess_usd = change.before_usd - change.after_usd
     if abs(excess_usd) <= ROUNDING_USD or not _may_be_in_grid(config):
         return ""
@@ -77,7 +83,10 @@ def _may_be_in_grid(config: Path) -> bool:
 
 
 def _store_of(file: Path, args: argparse.Namespace, config: Path) -> StoreOptions | None:
-    """Return the store that has the file's spend. A file that is named may belong to another service."""
+    """Return the store that shares the usage file's spend, or None if there is none.
+
+    A file given with `--usage-file` may belong to another service, so its key prefix must match the store's.
+    """
     if args.usage_file is None:
         return configured_store(config)
     with writing(file) as database:
@@ -97,7 +106,7 @@ def _store_of(file: Path, args: argparse.Namespace, config: Path) -> StoreOption
 def _correct_for_all(
     file: Path, store: StoreOptions, args: argparse.Namespace, rule: Rule
 ) -> Correction | None:
-    """Correct the day through the store. Return None for a month from before the store."""
+    """Correct the day for all gateways of the store. Return None if the month predates the store."""
     month = args.day[:7]
     try:
         sharing = exchange(store, month)
@@ -123,7 +132,10 @@ def _correct_for_all(
 
 
 def mark_copy(args: argparse.Namespace, config: Path) -> int:
-    """Withdraw what another usage file has brought to the store too. Raises UsageFileError."""
+    """Run `mark-copy`: withdraw the spend that both this file and its original sent to the store.
+
+    Raises UsageFileError.
+    """
     file = _usage_file(args, config)
     with writing(file) as database:
         usd = withdraw_copy(database, args.day)

@@ -1,4 +1,7 @@
-"""The store's spend for `usage` and `reprice`, which need no running gateway. Every function blocks."""
+"""Access to the shared store for `usage` and `reprice`, without a running gateway.
+
+Every function blocks.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,7 @@ from edge.store.plan import StoreConfigError, plan_store
 
 
 class StoreUnusable(UsageFileError):
-    """The store cannot be asked, for the reason in the message."""
+    """The store is misconfigured or cannot be reached. The message gives the reason."""
 
 
 def store_setting(config: Path) -> object:
@@ -41,7 +44,10 @@ def configured_store(config: Path) -> StoreOptions | None:
 
 
 def exchange(store: StoreOptions, month: str, news: Iterable[Share | Breakdown] = ()) -> Sharing:
-    """Send *news*, and return the month's other shares and the reservations. Raises StoreUnusable."""
+    """Send *news* to the store, and return the month's other spend shares and the reservations.
+
+    Raises StoreUnusable.
+    """
     from edge.server.spend_link import SpendLink  # imports redis-py, which is slow
     from edge.store.connection import StoreFailure
 

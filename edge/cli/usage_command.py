@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def show_usage(args: argparse.Namespace, config: Path) -> int:
-    """Print the files' rows, and for one gateway of a store also the bill of all."""
+    """Print the usage report. For a single gateway with a store, add the bill of all gateways."""
     since = args.since
     until = args.until or LAST_DAY
     if until < since:
@@ -67,7 +67,7 @@ def _has_had_store(file: Path) -> bool:
 
 
 def _read_store(scratch: sqlite3.Connection, config: Path, since: str, until: str) -> str | None:
-    """Add what the configuration's store has to *scratch*, and return its prefix; None without a store."""
+    """Copy the store's spend into *scratch*, and return its key prefix; None without a store."""
     store = configured_store(config)
     if store is None:
         return None
@@ -83,7 +83,10 @@ def _read_store(scratch: sqlite3.Connection, config: Path, since: str, until: st
 
 
 def _distinct(files: list[Path]) -> list[Path]:
-    """Drop further names of one file, which would count twice. Raises UsageFileError if one is missing."""
+    """Remove paths that refer to the same file, so that no file is counted twice.
+
+    Raises UsageFileError if a file is missing.
+    """
     distinct: list[Path] = []
     for file in files:
         if not file.exists():

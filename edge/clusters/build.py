@@ -63,9 +63,9 @@ class ClusterSet:
     """The result of building all clusters.
 
     live: the valid clusters by name.
-    generated: names of those that come from a topology.
+    generated: names of the clusters that come from a topology.
     unusable: names of the invalid ones; None if one of them has no readable name.
-    snapshot: what their TLS files held.
+    snapshot: the hashes of the clusters' TLS files, to detect later changes.
     """
 
     live: dict[str, ManagedCluster] = field(default_factory=dict)
@@ -113,7 +113,7 @@ def build_clusters(
 def _with_topology(
     loaded: LoadedConfig, result: ClusterSet, upstreams: Iterable[Upstream]
 ) -> Iterable[tuple[Path, Model]]:
-    """Return the configured clusters, and those of the topology that have another name."""
+    """Return the configured clusters, plus the topology's clusters whose names are not taken."""
     found = {model.name: (path, model) for path, model in _models(loaded, result)}
     for upstream in upstreams:
         if loaded.gateway.topology and upstream.name not in found:
@@ -214,7 +214,7 @@ def _build_cluster(
 
 
 def _proxy(model: Model, environ: Mapping[str, str]) -> Proxy | None:
-    """Return the cluster's proxy, which its first endpoint decides. Raises ValueError."""
+    """Return the egress proxy for the cluster's first endpoint, or None. Raises ValueError."""
     host, port = split_address(model.endpoints[0].address)
     url = choose_proxy(model.proxy, host, port, environ)
     return None if url is None else Proxy(url.host, url.port, url.authorization)

@@ -25,7 +25,10 @@ class TopologyFiles:
     problems: list[ConfigProblem] = field(default_factory=list)
 
     def upstreams(self) -> dict[str, Upstream]:
-        """Return the clusters by name. The first file that defines a name wins, unless it is contested."""
+        """Return the clusters by name, without those that two networks define differently.
+
+        Otherwise the first file that defines a name wins.
+        """
         contested = self.contested()
         clusters = (each for topology in reversed(self.parsed.values()) for each in topology.clusters)
         return {each.name: each for each in clusters if each.name not in contested}
@@ -54,7 +57,10 @@ class TopologyFiles:
         return {*self.contents, *certs, *self.routing(options, ()).credential_files().values()}
 
     def routing(self, options: TopologyOptions, generated: Collection[str]) -> GeneratedRouting:
-        """Return the filters' view. *generated* names the clusters that no configured one replaces."""
+        """Return the routing data that filters take from the topologies.
+
+        *generated* names the topology's clusters that no configured cluster replaces.
+        """
         upstreams = self.upstreams()
         return GeneratedRouting(
             {name: each for name, each in upstreams.items() if name in generated or not each.provider_hop},
@@ -64,7 +70,7 @@ class TopologyFiles:
 
 
 def read_topologies(loaded: LoadedConfig, previous: Mapping[Path, Topology]) -> TopologyFiles:
-    """Read the configured files. One that has disappeared keeps its *previous* content."""
+    """Read the topology files. A file that has disappeared keeps its *previous* content."""
     files, options = TopologyFiles(), loaded.gateway.topology
     if options is None:
         return files

@@ -19,7 +19,9 @@ _FORM = "must be a URL such as http://10.0.0.5:8000 or https://api.example.com/v
 
 @dataclass(frozen=True, slots=True)
 class BaseUrl:
-    """Where an API is. `path` precedes `/chat/completions`, and an IPv6 `host` has its brackets.
+    """The parsed base URL of an API.
+
+    `path` precedes `/chat/completions`, and an IPv6 `host` has its brackets.
 
     query: Azure's `api-version=…`, or empty.
     """

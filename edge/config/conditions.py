@@ -12,7 +12,7 @@ from edge.config.paths import check_match_path, normalise
 from edge.config.strict import StrictModel, rule
 
 RequestPredicate = Callable[[bytes, bytes, Mapping[bytes, bytes]], bool]
-"""Takes the method, the raw path and the headers."""
+"""A test of a request, called with its method, raw path and headers."""
 
 
 class RequestMatch(StrictModel):

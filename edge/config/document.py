@@ -42,17 +42,20 @@ class _Resolver(yaml.resolver.BaseResolver):
 
 
 class _Loader(_Resolver, yaml.SafeLoader):
-    """SafeLoader with those scalars."""
+    """A SafeLoader that types unquoted scalars by the rules of YAML 1.2."""
 
     def fetch_flow_collection_start(self, TokenClass: type[yaml.Token]) -> None:  # noqa: N803 - PyYAML's name
-        """Stop early, because scanning takes time quadratic in the number of open brackets."""
+        """Open a `[` or `{` collection, or raise RecursionError if too many are already open.
+
+        Scanning takes time quadratic in the number of open brackets.
+        """
         if self.flow_level >= _MAX_BRACKETS:
             raise RecursionError
         super().fetch_flow_collection_start(TokenClass)
 
 
 class _Dumper(_Resolver, yaml.SafeDumper):
-    """Quotes the strings that `_Loader` would take for another type, such as `1e3`."""
+    """A SafeDumper that quotes strings that `_Loader` would read as another type, such as `1e3`."""
 
 
 def dump_yaml(value: object) -> str:
@@ -99,7 +102,10 @@ class YamlDocument:
 
 
 def _paste_hint(text: str, first_line: int, last_line: int) -> str:
-    """Name the first non-breaking space or Markdown fence in these lines, as the end of a message."""
+    """Return an error suffix about the first non-breaking space or Markdown fence in these lines.
+
+    The result is empty if the lines have neither.
+    """
     lines = text.split("\n", last_line)[first_line - 1 : last_line]
     for number, line in enumerate(lines, first_line):
         for pattern, fault in _PASTE_FAULTS:

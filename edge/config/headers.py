@@ -84,4 +84,4 @@ API_HEADERS = (
     "user-agent",
     "x-request-id",
 )
-"""The headers of a client that a third party's API receives, unless the configuration keeps more."""
+"""The client headers that are forwarded to a third-party API, unless more are configured."""

@@ -42,7 +42,7 @@ _SETTINGS = """
 
 
 def secure_url(url: str, *, allow_http: bool = False) -> str:
-    """Raises ValueError unless keys may be fetched from *url*."""
+    """Return *url* if it is safe to fetch signing keys from, or raise ValueError."""
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname or "@" in parts.netloc:
         raise ValueError("signing keys need an https URL without a user name")

@@ -135,7 +135,10 @@ def parse_partial(file: str, text: str, load_context: LoadContext) -> LoadedConf
 
 
 def _expand(read: YamlDocument, load_context: LoadContext) -> tuple[YamlDocument, tuple[ConfigProblem, ...]]:
-    """Return a short form's expansion, whose paths are absolute, and its warnings. Raises ConfigRejected."""
+    """Expand a short-form file, and return the full document and its warnings.
+
+    Paths in the result are absolute. Raises ConfigRejected.
+    """
     folder = load_context.folder.absolute()
     context = replace(load_context, folder=folder.resolve() if ".." in folder.parts else folder)
     found = validate.validate_model(ShortForm, read.value, read, context)

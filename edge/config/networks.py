@@ -20,7 +20,7 @@ def _cidr(text: str) -> str:
 
 
 Cidr = Annotated[str, AfterValidator(_cidr)]
-"""`10.0.0.0/8` or one address; host bits must be zero."""
+"""A network such as `10.0.0.0/8`, or a single address. Host bits must be zero."""
 
 
 class CidrSet:

@@ -48,6 +48,9 @@ def output_ceiling(set_params: dict[str, Any]) -> int:
 
 
 def output_limit(set_params: dict[str, Any], drop_params: list[str]) -> int | None:
-    """Return the ceiling on the client's output limit: 0 if that may be removed, or None if it stays."""
+    """Return how the operator's parameters change the client's output token limit.
+
+    The result is None if they leave it alone, the ceiling if they set one, and 0 if the limit may be removed.
+    """
     is_changed = any(name in set_params or name in drop_params for name in OUTPUT_LIMITS)
     return output_ceiling(set_params) if is_changed else None

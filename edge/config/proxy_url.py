@@ -18,7 +18,7 @@ _FORM = "must be a URL such as http://proxy.example.com:3128"
 
 @dataclass(frozen=True, slots=True)
 class ProxyUrl:
-    """Where a proxy is. authorization: the value of Proxy-Authorization, or empty."""
+    """An egress proxy's address. `authorization` is the Proxy-Authorization value, or empty."""
 
     host: str
     port: int
@@ -26,7 +26,10 @@ class ProxyUrl:
 
 
 def parse_proxy_url(url: str) -> ProxyUrl:
-    """Raises ValueError, which does not quote the URL, since it may hold a password."""
+    """Parse an `http://` proxy URL, with an optional user and password.
+
+    Raises ValueError, which does not quote the URL, since it may hold a password.
+    """
     try:
         parts = urlsplit(url.strip() if "://" in url else f"http://{url.strip()}")
         port = parts.port

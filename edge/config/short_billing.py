@@ -1,7 +1,7 @@
 """Decide which servers of a short form bill, and warn where the file leaves that open.
 
 A server bills if it has `spending`, or if `genai-prices` knows its URL. Any other server with a key may be
-a paid relay or the operator's own, and nothing about its connection tells which. Without budgets, its
+a paid relay or the operator's own, and its connection settings do not show which. Without budgets, its
 requests are recorded as unpriced.
 
 Budgets need an assumption, and a warning states it. A fallback is assumed to bill, since it is declared as a
@@ -68,7 +68,10 @@ def billing_warnings(short: ShortForm) -> Iterator[tuple[Path, str]]:
 
 
 def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing, *, has_budgets: bool) -> bool:
-    """Return whether streams get `stream_options`: priced ones do, unless the file says otherwise."""
+    """Return whether streams to this server ask for token usage with `stream_options`.
+
+    Priced models do, unless the file says otherwise.
+    """
     server = upstream.entries[model]
     if server.request_usage is not None:
         return server.request_usage
@@ -82,7 +85,7 @@ def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing, *, has
 
 
 def _billing(server: Server, model: str, *, has_budgets: bool) -> Billing | None:
-    """Return what is known about the server's bills; None if nobody can bill its requests."""
+    """Classify the server's billing as priced, if_listed or unknown; None if it cannot bill."""
     is_fallback = isinstance(server, Fallback)
     if server.spending is not None:
         return "priced"
@@ -98,7 +101,7 @@ def _billing(server: Server, model: str, *, has_budgets: bool) -> Billing | None
 
 
 def _is_assumed_to_bill(server: Server, model: str) -> bool:
-    """Return whether budgets limit *model* at a keyed server whose address is no known vendor's."""
+    """Return whether budgets assume that a server with a key and an unknown vendor bills for *model*."""
     if isinstance(server, Fallback):
         return True
     if server.ca_file or not parse_base_url(server.url).is_tls:
@@ -128,12 +131,15 @@ def _api_url(server: Server) -> str:
 
 
 def _listed_names(server: Server, model: str) -> list[str]:
-    """Return the names to look up. An Azure deployment serves its own model, whatever a request names."""
+    """Return the model names to look up in the price list.
+
+    An Azure deployment's name comes first, because it serves its own model whatever a request asks for.
+    """
     url = parse_base_url(server.url)
     return [PurePath(url.path).name, model] if url.query else [model]
 
 
 def _fixed_params(server: Server) -> Plain:
-    """Return the fields that change a request's cost and that the operator sets, or drops as None."""
+    """Return the cost-related request fields that the operator sets. A dropped field maps to None."""
     params = dict.fromkeys(server.drop_params) | server.set_params
     return {name: value for name, value in params.items() if name in COST_PARAMS}

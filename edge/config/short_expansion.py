@@ -45,7 +45,10 @@ _NO_ROUTE = {
 
 @dataclass(slots=True)
 class ExpandedDocument(YamlDocument):
-    """A short file whose `value` is its expansion. `sources` maps paths in that to paths in the file."""
+    """A short-form file whose `value` is the expanded configuration.
+
+    `sources` maps paths in the expansion to paths in the file.
+    """
 
     sources: dict[Path, Path] = field(default_factory=dict)
 

@@ -32,7 +32,7 @@ TokenLimits = dict[AnyTenant, Annotated[int, Field(ge=0, le=10**13)] | None]
 
 
 def _require_value(given: object) -> object:
-    """An unfinished line must not turn keys or TLS off."""
+    """Reject an empty value, so that an unfinished line cannot turn keys or TLS off."""
     if not given:
         raise ValueError("needs a value")
     return given
@@ -247,7 +247,10 @@ def default_usage_file(config: str) -> str:
 
 
 def is_short_form(value: object) -> bool:
-    """Tell the forms apart by `listeners` and `models`. A misspelt `models` gets the short form's errors."""
+    """Return whether a parsed file is in the short form, which has `models` and no `listeners`.
+
+    A misspelt `models` also counts, so that the file gets the short form's errors.
+    """
     return (
         isinstance(value, Mapping)
         and "listeners" not in value

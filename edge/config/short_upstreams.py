@@ -32,7 +32,7 @@ _TAKE_STREAM_OPTIONS = ("api.deepseek.com", "api.openai.com", "openrouter.ai")
 
 @dataclass(frozen=True, slots=True)
 class Sourced:
-    """A generated value, with the path of the setting that is to blame for its problems."""
+    """A generated value, with the path of the setting at which its problems are reported."""
 
     source: Path
     value: object
@@ -40,12 +40,14 @@ class Sourced:
 
 @dataclass(slots=True)
 class Upstream:
-    """A cluster. Models that use one server with one key share it, and so its count of requests.
+    """A server of the short form, which becomes one cluster.
 
-    entries, sources: by model, the entry that lists it, and that entry's path.
+    Models that use the same server with the same key share the cluster, and so its count of requests.
+
+    entries, sources: by model, the server entry in the file, and that entry's path.
     models: the server's name for each model.
-    has_backup: a model can do without it, so it is worth taking out of service when it fails.
-    is_fallback, is_server: some model lists it as that.
+    has_backup: some model has another server or a fallback, so this one is worth removing when it fails.
+    is_fallback, is_server: some model lists it as its fallback, or among its servers.
     """
 
     name: str
@@ -68,7 +70,7 @@ class Upstream:
 
     @property
     def is_asked_for_usage(self) -> bool:
-        """Whether it is asked for the models that have no prices there. The others always are."""
+        """Whether streams ask this server for token usage even for models that have no price there."""
         stated = [entry.request_usage for entry in self.entries.values() if entry.request_usage is not None]
         if stated:
             return all(stated)
@@ -78,7 +80,7 @@ class Upstream:
 
 
 def find_upstreams(short: ShortForm) -> tuple[list[Upstream], list[Plain]]:
-    """Return the clusters, and a candidate for each use of one."""
+    """Return the upstreams, and a `grid_route` candidate for each model's use of each upstream."""
     found: dict[object, Upstream] = {}
     candidates: list[Plain] = []
     names = Counter[str]()

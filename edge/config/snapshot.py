@@ -15,7 +15,7 @@ class FileSnapshot:
     _hashes: dict[Path, bytes | None] = field(default_factory=dict, repr=False)
 
     def add(self, file: Path, content: bytes) -> None:
-        """Record what was read from a regular file."""
+        """Record the hash of *content*, read from a regular file, unless the file is already recorded."""
         self._hashes.setdefault(file, sha256(content).digest())
 
     def add_before_reading(self, files: Iterable[Path]) -> None:
@@ -25,7 +25,7 @@ class FileSnapshot:
                 self._hashes[file] = _hash(file)
 
     def is_current(self) -> bool:
-        """Return whether no file was changed, created or deleted since."""
+        """Return whether no file was changed, created or deleted since it was recorded."""
         return all(_hash(file) == known for file, known in self._hashes.items())
 
 

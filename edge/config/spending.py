@@ -1,4 +1,4 @@
-"""Prices, for quotas and caps alike, and how much may be spent."""
+"""Configuration models of prices, spending caps and budgets."""
 
 from __future__ import annotations
 
@@ -31,7 +31,12 @@ class Price(StrictModel):
     long_cache_write: UsdPerMillion | None = None
 
     def micro_usd(self, prompt: int, output: int, read: int = 0, written: int = 0, long: int = 0) -> float:
-        """Return the cost. *read* and *written* are parts of *prompt*, and *long* is part of *written*."""
+        """Return the cost of these token counts, in millionths of a USD.
+
+        *read* and *written* are the cache reads and writes within *prompt*. *long* is the part of *written*
+        that
+        went to a long-lived cache.
+        """
         read_price = self.input if self.cache_read is None else self.cache_read
         write_price = self.input if self.cache_write is None else self.cache_write
         long_price = write_price if self.long_cache_write is None else self.long_cache_write
@@ -99,4 +104,4 @@ def _expand_budget(given: object) -> object:
 
 
 Budgets = Annotated[dict[AnyTenant, Usd | None] | None, BeforeValidator(_expand_budget)]
-"""USD by tenant, with a `default`."""
+"""The budget in USD of each tenant, with a `default` entry for the other tenants."""

@@ -47,7 +47,10 @@ class StoreOptions(StrictModel):
     @model_validator(mode="before")
     @classmethod
     def _refuse_inline_password(cls, given: object) -> object:
-        """Otherwise it would be taken for a misspelt `password_file`, and quoted as a missing file."""
+        """Reject any key that looks like an inline password.
+
+        Otherwise it would be taken for a misspelt `password_file`, and its value quoted as a missing file.
+        """
         if isinstance(given, dict) and any(
             "pass" in str(key).lower() for key in given.keys() - {"password_file"}
         ):
@@ -57,7 +60,7 @@ class StoreOptions(StrictModel):
     @field_validator("url")
     @classmethod
     def _check_url(cls, url: str) -> str:
-        """No message quotes the URL, which may hold a password by mistake."""
+        """Validate the store's URL. No error quotes the URL, which may hold a password by mistake."""
         try:
             parts = urlsplit(url)
             port = parts.port

@@ -74,7 +74,10 @@ def validate_model(
 
 @dataclass(slots=True)
 class _Walk:
-    """The problems and dropped paths of one value. Methods return copies, or _MISSING for a dropped value."""
+    """Validates an invalid value piece by piece, collecting its problems and dropped paths.
+
+    Methods return copies, or _MISSING for a dropped value.
+    """
 
     document: YamlDocument
     load_context: LoadContext
@@ -84,7 +87,7 @@ class _Walk:
     dropped: set[Path] = field(default_factory=set)
 
     def valid_part(self, model: type[BaseModel], value: object, at: Path) -> object:
-        """Report an object's problems and return what is valid of it, rules between its fields aside."""
+        """Report an object's problems and return its valid part. Cross-field rules do not drop it."""
         details = self._check(model, value, at, lenient=False)
         if not details:
             return value

@@ -16,7 +16,10 @@ _PRICE_NAMES: Final = tuple(f"{name}_price" for name in Price.model_fields)
 
 
 def find_warnings(document: YamlDocument) -> tuple[ConfigProblem, ...]:
-    """Check a file of either form, as it was written."""
+    """Return warnings about empty spending caps and prices that look like prices per token.
+
+    The file may be in the short or the full form, and is checked as it was written.
+    """
     found = []
     for path, value in _scalars(document.value, ()):
         if "set_params" in path or "params" in path:  # the upstream's own fields
@@ -39,7 +42,7 @@ def idle_limits(gateway: Gateway) -> Iterator[tuple[Path, str]]:
 
 
 def _idle_options(options: Mapping[str, object]) -> Iterator[tuple[Path, str]]:
-    """The options are not validated yet."""
+    """Yield the budgets and accounts in one `usage` filter's raw options that limit nothing."""
     if not options.get("upstreams") and not options.get("paid"):
         for name in BUDGETS:
             if options.get(name) is not None:
@@ -63,7 +66,10 @@ def _scalars(value: object, path: Path) -> Iterator[tuple[Path, object]]:
 
 
 def _is_cap(path: Path, document: YamlDocument) -> bool:
-    """A tenant's budget may be `null` on purpose, but an unfinished line is a mistake."""
+    """Return whether a null at *path* is a spending limit that was probably left empty by mistake.
+
+    A tenant's budget may be an explicit `null`, so there only a blank value counts.
+    """
     is_tenants_budget = len(path) > 1 and path[-2] in BUDGETS
     if is_tenants_budget:
         return path in document.blank
