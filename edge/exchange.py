@@ -23,13 +23,16 @@ log = logging.getLogger("edge.chain")
 
 REFUSAL_STATUSES: Final = frozenset((*range(400, 500), 501, 503, 529))
 ERROR_STATUSES: Final = frozenset((500, 502))
-"""A trial that meets the same one of these again moves to the next server."""
+"""Server errors after which a request moves on, if its server already failed with that status."""
 _SESSION_HEADER: Final = b"x-praxis-session-id"
 _NO_RETRY: Final = (b"x-should-retry", b"false")
 
 
 class _Checkpoint:
-    """The request before the per-attempt filters ran. start: index of the first of them in `Chain.body`."""
+    """A copy of the request from before the per-attempt filters ran, for restoring it on failover.
+
+    `start` is the index of the first of those filters in `Chain.body`.
+    """
 
     __slots__ = ("body", "fields", "start", "target")
 
@@ -125,7 +128,9 @@ class Exchange(RequestState):
         proceed(self._or_first_refusal(outcome) if isinstance(outcome, Response) else outcome)
 
     def withheld_header(self) -> bytes:
-        """Keep the session's ID from a model server. A provider gateway may balance by it.
+        """Return the name of the session header if it must not be forwarded, or else empty bytes.
+
+        A model server must not get the session's ID, but a provider gateway may balance by it.
 
         A chain that reads no model is a plain proxy, which may stand in front of other gateways.
         """
@@ -143,7 +148,10 @@ class Exchange(RequestState):
         self._proceed = None
 
     def follow(self, configuration: Hooks, hooks: Hooks) -> None:
-        """Continue in a later *configuration*, with *hooks* whose body phase starts after routing."""
+        """Switch this request to a reloaded *configuration*.
+
+        The body phase of *hooks* starts with the filters that follow routing.
+        """
         self._chain = hooks
         self.configuration = configuration
         self._resume_at = 0
@@ -161,7 +169,10 @@ class Exchange(RequestState):
         self._skip_fault = RemoteFault(cause, unsent=True, is_unproven=is_unproven)
 
     def skip_paid_api(self, cause: Cause, refusal: LocalFault) -> Response:
-        """Fail over for lack of money. If nothing else serves, the refusal that ends first applies."""
+        """Skip a paid candidate because of a spending limit, and return the response to use if none is left.
+
+        If several candidates were skipped, the refusal with the shortest Retry-After applies.
+        """
         self.skip_candidate(cause)
         earlier = self.spending_stop
         if earlier is not None and (earlier.retry_after_s or 0) < (refusal.retry_after_s or 0):
@@ -170,7 +181,10 @@ class Exchange(RequestState):
         return self.refuse(refusal)
 
     def outlive_client(self) -> bool:
-        """Return whether the answer is to be read although the client has left. No attempt follows then."""
+        """Return whether to keep reading the upstream's answer although the client has left.
+
+        If so, this also turns off retries and failover, and calls `on_left`.
+        """
         if not self.is_forwarded:
             return False
         if not self.outlives_client and not (self.usage is not None and self.usage.is_report_next()):
@@ -216,7 +230,7 @@ class Exchange(RequestState):
         return self.upstream or refuse(self, 404, "no_route")
 
     def _skip_or_respond(self, response: Response) -> Response | Cluster:
-        """Return a body filter's response, unless it called `skip_candidate` and another one is left."""
+        """Return a body filter's response, or try the next candidate if it called `skip_candidate`."""
         fault = self._skip_fault
         if fault is None:
             return response
@@ -295,7 +309,10 @@ class Exchange(RequestState):
         return self.failover_s
 
     def holds(self, reply: Reply) -> bool:
-        """Hold the responses whose meaning depends on their text, and those that may be taken back."""
+        """Return whether to hold back a response's head until the start of its body has been read.
+
+        That is needed where its meaning depends on its text, or where the request may be sent again.
+        """
         status = reply.status
         if status == 200:
             may_move = self.holds_streams and self.take_back is not None
@@ -305,7 +322,10 @@ class Exchange(RequestState):
         return (self.is_unjudged or self.amend is not None) and status in REFUSAL_STATUSES
 
     def takes_back(self, reply: Reply) -> bool:
-        """Return whether a refused request is sent again: amended to the same upstream, or to another."""
+        """Return whether to drop this response and resend the request.
+
+        The request goes in amended form to the same upstream, or else to another upstream.
+        """
         if self.amend is not None and self.amend(self, reply):
             self.amend = None
             self._is_amended = True
@@ -353,7 +373,10 @@ class Exchange(RequestState):
             on_stream(self)
 
     def on_end(self, end: End, sent_bytes: int, tail: bytes = b"") -> None:
-        """Run the end phase, once. tail: the response body, from a caller other than the engine."""
+        """Run the end phase, which happens once per request.
+
+        *tail* is the response body, and is passed only by callers other than the engine.
+        """
         self.ended_at = self.clock()
         self.end = end
         self.sent_bytes = sent_bytes

@@ -1,4 +1,4 @@
-"""What a filter is, and the ordering constraints that it declares."""
+"""The Filter protocol, and the ordering constraints that a filter declares."""
 
 from __future__ import annotations
 

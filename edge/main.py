@@ -72,7 +72,10 @@ __all__ = ["config_activator", "main", "monitor_readiness", "overlay_files"]
 _COMMANDS = {"key": edit_keys, "usage": show_usage, "reprice": reprice_day, "mark-copy": mark_copy}
 _SWITCH_INTERVAL_S = 0.00005
 _DNS_THREADS = 16
-"""Concurrent DNS lookups. An unresponsive server blocks a thread for seconds, so the default 4 is too few."""
+"""The number of threads for DNS lookups.
+
+An unresponsive server blocks a thread for seconds, so the default of 4 is too few.
+"""
 READINESS_INTERVAL_S = 1.0
 """Interval between readiness checks; probes poll only every few seconds."""
 

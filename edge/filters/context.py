@@ -46,7 +46,7 @@ class FilterStateStore:
     """Filter state that survives reloads. `end` drops the entries that were not used since `begin`.
 
     shared: memory for limits that hold across workers; None in a single process.
-    health, outbound: the servers' states, and the means to probe them. All filters share these.
+    health, outbound: the servers' health, and the connector for probing them. All filters share these.
     """
 
     shared: SharedMemory | None = None
@@ -80,7 +80,7 @@ class SecretReader:
     Attributes:
         seen: The files that the configuration needs.
         optional: Files that it uses if they exist.
-        snapshot: What the files held when they were read.
+        snapshot: The hashes of the files when they were read.
     """
 
     seen: set[Path] = field(default_factory=set)
@@ -165,7 +165,10 @@ class FilterContext:
         return self.state.get_or_create("spend", SpendCounter, lambda: SpendCounter(self.wall(), workers))
 
     def may_have_cluster(self, name: str) -> bool:
-        """Check a cluster name in per-cluster settings. A topology can add or remove any name later."""
+        """Return whether a cluster name in a filter's settings is valid.
+
+        With a topology every name is valid, because the topology can add or remove clusters later.
+        """
         return name in self.clusters or self.topology is not None
 
 

@@ -1,4 +1,4 @@
-"""What each attempt's outcome shows about its server. See docs/architecture/server-health.md.
+"""Classify each attempt's outcome as evidence of its server's health. See docs/architecture/server-health.md.
 
 `edge.routing.health` and the circuit breaker both read these results. The failed request itself moves to
 another candidate only if no backend has worked on it (`RemoteFault.unsent`).
@@ -24,7 +24,7 @@ _MAX_RETRY_AFTER_S: Final = 300.0
 class FailurePolicy:
     """The reaction to one kind of failure.
 
-    result: what it shows about the server, if anything.
+    result: the evidence of the server's health; None if the failure is no evidence.
     breaker: whose circuit the failure counts towards. It is the tenant's if a request could have caused it.
     is_local: no upstream was contacted, so failing over costs no retry budget.
     """
@@ -61,7 +61,7 @@ BY_CAUSE: Final = {
 
 
 def final_result(exchange: Exchange) -> Result | None:
-    """Return what the request's last attempt shows, or None if it shows nothing."""
+    """Classify the request's last attempt for server health; None if it is no evidence either way."""
     fault, status = exchange.fault, exchange.status
     answer = _answer_so_far(exchange)
     if answer is not None and answer.has_failed:
@@ -84,13 +84,13 @@ def final_result(exchange: Exchange) -> Result | None:
 
 
 def has_begun_well(exchange: Exchange) -> bool:
-    """Return whether a stream's first piece is the start of an answer, and no error or comment."""
+    """Return whether a stream began with an actual answer, rather than an error or a comment."""
     answer = _answer_so_far(exchange)
     return answer is None or (answer.has_begun and not answer.has_failed)
 
 
 def _answer_so_far(exchange: Exchange) -> UsageReader | None:
-    """Return the reader of a model's response with a good status; None for any other response."""
+    """Return the up-to-date usage reader of a model's 2xx response; None for any other response."""
     answer = exchange.usage
     if answer is None or exchange.observer is None:
         return None
@@ -109,7 +109,10 @@ def parse_retry_after(value: bytes, now: float) -> float | None:
 
 
 def discourage_long_retry(reply: Reply, now: float) -> None:
-    """Tell the SDKs not to sleep through an upstream's long Retry-After. *now* is Unix seconds."""
+    """Set `x-should-retry: false` if the upstream's Retry-After is long, so that SDKs do not wait.
+
+    *now* is in Unix seconds.
+    """
     wait_s = parse_retry_after(reply.get(b"retry-after") or b"", now)
     if wait_s is not None and wait_s > LONGEST_RETRY_S:
         reply.set(b"x-should-retry", b"false")

@@ -1,4 +1,4 @@
-"""What an edge asks of a provider gateway beyond the route, and which headers reach a paid API.
+"""The extra routing headers from an edge to a provider gateway, and header filtering for paid APIs.
 
 A client's headers can name the user. Only the provider gateway can filter them, because its own file may keep
 some that the edge knows nothing about. So the edge lists the headers that its configuration sets or keeps,
@@ -15,13 +15,13 @@ from edge.config.headers import API_HEADERS
 
 ROUTING_PREFIX: Final = b"x-ai-routing-"
 KEEP: Final = b"x-ai-routing-keep"
-"""Marks a request to a paid API, and lists the headers that the edge's configuration sets or keeps."""
+"""The header that marks a request to a paid API, and lists the headers that the edge sets or keeps."""
 FORMER_CANDIDATE: Final = b"x-ai-routing-former-candidate"
-"""The stable ID that a paid API had up to 0.9.0, which hand-written routes may still name."""
+"""The header with the stable ID that a paid API had up to 0.9.0, for hand-written routes."""
 OWN_SERVER: Final = b"x-ai-routing-own-server"
-"""Says that the edge has separate routes to the site's paid APIs, so none of them may get this request."""
+"""The header that says a request is for the site's own server, and must not go to a paid API."""
 NAME_BACKEND: Final = b"x-ai-routing-name-backend"
-"""Asks for the response header BACKEND."""
+"""The header that asks a provider gateway to name its backend in the response header BACKEND."""
 BACKEND: Final = b"x-ai-provider-backend"
 
 _API_HEADERS: Final = frozenset(name.encode() for name in API_HEADERS)
@@ -39,7 +39,7 @@ def configured_headers(exchange: Exchange) -> set[bytes]:
 
 
 def keep_list(exchange: Exchange) -> bytes:
-    """Return the value of KEEP for the request's attempt."""
+    """Return the KEEP header's value: the names of the headers that a paid API should still get."""
     return b",".join(sorted(configured_headers(exchange) | {b"content-type"}))
 
 

@@ -49,5 +49,5 @@ def read_value(members: Members, name: str) -> object:
 
 
 def fold_key(key: str) -> str:
-    """Drop what some parsers ignore: case, `-`, `_` and anything after a NUL."""
+    """Normalise a JSON key by dropping case, `-`, `_` and anything after a NUL, as some parsers do."""
     return key.partition("\0")[0].replace("\u0130", "i").upper().casefold().replace("_", "").replace("-", "")

@@ -1,4 +1,7 @@
-"""Hold a key to the models that it lists. Built in, directly before routing, in a chain with API keys."""
+"""Restrict an API key to the models that it lists.
+
+This built-in filter runs directly before routing, in a chain with API keys.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,11 @@ from edge.chain import Exchange, Response, Traits, refuse
 
 
 class KeyGrants:
-    """A body whose model no filter has read could name any, so a limited key may not send one."""
+    """The built-in filter that refuses a request for a model that its API key does not list.
+
+    A key with a model list may not send a body whose model no filter has read, since that could name any
+    model.
+    """
 
     traits: ClassVar[Traits] = Traits()
 
@@ -32,5 +39,5 @@ class KeyGrants:
 
 
 def _matches(name: str, patterns: frozenset[str]) -> bool:
-    """Only `*` is special in a grant."""
+    """Return whether a model name matches any grant pattern, in which only `*` is special."""
     return any(fnmatchcase(name, each.replace("[", "[[]").replace("?", "[?]")) for each in patterns)

@@ -21,7 +21,10 @@ def replace_model(request: Request, model: str) -> None:
 
 
 def replace_model_or_refuse(exchange: Exchange, model: str) -> Response | None:
-    """Replace the model, or return 400: json_body_field does not look inside long strings."""
+    """Replace the model in the request's body, or return a 400 if the body is invalid.
+
+    It can still be invalid here, because json_body_field does not look inside long strings.
+    """
     try:
         replace_model(exchange.request, model)
     except (ValueError, RecursionError):

@@ -64,7 +64,10 @@ def _check_required_inputs(steps: Sequence[Step]) -> Iterator[OrderProblem]:
 
 
 def _check_optional_inputs(steps: Sequence[Step]) -> Iterator[OrderProblem]:
-    """Reject an optional input that is set too late; an address rule would see only the proxy's address."""
+    """Reject a filter that comes before the filter that sets one of its optional inputs.
+
+    For example, an address rule before `forwarded_headers` would see only the proxy's address.
+    """
     for at, step in enumerate(steps):
         for fact in sorted(step.filter.traits.heeds):
             if any(fact in other.filter.traits.writes for other in steps[:at]):
@@ -146,7 +149,7 @@ def _check_guard(steps: Sequence[Step]) -> Iterator[OrderProblem]:
 
 
 def _check_follower(steps: Sequence[Step]) -> Iterator[OrderProblem]:
-    """A filter that leaves some requests to another one, named in `followed_by`, must be right before it."""
+    """Require each filter with a `followed_by` to be directly followed by the filter that it names."""
     for at, step in enumerate(steps):
         follower = getattr(step.filter, "followed_by", None)
         if follower is not None and [other.name for other in steps[at + 1 : at + 2]] != [follower]:

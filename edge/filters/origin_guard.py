@@ -12,7 +12,10 @@ from edge.chain import Exchange, Response, Traits, refuse
 
 
 class OriginGuard:
-    """The built-in filter. It runs first in the body phase, after `cors` and authentication."""
+    """The built-in filter that refuses requests from web pages that have no credential.
+
+    It runs first in the body phase, after `cors` and authentication.
+    """
 
     traits: ClassVar[Traits] = Traits()
 

@@ -197,7 +197,10 @@ class ConditionalReplyFilter:
 
 
 def _chain(listener: Listener, steps: list[Step], context: FilterContext) -> Chain:
-    """Add the built-in filters. Metrics come first, so their `on_end` runs last."""
+    """Build a listener's chain from *steps* and the built-in filters.
+
+    Metrics come first, so that their `on_end` runs last.
+    """
     for_peers = bool(steps) and steps[0].name == "peer_identity_trust"
     stripped = frozenset[bytes]()
     steps = _with_key_grants(steps)

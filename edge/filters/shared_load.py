@@ -36,7 +36,7 @@ class SharedLoad(Load):
 
 
 def load_of(context: FilterContext) -> Load:
-    """Return the filter's load, which outlives a reload as its requests do."""
+    """Return the filter's Load tracker, which survives reloads because requests in flight do."""
     shared = context.state.shared
     if shared is None:
         return context.state.get_or_create(context.filter_id, Load, Load)

@@ -97,7 +97,7 @@ class SharedTokenBuckets(TokenBuckets):
 
 
 def token_buckets(context: FilterContext, name: str, rate: float, burst: float, keys: int) -> TokenBuckets:
-    """Return the buckets *name*, which survive reloads and are shared if there are several workers."""
+    """Return the bucket table called *name*. It survives reloads, and all workers share it."""
     shared = context.state.shared
     if shared is None:
         return context.state.get_or_create(name, TokenBuckets, TokenBuckets)

@@ -14,7 +14,10 @@ from grid import atomic
 
 
 def replace_like(file: Path, content: bytes, like: Path) -> None:
-    """Write with the owner, mode and ACL of *like*, or privately if that does not exist. Raises OSError."""
+    """Replace *file* atomically, with the owner, mode and ACL of *like*. Raises OSError.
+
+    If *like* does not exist, the mode is 0600.
+    """
     if not like.exists():
         atomic.write(file, content, 0o600)
         return
@@ -27,7 +30,7 @@ def replace_like(file: Path, content: bytes, like: Path) -> None:
 
 
 def reader_at_risk(file: Path) -> str | None:
-    """Name the user or group that could no longer read *file* once this process has replaced it."""
+    """Return the user or group that could no longer read *file* if this process replaced it, or None."""
     try:
         old = file.stat()
         with tempfile.TemporaryFile(dir=file.resolve().parent) as trial:

@@ -38,7 +38,10 @@ class KeysUnchanged(Exception):
 
 
 def configured_key_file(config: Path, environ: Mapping[str, str]) -> Path:
-    """Return the configuration's only key file, whatever else is wrong in it. Raises KeysUnchanged."""
+    """Return the configuration's only key file, even if other settings are invalid.
+
+    Raises KeysUnchanged.
+    """
     context = LoadContext(environ, config.parent.resolve())
     try:
         value = document.read(str(config), read_text(config)).value
@@ -60,7 +63,7 @@ def configured_key_file(config: Path, environ: Mapping[str, str]) -> Path:
 
 
 def sharing_store(config: Path, environ: Mapping[str, str], file: Path) -> StorePlan | None:
-    """Return the store through which *config* shares *file*, if it says so. Raises KeysUnchanged."""
+    """Return the store through which *config* shares the key *file*, or None. Raises KeysUnchanged."""
     try:
         value = document.read(str(config), read_text(config)).value
     except ConfigRejected:
@@ -80,7 +83,7 @@ def sharing_store(config: Path, environ: Mapping[str, str], file: Path) -> Store
 
 
 def may_have_other_edges(config: Path, environ: Mapping[str, str]) -> bool:
-    """Return whether the gateway belongs to a grid or has a store. An unreadable file says neither."""
+    """Return whether the gateway belongs to a grid or has a store; False if *config* is unreadable."""
     try:
         gateway = load_partial(config, environ).gateway
     except ConfigRejected:
@@ -92,7 +95,10 @@ def may_have_other_edges(config: Path, environ: Mapping[str, str]) -> bool:
 
 
 def first_mistake(config: Path, environ: Mapping[str, str]) -> str | None:
-    """Return why a gateway would reject *config*, apart from variables, which it may have and we do not."""
+    """Return the first problem for which a gateway would reject *config*, or None.
+
+    Unset environment variables are ignored, because the gateway may have variables that this command lacks.
+    """
     try:
         problems = load_partial(config, environ).problems
     except ConfigRejected as rejected:
@@ -175,7 +181,10 @@ def list_keys(file: Path) -> list[ApiKey]:
 
 
 def revoke_keys(file: Path, tenant: str, key_id: str | None = None) -> int:
-    """Remove the keys of *tenant*, or the one with this ID or name, and count them. Raises KeysUnchanged."""
+    """Revoke all keys of *tenant*, or only the one with this ID or name, and return how many.
+
+    Raises KeysUnchanged.
+    """
     with _editing(file) as (keys, all_revoked):
         own = [key for key in keys if key.tenant == tenant]
         if not own:  # not quoted, since it may be a key given by mistake
@@ -189,7 +198,10 @@ def revoke_keys(file: Path, tenant: str, key_id: str | None = None) -> int:
 
 
 def merge_keys(file: Path, others: list[ApiKey], revoked: set[str]) -> tuple[list[ApiKey], set[str]]:
-    """Add other gateways' keys and revocations, and return all of both. Raises KeysUnchanged."""
+    """Merge other gateways' keys and revocations into *file*. Raises KeysUnchanged.
+
+    Returns all keys that are still valid, and the hashes of all revoked keys.
+    """
     with _editing(file) as (keys, all_revoked):
         all_revoked.update(revoked)
         known = {key.sha256 for key in keys}
@@ -198,7 +210,10 @@ def merge_keys(file: Path, others: list[ApiKey], revoked: set[str]) -> tuple[lis
 
 
 def merge_names(file: Path, others: dict[str, str]) -> dict[str, str]:
-    """Add other gateways' names of keys, and return all. A key keeps its name. Raises KeysUnchanged."""
+    """Merge other gateways' key names into the names file, and return all names.
+
+    A key that already has a name keeps it. Raises KeysUnchanged.
+    """
     own = read_names(file)
     if others.keys() <= own.keys():
         return own

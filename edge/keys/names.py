@@ -1,6 +1,8 @@
-"""The names of keys, which tell whose a key is when several have one tenant, as each site's first key does.
+"""Read and write the names of API keys, which distinguish several keys of one tenant.
 
-They are a file beside the key file, with `SHA256 NAME` on each line, because earlier releases refuse a key
+For example, each site's first key has the same tenant.
+
+They are in a file beside the key file, with `SHA256 NAME` on each line, because earlier releases refuse a key
 with a field that they do not know. A name grants nothing, so a line that cannot be read is skipped.
 """
 

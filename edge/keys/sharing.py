@@ -54,7 +54,7 @@ class _Stored:
 
 
 class SharedKeys:
-    """A key file's link to the store.
+    """Syncs one key file with the store.
 
     Attributes:
         plan: The store's settings.
@@ -82,9 +82,12 @@ class SharedKeys:
         return await self._call(("EVAL", _STAMP, 1, self._key))
 
     async def sync(self, *, is_new: bool = False) -> list[str]:
-        """Merge in both directions, and return warnings. Raises StoreFailure or KeysUnchanged.
+        """Merge keys and revocations between the file and the store, and return warnings.
 
-        A gateway that *is_new* must verify some record. Any other may be the first to get a new secret.
+        If the gateway *is_new* and the store has only records that it cannot verify, this raises OtherSecret.
+        Any other
+        gateway goes on, since it may be the first to get a new secret. Also raises StoreFailure or
+        KeysUnchanged.
         """
         stored = await asyncio.to_thread(self._verify, await self._call(("EVAL", _RECORDS, 1, self._key)))
         if is_new and stored.ignored and not stored.keys and not stored.revoked:
@@ -135,7 +138,7 @@ class SharedKeys:
         return [] if self.import_file is None else list_keys(self.import_file)
 
     def _merge_names(self, stored: dict[str, str]) -> list[str]:
-        """Return the records that the store lacks."""
+        """Merge the *stored* and imported key names into the file, and return the records the store lacks."""
         imported = {} if self.import_file is None else read_names(self.import_file)
         names = merge_names(self.file, stored | imported)
         return [f"name {digest} {name}" for digest, name in names.items() if digest not in stored]

@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 
 
 class MonthAmounts(NamedTuple):
-    """The arguments of `for_all_gateways` for each item of a month."""
+    """One month's amounts by item: from this file, from other gateways, and from corrections.
+
+    These are the arguments of `for_all_gateways`.
+    """
 
     own: dict[Item, float]
     elsewhere: dict[Item, float]
@@ -31,7 +34,7 @@ class Bill:
         tenants: By day and tenant. Only the USD, their estimated part and the unpriced requests are set.
         upstreams: The USD by day, model and `billed_as`.
         shared_months: The months that cover all gateways.
-        own_months: Those for which only this file's spend is known.
+        own_months: The months for which only this file's spend is known.
         is_current: The store was asked. Otherwise the bill is as of the file's last exchange with it.
     """
 
@@ -66,7 +69,10 @@ def read_bill(scratch: sqlite3.Connection, prefix: str, since: str, until: str, 
 
 
 def read_month(database: sqlite3.Connection, prefix: str, month: str) -> MonthAmounts:
-    """Read a month as it counts once the file has joined the store, but leave the joining to its gateway."""
+    """Return a month's amounts as they will count once the file has joined the store.
+
+    The changes for joining are rolled back, because only the file's gateway may make them.
+    """
     own = read_books(database, month, {})
     table = ShareTable(database, Sharing(prefix), month)
     database.execute("SAVEPOINT joined")
@@ -85,7 +91,10 @@ def known_months(database: sqlite3.Connection, since: str, until: str) -> list[s
 
 
 def is_shared(database: sqlite3.Connection, prefix: str, month: str) -> bool:
-    """Return whether the file has anything of the store's month. Charges of 0 USD have only breakdowns."""
+    """Return whether the file has shares or breakdowns for *month* from the store with *prefix*.
+
+    Charges of 0 USD have only breakdowns.
+    """
     query = """
         SELECT EXISTS (SELECT 1 FROM shares WHERE prefix = :prefix AND month = :month)
         OR EXISTS (SELECT 1 FROM breakdowns WHERE prefix = :prefix AND day BETWEEN :month AND :month || '-31')

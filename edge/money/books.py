@@ -1,4 +1,7 @@
-"""Read a month of the file's own books, as the items that gateways share. Every function blocks."""
+"""Read one month of this usage file's own spend, as the items that gateways share.
+
+Every function blocks.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ TENANT_AMOUNTS: Final = {
     ESTIMATED: f"total(usd) FROM charges WHERE basis IN {ESTIMATED_BASES}",
     UNPRICED_REQUESTS: "total(requests) FROM unpriced WHERE 1",
 }
-"""The middle of the query for each detail of a tenant's items."""
+"""The SQL fragment that sums a tenant's USD, estimated USD or unpriced requests, by item detail."""
 
 _DAILY_SUMS: Final = """
     SELECT period, source, name, detail, owner, amount FROM sums
@@ -28,7 +31,10 @@ _DAILY_SUMS: Final = """
 
 
 def read_books(database: sqlite3.Connection, month: str, payees: Mapping[Payee, str]) -> dict[Item, float]:
-    """Read the items of all upstreams, accounts and tenants. This reads every row of the month."""
+    """Return the month's daily amounts for all upstreams, accounts and tenants.
+
+    This reads every row of the month.
+    """
     books = read_upstream_books(database, month, payees)
     for detail, amounts in TENANT_AMOUNTS.items():
         query = f"SELECT day, tenant, {amounts} AND day BETWEEN ? AND ? GROUP BY day, tenant"
@@ -40,7 +46,10 @@ def read_books(database: sqlite3.Connection, month: str, payees: Mapping[Payee, 
 def read_upstream_books(
     database: sqlite3.Connection, month: str, payees: Mapping[Payee, str]
 ) -> dict[Item, float]:
-    """Read the items of all upstreams and their accounts. *payees* has the configured accounts."""
+    """Return the month's daily USD for all upstreams and their accounts.
+
+    *payees* maps each configured upstream to its account.
+    """
     by_model: dict[tuple[str, str], float] = {}
     by_payee: Costs = {}
     accounts: dict[Payee, set[str]] = defaultdict(set)
@@ -61,7 +70,10 @@ def read_upstream_books(
 
 
 def upstream_costs(by_payee: Costs, by_model: Mapping[tuple[str, str], float]) -> Costs:
-    """Return what each payee got. A release before 0.5.0 recorded only the model."""
+    """Return the USD paid to each upstream on each day.
+
+    Releases before 0.5.0 recorded only the model. Such spend goes to the model's ANY_EXTERNAL payee.
+    """
     costs: Costs = {}
     without_payee = defaultdict(float, by_model)
     for (day, payee), usd in by_payee.items():

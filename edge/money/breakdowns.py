@@ -86,7 +86,7 @@ def read_all(database: sqlite3.Connection, prefix: str, since: str, until: str) 
 
 
 def newest(breakdowns: Iterable[Breakdown]) -> list[Breakdown]:
-    """Return the highest version of each."""
+    """Return only the highest version of the breakdown for each item and writer."""
     in_order = sorted(breakdowns, key=attrgetter("version"))
     return list({(each.item, each.writer): each for each in in_order}.values())
 
@@ -99,7 +99,7 @@ def total(breakdowns: Iterable[Breakdown]) -> Entries:
 
 
 def by_key(entries: Entries) -> dict[Item, Entries]:
-    """Divide *entries* by the item of their breakdown."""
+    """Group *entries* by tenant, key and day, which identify a breakdown."""
     divided: dict[Item, Entries] = defaultdict(Entries)
     for row, amounts in entries.rows.items():
         divided[Item(_KIND, row.tenant, row.key, row.day)].rows[row] = amounts
@@ -109,7 +109,10 @@ def by_key(entries: Entries) -> dict[Item, Entries]:
 
 
 def encode(entries: Entries) -> str:
-    """Return one key's entries as JSON with semicolons: the store finds a version by the last commas."""
+    """Encode one key's entries as JSON with semicolons in place of commas.
+
+    The store finds a record's version by its last commas.
+    """
     rows = [(row.model, row.is_paid, (*_counts(each), each.usd)) for row, each in entries.rows.items()]
     charges = []
     for (row, *names), charge in entries.charges.items():
@@ -120,7 +123,7 @@ def encode(entries: Entries) -> str:
 
 
 def _decode(item: Item, text: str) -> Entries:
-    """A damaged breakdown counts as missing."""
+    """Decode a breakdown's text into entries. A damaged breakdown gives no entries."""
     entries = Entries()
     try:
         rows, charges = _DECODE(text.replace(";", ","))

@@ -24,7 +24,7 @@ Costs = dict[tuple[str, Scope], float]
 
 
 class Admission(Enum):
-    """The decision whether a paid request may leave, has to wait, or is refused."""
+    """The decision on a paid request: it may be sent, has to wait, or is refused."""
 
     ADMITTED = auto()
     WAIT = auto()  # only reservations fill a cap
@@ -35,16 +35,16 @@ class Admission(Enum):
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Claim:
-    """A paid request's application for a reservation.
+    """A request to reserve money under the spending caps, for one paid attempt.
 
     Attributes:
         tariff: The prices and caps of its upstream.
         usage_key: The row of the usage file that counts it.
         caps: The caps of each scope that counts it.
         reserved_usd: The most that it can cost.
-        first_charge: What is booked as it leaves, and so stays if the gateway is killed then.
-        arrived_at: When it applied, in Unix seconds.
-        must_fit: It leaves only if its whole reservation fits under each cap, as the gateway's probes do.
+        first_charge: The estimate that is booked when it is sent, and so stays if the gateway is killed then.
+        arrived_at: When the claim was made, in Unix seconds.
+        must_fit: It is sent only if its whole reservation fits under each cap, as the gateway's probes do.
     """
 
     tariff: Tariff
@@ -108,7 +108,7 @@ class Spend(NamedTuple):
     month: float = 0.0
 
     def room(self, caps: Caps) -> float:
-        """Return what is left under the tighter cap; 0 or less once it is reached."""
+        """Return the USD left under the tighter of the daily and monthly caps; 0 or less once reached."""
         return min(_left(caps.usd_per_day, self.day), _left(caps.usd_per_month, self.month))
 
     def fills_month(self, caps: Caps) -> bool:

@@ -99,13 +99,13 @@ class Charge:
 
     @property
     def token_counts(self) -> tuple[int, int, int, int, int]:
-        """The five counts, in the order of the attributes."""
+        """The input, output, cache read, cache write and long cache write token counts."""
         cached = (self.cache_read_tokens, self.cache_write_tokens, self.long_cache_write_tokens)
         return (self.input_tokens, self.output_tokens, *cached)
 
     @property
     def is_empty(self) -> bool:
-        """Whether nothing is left of it, as after it was taken back."""
+        """Whether the charge has no tokens, USD or unpriced requests, as after it was subtracted."""
         return not (any(self.token_counts) or self.unpriced_requests or abs(self.usd) > ROUNDING_USD)
 
     def usd_at(self, price: Price) -> float:
@@ -118,8 +118,8 @@ class Entries:
     """Additions to the usage file that have yet to be written.
 
     Attributes:
-        rows: Those to the totals. Their USD are the sums of `charges`.
-        charges: Those to the itemised charges.
+        rows: The additions to the totals. Their USD are the sums of `charges`.
+        charges: The additions to the itemised charges.
     """
 
     rows: dict[UsageKey, Amounts] = field(default_factory=dict)

@@ -102,7 +102,10 @@ class UsageConnection:
         return database
 
     def _begin_again(self, database: sqlite3.Connection) -> bool:
-        """Begin a transaction. Return False if the file was deleted, or written other than through SQLite."""
+        """Begin a transaction on the open connection. Return False if the file must be reopened.
+
+        That is the case if it was deleted, or written other than through SQLite.
+        """
         before = self._status
         now = self._note_status()
         if before is None or now is None or now.st_size < before.st_size:
@@ -213,7 +216,10 @@ def _is_read_only_and_idle(file: Path) -> bool:
 
 
 def _refuse_foreign_log(file: Path) -> None:
-    """Raise if the log is from a later state of the file, before SQLite mixes the two."""
+    """Raise UsageFileError if the write-ahead log is from a later state of the file, as after a restore.
+
+    This must run before SQLite mixes the two.
+    """
     import sqlite3
 
     if not write_ahead_log.has_content(file) or not file.stat().st_size:
@@ -235,9 +241,10 @@ def _refuse_foreign_log(file: Path) -> None:
 
 
 def _is_backup_made_by_sqlite(file: Path, without_log: sqlite3.Connection, first: Header) -> bool:
-    """Return whether the log, which begins with *first*, cannot follow from the file's schema version.
+    """Return whether the file is an SQLite backup that does not match the write-ahead log beside it.
 
-    `VACUUM INTO` gives its backup the next version, and `.backup` counts from 1.
+    This compares the file's schema version with that in *first*, the log's first header. `VACUUM INTO` gives
+    its backup the next version, and `.backup` counts from 1.
     """
     if not first.number:
         return False

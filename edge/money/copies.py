@@ -43,7 +43,7 @@ class EarlierSpend(NamedTuple):
     others: dict[Item, list[Share]]
 
     def declared(self) -> list[Share]:
-        """Return the own shares that a declaration has changed."""
+        """Return this file's shares that `mark-copy` has changed since they were first sent."""
         return [share for share in self.own if share != self.brought[share.item]]
 
     def has_equal(self, share: Share) -> bool:
@@ -52,7 +52,11 @@ class EarlierSpend(NamedTuple):
         )
 
     def is_covered(self, share: Share) -> bool:
-        """Return whether another file can contain *share*. A withdrawn share may rely on this one instead."""
+        """Return whether another file's share for the same item is large enough to include *share*.
+
+        If another file has withdrawn its share, only an equal amount counts, since that file may rely on this
+        one.
+        """
         amounts = [each.amount for each in self.others.get(share.item, ())]
         if not share.amount or not amounts:
             return False
@@ -71,7 +75,11 @@ class EarlierSpend(NamedTuple):
 
 
 def check_earlier_spend(database: sqlite3.Connection, prefix: str, month: str) -> EarlierSpend:
-    """Read the shares. If files have each withdrawn in favour of the other, restore the first by name."""
+    """Read the month's shares from files of earlier releases, and repair mutual withdrawals.
+
+    If all files have withdrawn a share in favour of each other, the one whose writer name sorts first
+    restores it.
+    """
     earlier = _read(database, prefix, month)
     for at, share in enumerate(earlier.own):
         others = earlier.others.get(share.item, ())
@@ -83,7 +91,10 @@ def check_earlier_spend(database: sqlite3.Connection, prefix: str, month: str) -
 
 
 def withdraw_copy(database: sqlite3.Connection, last_day: str) -> float:
-    """Withdraw the month's covered shares through *last_day*, and return their USD."""
+    """Zero this file's shares that another file also includes, and return their USD.
+
+    This covers the month of *last_day*, up to and including that day.
+    """
     month = last_day[:7]
     withdrawn: dict[Item, float] = {}
     for (prefix,) in database.execute("SELECT DISTINCT prefix FROM shares").fetchall():

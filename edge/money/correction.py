@@ -47,7 +47,7 @@ _TAKE_FROM_PAYEE: Final = "UPDATE spending SET usd = usd - ? WHERE day = ? AND m
 
 Charges = dict[ChargeKey, Charge]
 Rule = Callable[[Charges], Charges]
-"""Returns the corrected charges, without those that have to stay as they are."""
+"""A correction rule: takes a day's charges, and returns only those that it could correct."""
 
 
 class Correction(NamedTuple):
@@ -58,7 +58,7 @@ class Correction(NamedTuple):
         after_usd: The day's total now.
         kept_usd: The part of both that could not be recomputed, or that other upstreams charged.
         unpriced_requests: The requests that still lack a price.
-        elsewhere_usd: What is in neither total, since only another gateway's file has its tokens.
+        elsewhere_usd: The USD that is in neither total, since only another gateway's file has its tokens.
     """
 
     before_usd: float
@@ -69,7 +69,10 @@ class Correction(NamedTuple):
 
 
 def at_prices(prices: Mapping[Payee, PriceList]) -> Rule:
-    """Price the day's tokens again at *prices*, and keep each charge that they do not determine."""
+    """Return a rule that prices the day's tokens again at *prices*.
+
+    The rule leaves alone each charge that cannot be computed from its tokens.
+    """
 
     def recompute_all(charges: Charges) -> Charges:
         corrected = {}
@@ -121,9 +124,10 @@ def _needs_total(why: str) -> UsageFileError:
 
 
 def to_total(usd: float, *upstreams: str | None) -> Rule:
-    """Make the charges of *upstreams* add up to *usd*. No name is needed if only one charged that day.
+    """Return a rule that makes the charges of *upstreams* add up to *usd*.
 
-    Several upstreams are on one bill if, for example, a vendor's account is declared at several sites.
+    No name is needed if only one upstream charged that day. Several upstreams are on one bill if, for
+    example, a vendor's account is declared at several sites.
     """
 
     def fit_to_total(charges: Charges) -> Charges:
@@ -137,7 +141,10 @@ def to_total(usd: float, *upstreams: str | None) -> Rule:
 
 
 def _billed_by(upstream: str | None, charges: Charges) -> Charges:
-    """Return the charges of the upstream whose name is *upstream*, or is the only one to begin so."""
+    """Return the charges of the upstream named *upstream*, which may be a unique prefix of its name.
+
+    With None, only one upstream may have charged. Raises UsageFileError otherwise.
+    """
     if upstream is None:
         paid = {key: each for key, each in charges.items() if key.usage.is_paid or each.usd > ROUNDING_USD}
         charges = paid or charges  # an own server gets no share of a paid API's bill
@@ -165,7 +172,7 @@ def _billed_by(upstream: str | None, charges: Charges) -> Charges:
 
 
 def _fit(usd: float, charges: Charges) -> Charges:
-    """Return the least certain charges that can take the difference to *usd*, with their new amounts."""
+    """Adjust the least certain charges so that the total becomes *usd*, and return those charges."""
     difference = usd - _total(charges)
     estimated = {key: charge for key, charge in charges.items() if key.basis in ESTIMATED_BASES}
     doubtful = estimated | {key: charge for key, charge in charges.items() if charge.unpriced_requests}
@@ -201,7 +208,10 @@ def _share(usd: float, charges: Charges) -> Charges:
 
 
 def correct(file: Path, day: str, model: str, rule: Rule) -> Correction:
-    """Correct the books of a gateway without a store. `shared_correction` is for the others."""
+    """Apply *rule* to a model's charges on one day, in the usage file of a gateway without a store.
+
+    `shared_correction` does this for gateways with a store.
+    """
     try:
         with writing(file) as database, closing(LivenessLock(file)) as liveness_lock:
             itemise_earlier_releases(database, day, model)

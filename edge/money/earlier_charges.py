@@ -32,7 +32,10 @@ _DAYS_OF_NAMED_RUNS: Final = """
 
 
 def break_down_month(database: sqlite3.Connection, month: str) -> None:
-    """Break down the days of 0.7.0. Those of earlier releases name no run, and are left to `reprice`."""
+    """Add the missing breakdowns for the month's days that 0.7.0 booked.
+
+    Days from earlier releases name no run, and are left to `reprice`.
+    """
     for (day,) in database.execute(_DAYS_OF_NAMED_RUNS, (NO_STORE, month, f"{UNNAMED}%")).fetchall():
         break_down(database, day, without_breakdown(database, day))
 
@@ -53,7 +56,7 @@ def without_breakdown(database: sqlite3.Connection, day: str) -> Entries:
 
 
 def break_down(database: sqlite3.Connection, day: str, entries: Entries) -> list[Breakdown]:
-    """Record the *entries* from `without_breakdown`, and return what the store has to be told."""
+    """Record breakdowns for the *entries* from `without_breakdown`, and return them for the store."""
     if not entries.charges:
         return []
     writer = _writer(database, day, entries)

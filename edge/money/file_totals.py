@@ -1,4 +1,7 @@
-"""Add up the rows of usage files, with a common past once and with their part of shared corrections.
+"""Add up the rows of several usage files.
+
+History that copies of a file have in common counts once, and the files' part of shared corrections is
+included.
 
 Every function blocks, and takes scratch copies of the files.
 """
@@ -30,7 +33,10 @@ _Versioned = TypeVar("_Versioned", Share, Breakdown)
 def daily_totals(
     files: Mapping[sqlite3.Connection, str | None], since: str, until: str
 ) -> dict[UsageKey, Amounts]:
-    """Return the rows of *files*, each of which comes with its store's prefix. Raises UsageFileError."""
+    """Return the summed daily usage rows of *files*, which maps each file to its store's prefix.
+
+    Raises UsageFileError.
+    """
     totals: dict[UsageKey, Amounts] = defaultdict(Amounts)
     for database in files:
         for row, amounts in totals_in(database, since, until, daily=True).items():
@@ -57,7 +63,7 @@ def daily_totals(
 
 
 def _repeated(found: Sequence[_Versioned]) -> list[_Versioned]:
-    """Return all but the highest version of each: what the files have in common."""
+    """Return the duplicates in *found*: all but the highest version for each item and writer."""
     seen = set()
     repeated = []
     for each in sorted(found, key=attrgetter("version"), reverse=True):

@@ -33,7 +33,10 @@ _REASONING_MEMBERS: Final = ("reasoning", "reasoning_content", "reasoning_detail
 
 
 def text_tokens(value: object, bytes_per_token: int) -> int:
-    """Estimate a decoded request, or a part of a response. A number in a list is a token ID."""
+    """Estimate the tokens in a decoded request, or in a part of a response.
+
+    A number in a list counts as one token ID.
+    """
     size = 0
     pending: list[tuple[object, bool]] = [(value, True)]
     while pending:
@@ -82,7 +85,7 @@ def body_tokens(body: object, bytes_per_token: int) -> int | None:
 
 
 def event_bytes(event: Event) -> int:
-    """Measure the output that is new in a stream event. Events that repeat text have no delta."""
+    """Return the bytes of new output in a stream event. Events that repeat text count as 0."""
     choices = event.choices
     if choices is None:
         is_audio = event.type is not None and event.type.endswith("audio.delta")

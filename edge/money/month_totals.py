@@ -42,7 +42,7 @@ _TENANTS_SHARES: Final = f"""
 
 
 class MonthTotals:
-    """This month's totals, within the caller's transaction. Creating it and `of_tenant` block.
+    """This month's spend totals, read within the caller's transaction. The constructor and `of_tenant` block.
 
     Attributes:
         own: What each upstream got through this file, including estimates for running requests.
@@ -143,7 +143,7 @@ class MonthTotals:
         return spend
 
     def _add_strangers(self, spend: dict[Scope, Spend], stated: dict[Scope, Spend], strangers: Costs) -> None:
-        """Raise each account towards its *stated* total, by at most what unknown upstreams have cost.
+        """Add spend at unknown upstreams to each account, up to the total *stated* for that account.
 
         A gateway of 0.7.0 shares an account's total, but does not say which upstreams it has.
         """

@@ -30,7 +30,7 @@ TEXT_UNITS: Final = {
     "cache_write": "cache_write_tokens",
     "long_cache_write": "cache_write_1h_tokens",
 }
-"""The package's unit for each price that an operator can type."""
+"""The `genai-prices` unit name for each price that an operator can configure."""
 
 SPECIAL_TIERS: Final = frozenset(("flex", "priority", "fast", "ultrafast"))
 """The tiers that are not billed at a model's standard prices."""
@@ -44,7 +44,7 @@ class UnknownPrice(Exception):
 
 
 class Cost(NamedTuple):
-    """The price of what a request used.
+    """The cost of a request's usage.
 
     Attributes:
         usd: The sum of the parts that have a price.
@@ -69,10 +69,10 @@ class Rates(NamedTuple):
 
 @dataclass(frozen=True)
 class PriceList:
-    """The prices of one model at one upstream. With neither attribute, they are unknown.
+    """The prices of one model at one upstream. If both attributes are empty, they are unknown.
 
     Attributes:
-        typed: The operator's prices, under the names of `Price`. They win in every tier.
+        typed: The prices in the configuration, under the names of `Price`. They win in every tier.
         listing: The published prices; None if there are none, or if input and output prices are typed.
     """
 
@@ -82,7 +82,7 @@ class PriceList:
 
     @property
     def is_known(self) -> bool:
-        """Whether any price is typed or published, even one of 0."""
+        """Whether any price is configured or published, even a price of 0."""
         return self.listing is not None or bool(self.typed)
 
     @property
@@ -162,7 +162,10 @@ class PriceList:
         return ", ".join(parts) or "free"
 
     def covers_long_writes(self, rates: Rates) -> bool:
-        """Return whether writes to a long-lived cache have a price. The operator's for writes covers all."""
+        """Return whether writes to a long-lived cache have a price.
+
+        A configured `cache_write` price covers them too.
+        """
         return (
             self.listing is None or "cache_write" in self.typed or "cache_write_1h_tokens" in rates.per_unit
         )
@@ -185,7 +188,10 @@ class PriceList:
 
     @cached_property
     def _listed_tiers(self) -> set[tuple[str, str]]:
-        """The tiers that have prices. A reseller that borrows the maker's entry has none."""
+        """The service tiers that have published prices, as (parameter, value) pairs.
+
+        A reseller that borrows the model maker's entry has none.
+        """
         listing = self.listing
         tiers: set[tuple[str, str]] = set()
         if listing is not None and any(model is listing.info for model in listing.provider.models):
@@ -194,7 +200,7 @@ class PriceList:
         return tiers
 
     def _published_usd(self, listing: Listing, counts: Units, tier: Tier, wall: float) -> float:
-        """Have the package compute the price. Raises ValueError."""
+        """Compute the USD for *counts* with the `genai-prices` package. Raises ValueError."""
         from genai_prices import Usage
 
         model = copy(listing.info)
@@ -202,7 +208,7 @@ class PriceList:
         return float(model.calc_price(Usage(**counts), listing.provider).total_price)
 
     def _price_table(self, listing: Listing, tier: Tier, wall: float) -> ModelPrice:
-        """Return the published prices, overridden by the typed ones."""
+        """Return the published prices, overridden by the configured ones."""
         from genai_prices.types import ModelPrice
 
         context = dict(self._listed_tiers.intersection(tier.items()))

@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
 
 def read_live(database: sqlite3.Connection, liveness_lock: LivenessLock) -> dict[int, list[Reservation]]:
-    """Return the reservations by process, and delete those of dead ones. What they were charged stays."""
+    """Return the reservations of live processes, and delete those of dead ones.
+
+    The estimates that a dead process had booked stay.
+    """
     by_process: dict[int, list[Reservation]] = {}
     for process, day, model, billed_as, *rest in database.execute("SELECT * FROM reservations"):
         by_process.setdefault(process, []).append(Reservation(day, Payee(model, billed_as), *rest))

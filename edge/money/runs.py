@@ -30,7 +30,7 @@ def start_run(database: sqlite3.Connection, month: str, books: Mapping[Item, flo
 
 
 def credit_run(database: sqlite3.Connection, month: str, books: Mapping[Item, float]) -> None:
-    """Credit the last run with what *books* have gained. Blocks."""
+    """Add the spend in *books* that is in no share yet to the last run's shares. Blocks."""
     last = database.execute("SELECT name FROM run").fetchone()
     writer = last[0] if last else UNNAMED + secrets.token_hex(8)
     (requests,) = database.execute("SELECT total(requests) FROM usage WHERE day >= ?", (month,)).fetchone()

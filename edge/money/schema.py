@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 VERSION: Final = 1
 
 WHOLE_MONTH: Final = "-total"
-"""The end of a month's period in `sums`. It sorts after the days."""
+"""The suffix of a whole month's period in `sums`, as in `2027-01-total`. It sorts after the days."""
 CORRECTION: Final = "correction:"
 """The start of the writer's name for the shared correction of a model."""
 UNNAMED: Final = "unnamed-"
@@ -110,7 +110,7 @@ _PERIODS: Final = ("@.day", f"substr(@.day, 1, 7) || '{WHOLE_MONTH}'")
 
 
 def create(database: sqlite3.Connection) -> None:
-    """Add what the file lacks, within the caller's transaction. Blocks."""
+    """Create any tables and triggers that the file lacks, within the caller's transaction. Blocks."""
     if has_table(database, "sums"):
         return
     database.execute(f"PRAGMA user_version = {VERSION}")

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class SharedDay:
-    """What all gateways have booked on one day. Only creating it uses the file, which it may add to.
+    """One day's charges at all gateways of a store. Only the constructor uses the file, and may write to it.
 
     Attributes:
         news: The breakdowns that were added for this file's earlier charges. The store needs them.
@@ -45,7 +45,9 @@ class SharedDay:
     def correct(
         self, model: str, rule: Rule, wall: float, *, is_total: bool, is_running: bool
     ) -> tuple[Correction, list[Share | Breakdown]]:
-        """Return the result of *rule*, and the shares that make it count. Raises UsageFileError.
+        """Apply *rule* to the model's charges, and return the result and the shares to send to the store.
+
+        Raises UsageFileError.
 
         Args:
             is_total: The rule fits the day to a total, and so needs no tokens.
@@ -125,7 +127,10 @@ class SharedDay:
         return {item.detail: usd for item, usd in self._rest_of("upstream").items() if item.name == model}
 
     def _rest_as_charges(self, model: str) -> Entries:
-        """Divide the model's rest among the tenants. Their totals decide that for one model or one tenant."""
+        """Turn the model's spend that has no breakdown into charges, divided among the tenants.
+
+        This works only if such spend has a single model or a single tenant. Raises UsageFileError otherwise.
+        """
         entries = Entries()
         upstreams = self._rest_by_upstream(model)
         if not upstreams:

@@ -64,7 +64,7 @@ NO_STORE: Final = ""
 ESTIMATED: Final = "estimated"
 UNPRICED_REQUESTS: Final = "unpriced"
 PAID_THROUGH: Final = "paid_through"
-"""The kind of the items that name an account, and in their detail an upstream that it has paid."""
+"""The kind of item which records that an account (its name) has paid an upstream (its detail)."""
 
 
 class Item(NamedTuple):
@@ -84,7 +84,7 @@ class Item(NamedTuple):
 
     @property
     def scope(self) -> Scope:
-        """Whose amount it is."""
+        """The upstream, account or tenant that the amount belongs to."""
         if self.kind == "upstream":
             return Payee(self.name, self.detail)
         return Payer("account" if self.kind == "account" else "tenant", self.name)
@@ -141,7 +141,10 @@ def paid_through(account: str, payee: Payee, month: str) -> Share:
 def for_all_gateways(
     own: Mapping[_Key, float], elsewhere: Mapping[_Key, float], corrections: Mapping[_Key, float]
 ) -> dict[_Key, float]:
-    """Add up the three. Nothing in the store but a correction can cancel a file's own spend."""
+    """Add up this file's amounts, other gateways' amounts and corrections, by key.
+
+    Negative amounts from elsewhere are ignored, so only a correction can cancel a file's own spend.
+    """
     whole = dict(own)
     for key, amount in elsewhere.items():
         if amount > ROUNDING_USD:
@@ -160,13 +163,13 @@ class Sharing:
         writer: This process's name.
         version: Higher than in any earlier transaction of this writer.
         received: The shares that have arrived since the last transaction.
-        reservations: Those of other processes, by the ID of their liveness lock.
+        reservations: The reservations of other processes, by the ID of their liveness lock.
         checks_all: Compare the whole books with the shares.
         sends_all: The store needs every share of the month.
         refuses: The store is down, and no request may leave without it.
         credited: The amounts of this writer's shares so far, which outlast the loss of the file.
         checks_upstreams: Compare the upstreams' books with the shares, and the whole books if they differ.
-        unnamed_changes: That of the last transaction's result.
+        unnamed_changes: The value of `unnamed_changes` in the last transaction's result.
     """
 
     prefix: str
@@ -195,12 +198,12 @@ class ShareTable:
         return self._database.execute(_MONTH + " AND writer = '' LIMIT 1", self._key).fetchone() is not None
 
     def adopt_runs(self) -> None:
-        """Begin with the shares of the file's own runs, unless the month is shared already."""
+        """Copy the shares of the file's own runs to the store's prefix, if not done for this month."""
         if not self.has_own_books():
             self._database.execute(_COPY, (*self._key, NO_STORE))
 
     def prune(self) -> None:
-        """Delete earlier months except the last, to which a wrong clock may yet return."""
+        """Delete the shares of earlier months, except the latest, to which a wrong clock may return."""
         self._database.execute(_PRUNE, {"prefix": self._key[0], "month": self._key[1]})
 
     def merge(self, received: Iterable[Share | Breakdown]) -> None:
@@ -215,7 +218,7 @@ class ShareTable:
         return [Share(Item(*row[:4]), *row[4:]) for row in stored]
 
     def spent_elsewhere(self) -> dict[Item, float]:
-        """Return what other files have booked."""
+        """Return the amounts that other usage files have booked, by item."""
         return self._add_to({}, f"writer NOT GLOB '{CORRECTION}*'")
 
     def corrections(self) -> dict[Item, float]:
@@ -226,7 +229,10 @@ class ShareTable:
         return self._add_to(books, "writer = ''")
 
     def uncredited_of_kind(self, kind: str, books: Mapping[Item, float]) -> dict[Item, float]:
-        """Like `uncredited`, for upstreams or for accounts, so that the number of tenants does not matter."""
+        """Return the part of *books* that is in no share yet, for upstream or account items only.
+
+        Unlike `uncredited`, this does not slow down with the number of tenants.
+        """
         of_kind = {item: usd for item, usd in books.items() if item.kind == kind}
         return self._add_to(of_kind, "kind = ? AND writer = ''", kind)
 

@@ -94,7 +94,7 @@ class ApiKeyAuth(_FilterMetadata):
         )
 
     def revoke(self, digests: Iterable[bytes]) -> None:
-        """Stop accepting these keys. Call it on the event loop's thread."""
+        """Stop accepting the keys with these SHA-256 digests. Call this on the event loop's thread."""
         for digest in digests:
             self.tenants.pop(digest, None)
         self.known.clear()

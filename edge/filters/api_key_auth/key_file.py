@@ -48,7 +48,9 @@ def render_keys(keys: Iterable[ApiKey]) -> bytes:
 
 
 def revocations_file(keys_file: Path | str) -> Path:
-    """Return the file that has the SHA-256 of a revoked key on each line, beside the real key file.
+    """Return the path of the list of revoked keys, which is beside the real key file.
+
+    The list has the SHA-256 of one revoked key on each line.
 
     Links to directories stay in the path, because the kubelet moves a mounted Secret at each update.
     """

@@ -16,7 +16,7 @@ from edge.config.strict import StrictModel
 from edge.config.values import ModelName, TenantName
 
 MAX_FILE_BYTES = 8 * 1024 * 1024
-"""Room for 10,000 keys with the longest tenant names, however the JSON is indented."""
+"""The largest key file in bytes: enough for 10,000 keys with the longest tenant names."""
 
 _SHA256 = re.compile(r"[0-9a-f]{64}")
 
@@ -53,7 +53,7 @@ class ApiKey(StrictModel):
 
     @property
     def expires_at(self) -> float:
-        """Unix seconds; infinite if the key does not expire."""
+        """The key's expiry time in Unix seconds; infinite if the key does not expire."""
         return math.inf if self.expires is None else parse_time(self.expires).timestamp()
 
     @field_validator("expires")
@@ -73,7 +73,10 @@ class ApiKey(StrictModel):
     @model_validator(mode="before")
     @classmethod
     def _has_no_key_as_name(cls, given: object) -> object:
-        """Reject `{KEY: tenant}` here, because the error for an unknown field would quote its name."""
+        """Reject an entry with unknown field names, such as `{KEY: tenant}`, without quoting them.
+
+        Pydantic's own error for an unknown field would quote the name, which may be an API key.
+        """
         if isinstance(given, dict) and not all(nearest(str(name), tuple(cls.model_fields)) for name in given):
             raise ValueError("may have only sha256 and tenant, and optionally expires and models")
         return given

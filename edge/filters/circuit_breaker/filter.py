@@ -142,13 +142,16 @@ class CircuitBreaker(_FilterMetadata):
             self._update(rule, BreakerState(rule.settings.failures - 1), rule.circuit.tenant)
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Count a probe at its response head, unless it is a model's answer, whose body may be an error."""
+        """Record a probe's outcome when its response head arrives.
+
+        A model's answer is judged later, because its body may still be an error.
+        """
         is_probe = bool(self.probes) and not reply.local and exchange in self.probes
         if is_probe and exchange.observer is None:
             self.on_end(exchange)
 
     def on_stream(self, exchange: Exchange) -> None:
-        """Count a probe at its first event, since it may stream for minutes."""
+        """Record a streaming probe's success at its first good event, since it may stream for minutes."""
         if self.probes and exchange in self.probes and has_begun_well(exchange):
             self.on_end(exchange)
 

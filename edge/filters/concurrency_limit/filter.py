@@ -20,7 +20,10 @@ _MAX_TENANTS: Final = 100_000  # with requests in flight
 
 @dataclass(slots=True)
 class InFlightRequests:
-    """The tenant of each request in flight, and counts per tenant. Kept across reloads, as streams are."""
+    """The tenant of each request in flight, and counts per tenant.
+
+    This state survives reloads, because open streams do.
+    """
 
     held: dict[Exchange, str] = field(default_factory=dict)
     by_tenant: dict[str, int] = field(default_factory=dict)
@@ -89,7 +92,10 @@ class ConcurrencyLimit(_FilterMetadata):
 
 @dataclass(frozen=True, slots=True)
 class SharedConcurrencyLimit:
-    """The same limit across workers. held: the rows that each of this filter's requests is counted in."""
+    """The concurrency limit filter for several workers, which counts in shared memory.
+
+    `held` maps each admitted request to its rows in the `everyone` and `tenants` tables.
+    """
 
     max_requests: int
     max_per_tenant: int

@@ -76,7 +76,7 @@ class CredentialInject(_FilterMetadata):
         )
 
     def sent_headers(self, exchange: Exchange) -> list[bytes]:
-        """Return the header of the credential that lists the chosen cluster, if one does."""
+        """Return the header name of the credential that lists the chosen cluster, in a list of 0 or 1."""
         reference = self._listed_for(exchange)
         return [] if reference is None else [self.fields[reference][0]]
 

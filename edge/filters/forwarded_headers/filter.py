@@ -80,7 +80,7 @@ class ForwardedHeaders(_FilterMetadata):
 
 
 def _without_port(hop: str) -> str:
-    """Accept `ip:port` and `[v6]:port`, which some cloud load balancers write."""
+    """Strip the port from `ip:port` or `[v6]:port`, which some cloud load balancers write."""
     if hop.startswith("["):
         return hop[1:].partition("]")[0]
     return hop.partition(":")[0] if hop.count(":") == 1 else hop

@@ -1,4 +1,4 @@
-"""One request's attempts under `spread: least_request`: counted at their backends, spilled and queued."""
+"""Route one request under `spread: least_request`, with load counting, spillover and queueing."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _CROWDED: Final = Reason.CROWDED
 def start_failover(
     routing: RoutingState, exchange: Exchange, model: str, snapshot: Snapshot, session: Session | None
 ) -> RequestFailover:
-    """Create the request's attempts, and attach them to *exchange*."""
+    """Create the object that chooses the request's candidates, and attach it to *exchange*."""
     failover = (
         RequestFailover(routing, exchange, model, snapshot, session)
         if routing.balancing is None
@@ -45,9 +45,11 @@ def start_failover(
 
 
 class BalancedFailover(RequestFailover):
-    """A refusal for lack of room is no failure: it spends no attempt.
+    """Chooses one request's candidates by load, and queues the request while all of them are full.
 
-    It is also the queue's `Waiter`. A request that has waited is decided by what holds when it leaves.
+    A refusal for lack of capacity is not a failure, and does not use up an attempt. This class is also the
+    queue's
+    `Waiter`: a queued request is routed by the configuration and overlay in force when it leaves the queue.
     """
 
     def __init__(
@@ -147,7 +149,10 @@ class BalancedFailover(RequestFailover):
         return True
 
     def _match_prefix(self) -> None:
-        """Read the prompt, unless a session decides or there is nothing to choose."""
+        """Hash the prompt's prefix, so that routing can prefer a server that has it cached.
+
+        This is skipped if the request has a session, is too small, or has fewer than two candidates.
+        """
         index = self._balancing.prefixes
         if index is None or self._session is not None:
             return
@@ -165,7 +170,7 @@ class BalancedFailover(RequestFailover):
             self._estimate = PrefixEstimate(prompt, index, self._model, len(route.candidates), cacheless)
 
     def _would_overtake(self) -> bool:
-        """Return whether requests wait for this model, or for another one at the same servers."""
+        """Return whether requests are queued for this model, or for another model at the same servers."""
         waiting = self._balancing.scheduler.queue.models
         if self._model in waiting:
             return True
@@ -173,7 +178,10 @@ class BalancedFailover(RequestFailover):
         return bool(own) and any(own & self._limited_clusters(model) for model in waiting)
 
     def _limited_clusters(self, model: str) -> set[str]:
-        """Return the model's servers that have a ceiling. A provider gateway counts its own backends."""
+        """Return the model's clusters that have a concurrency limit, except provider gateways.
+
+        A provider gateway counts the requests of its own backends.
+        """
         route = self._snapshot.routes.get((INFERENCE_MODEL, model))
         if route is None:
             return set()
@@ -202,7 +210,10 @@ class BalancedFailover(RequestFailover):
         return Reason.QUEUED
 
     def _update_candidate_set(self, now: float) -> str:
-        """Set `candidate_set` by the snapshot, and return the stable ID that the session is bound to."""
+        """Update `candidate_set`, the key that identifies which candidates this request can use.
+
+        Returns the stable ID of the candidate that the session is bound to, or "".
+        """
         query = self._query()
         bound = self._bound_to(query.kind, now)
         self.candidate_set = (id(self._snapshot), query.kind, self._model, bound, tuple(query.tried))
@@ -242,7 +253,7 @@ class BalancedFailover(RequestFailover):
         )
 
     def _send_to(self, target: RouteTarget, now: float) -> None:
-        """Also count the attempt, and tell a provider gateway at which load to refuse it."""
+        """Route to *target*, count the attempt as load, and send a provider gateway the load ceiling."""
         super()._send_to(target, now)
         exchange, candidate, request = self._exchange, target.candidate, self._exchange.request
         backend = self._view().backend(candidate)

@@ -1,6 +1,6 @@
-"""Keep a tenant whose budget Grid reports as used up to the candidates that cost nothing.
+"""Restrict a tenant to free candidates once Grid reports that its budget is used up.
 
-`edge.money.free_routes` decides which those are.
+`edge.money.free_routes` decides which candidates are free.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ from grid.contract.overlay import Candidate
 
 
 def within_budget(exchange: Exchange, snapshot: Snapshot, model: str) -> Snapshot | None:
-    """Return the snapshot by which the tenant can afford *model*; None if it cannot."""
+    """Return the snapshot, narrowed to free candidates if the tenant's budget is used up.
+
+    Returns None if the tenant then has no way to use *model*.
+    """
     if exchange.model is None or exchange.tenant not in snapshot.overlay.exhausted_tenants:
         return snapshot
     if not runs_model(exchange.request, model):  # such as counting tokens
@@ -37,7 +40,10 @@ def within_budget(exchange: Exchange, snapshot: Snapshot, model: str) -> Snapsho
 
 
 def over_budget(exchange: Exchange, snapshot: Snapshot) -> Response:
-    """Return the refusal. A budget without a period never resets, and an older operator does not say when."""
+    """Return the 429 for a tenant whose budget is used up, with the reset time if that is known.
+
+    A budget without a period never resets, and an older operator does not report the time.
+    """
     resets_at = snapshot.overlay.budget_resets.get(exchange.tenant or "")
     reset = "" if resets_at is None else f" It resets at {format_time(resets_at)}."
     why = f"Your budget is used up.{reset} Ask the operator of this service to raise it."

@@ -34,7 +34,7 @@ class DecisionFormatter:
         attempts: Sequence[Attempt],
         age_s: float | None,
     ) -> str:
-        """Return JSON members with a leading comma.
+        """Format one routing decision as JSON members with a leading comma.
 
         target: None if no candidate was chosen.
         age_s: the overlay's age; None for static candidates. A negative age, after a clock step, is logged as

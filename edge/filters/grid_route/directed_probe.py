@@ -17,7 +17,10 @@ def route_probe(
     snapshot: Snapshot,
     ticket: bytes,
 ) -> Response | None:
-    """Route to the ticket's candidate, or return the response. *snapshot* has what the tenant may use."""
+    """Route a probe to the candidate that its ticket names, or return the response to send.
+
+    *snapshot* contains only the candidates that the tenant may use.
+    """
     stable_id: str | None = None
     if affinity is not None and affinity.secret_file:  # without a file, the key may be the public one
         stable_id = read_ticket(ticket, routing.rules.secrets[0].sign, routing.wall())

@@ -35,7 +35,10 @@ _FULL: Final = Reason.FULL
 
 
 class RequestFailover:
-    """One request's attempts. They use one snapshot, unless it waits or the configuration changes."""
+    """Chooses the candidate for each attempt of one request.
+
+    All attempts use the same snapshot, unless the request is queued or the configuration changes.
+    """
 
     __slots__ = (
         "_attempts",
@@ -124,7 +127,7 @@ class RequestFailover:
 
     @property
     def candidate(self) -> Candidate:
-        """The current attempt's candidate. Raises LookupError before the first."""
+        """The current attempt's candidate. Raises LookupError before the request is routed."""
         if self._target is None:
             raise LookupError("the request has not been routed")
         return self._target.candidate
@@ -186,7 +189,10 @@ class RequestFailover:
         return self._routing.clusters.get(self._target.cluster)
 
     def _take_back(self, exchange: Exchange, reply: Reply) -> bool:
-        """Return whether this response is dropped, for another candidate's or for an earlier refusal."""
+        """Return whether to drop this upstream response instead of sending it to the client.
+
+        The client then gets another candidate's response, or an earlier server's refusal.
+        """
         outliers = self._routing.outliers
         if self._retries_when_busy() and outliers.did_no_work(exchange, reply):
             return True
@@ -232,7 +238,10 @@ class RequestFailover:
         return decision.candidate is not None or decision.reason is _FULL
 
     def _catch_up(self) -> Response | None:
-        """Take the identity, configuration and overlay that hold now. Return any refusal by them."""
+        """Move the request to the current configuration and overlay, and recheck its identity and budget.
+
+        Returns the refusal if the request is no longer allowed.
+        """
         exchange = self._exchange
         outcome = move_to_current_config(exchange, self._routing)
         if isinstance(outcome, Response):
@@ -256,7 +265,7 @@ class RequestFailover:
         return True
 
     def _without_candidate(self, reason: Reason, now: float) -> Response | None:  # noqa: ARG002
-        """Return the response when no candidate takes over; None reports the last failure."""
+        """Return the response for when no other candidate is left; None to report the last failure."""
         return None
 
     def record(self) -> str:
@@ -308,7 +317,7 @@ class RequestFailover:
         return query
 
     def _name_model(self, model: str) -> None:
-        """Put the candidate's model in place of a logical one, or of an earlier attempt's."""
+        """Write the candidate's model into the request, replacing a logical or earlier model name."""
         exchange, header = self._exchange, self._routing.model_header
         if model != self._model or self._is_renamed:
             self._is_renamed, exchange.model, exchange.logical_model = True, model, self._model
@@ -352,7 +361,7 @@ class RequestFailover:
         self._is_retry = True
 
     def _set_headers(self, target: RouteTarget) -> None:
-        """Address a provider gateway, or remove the headers that a directly called server must not get."""
+        """Add the routing headers for a provider gateway, or remove those that a server must not get."""
         routing, exchange = self._routing, self._exchange
         fields = exchange.request.fields
         fields.pop(b"origin", None)  # Ollama and Anthropic refuse requests from web pages
@@ -370,6 +379,6 @@ class RequestFailover:
                 fields.pop(name, None)
 
     def _retries_when_busy(self) -> bool:
-        """Return whether the current candidate's refusals for load may go to another."""
+        """Return whether the request may fail over when the current candidate refuses it as overloaded."""
         retried = self._routing.retried_clusters
         return bool(retried) and not retried.isdisjoint(self._exchange.cluster_names)

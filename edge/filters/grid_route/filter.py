@@ -154,7 +154,10 @@ class GridRoute(_FilterMetadata):
         return self._route(exchange, session)
 
     def _asks_store(self, exchange: Exchange, shared: SharedBindings, session: Session) -> bool:
-        """Start a lookup if the session is not bound here, after which routing continues."""
+        """Start looking up the session's binding in the store if it is not known locally.
+
+        Returns whether a lookup was started. Routing continues when it ends.
+        """
         mcp = exchange.mcp
         kind, name = (INFERENCE_MODEL, exchange.model) if mcp is None else (MCP_TOOL, mcp.tool)
         keys = None if name is None else shared.missing_keys(session, kind, name)
@@ -184,7 +187,7 @@ class GridRoute(_FilterMetadata):
         return self._route_by(snapshot, exchange, session)
 
     def _route_by(self, snapshot: Snapshot, exchange: Exchange, session: Session | None) -> Response | None:
-        """Route by a snapshot that has only what the tenant may use."""
+        """Route the request by *snapshot*, which contains only the candidates that the tenant may use."""
         ticket = exchange.request.fields.pop(PROBE_HEADER, None)
         if exchange.mcp is not None:
             return self.tools.route(exchange, exchange.mcp, snapshot, session)
@@ -202,7 +205,7 @@ class GridRoute(_FilterMetadata):
         return None if reason is None else refusal(exchange, self._classify(reason, exchange.model))
 
     def _hand_over(self, exchange: Exchange, session: Session | None) -> Response | None:
-        """Let the filter of the configuration in force route the request."""
+        """After a reload, pass the request to the current configuration's grid_route filter."""
         routing = move_to_current_config(exchange, self.routing)
         if isinstance(routing, Response):
             return routing
@@ -220,7 +223,10 @@ class GridRoute(_FilterMetadata):
         self.routing.outliers.on_end(exchange)
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Judge the server. If no provider was reached, ask the client to retry."""
+        """Record the response for server health, and adjust its route and retry headers.
+
+        If no provider was reached, the response becomes a 503 that asks the client to retry.
+        """
         self.routing.outliers.on_reply(exchange, reply)
         if self.options.route_headers:
             name_route(exchange, reply)

@@ -1,4 +1,4 @@
-"""Decide a request that has not been sent by the identity and the configuration that hold now."""
+"""Move an unsent request to the current configuration, and recheck its client's identity."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ def move_to_current_config(exchange: Exchange, routing: RoutingState) -> Routing
 
 
 def _joined(admitting: Hooks, after_routing: tuple[Step, ...]) -> Hooks:
-    """Return the new per-attempt filters' hooks. Those that admitted the request still see it end."""
+    """Combine the hooks of the chain that admitted a request with the reloaded per-attempt filters.
+
+    Only the new filters run in the body phase. The admitting filters still see the reply and the end.
+    """
     per_attempt = Chain([step for step in after_routing if hasattr(step.filter, "on_body")])
     joined = Hooks()
     joined.head = admitting.head

@@ -25,7 +25,10 @@ Ask = Callable[[Candidate], Awaitable[Listing]]
 
 @dataclass(slots=True)
 class Tool:
-    """One candidate. A failed fetch leaves the last answer. definition: None if its server lacks it."""
+    """The cached definition and protocol version of one MCP tool candidate.
+
+    A failed fetch keeps the last answer. `definition` is None if the server does not have the tool.
+    """
 
     definition: Json | None = None
     version: str | None = None
@@ -39,7 +42,7 @@ class Tool:
 
 
 class ToolCatalog:
-    """Tools by stable ID. It survives reloads, and is shared by all tenants."""
+    """A cache of MCP tool definitions by stable ID. It survives reloads, and all tenants share it."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
@@ -65,7 +68,11 @@ class ToolCatalog:
                     del self._tools[key]
 
     async def _fetch(self, left: list[Candidate], is_hop: bool, ask: Ask) -> None:
-        """A provider gateway may have several servers, so ask again for the tools that one did not list."""
+        """Fetch and record the definitions of the tool candidates in *left*, which share an upstream.
+
+        A provider gateway may have several servers, so it is asked again for the tools that an answer did not
+        list.
+        """
         try:
             async with asyncio.timeout(_TIMEOUT_S):
                 while left:

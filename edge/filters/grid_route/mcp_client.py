@@ -24,14 +24,20 @@ _MAX_PAGES: Final = 100
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """A server's answer. version: None if it agreed to no known one. tools: None if it refused the list."""
+    """An MCP server's protocol version and tool definitions.
+
+    `version` is None if the server agreed to no known version. `tools` is None if it refused to list them.
+    """
 
     version: str | None
     tools: dict[str, Json] | None
 
 
 async def list_tools(cluster: Cluster, request: Request) -> Listing:
-    """Ask with the target and headers of *request*. Raises OSError, ValueError or aiohttp's errors."""
+    """Fetch an MCP server's protocol version and tools, using the target and headers of *request*.
+
+    Raises OSError, ValueError or aiohttp's errors.
+    """
     import aiohttp  # only gateways with MCP tools need an HTTP client
 
     healthy = [each for each in cluster.endpoints if each.healthy] or list(cluster.endpoints)
@@ -58,7 +64,12 @@ class _Client:
         self._requests = self._bytes = 0
 
     async def list_tools(self) -> Listing:
-        """A session is never used, so that a server is listed only if a client's call can work too."""
+        """Initialize the connection to the MCP server and list its tools.
+
+        The server's session ID is not sent with the listing, so that a server is listed only if a client's
+        stateless
+        call can work too.
+        """
         hello = {"protocolVersion": KNOWN_VERSIONS[-1], "capabilities": {}, "clientInfo": IMPLEMENTATION}
         result = (await self._call("initialize", hello)).get("result")
         agreed = result.get("protocolVersion") if isinstance(result, dict) else None
@@ -124,7 +135,10 @@ class _Client:
 
 
 def _is_valid(tool: Json) -> bool:
-    """SDKs reject a whole list for one bad definition, which would hide the other servers' tools."""
+    """Return whether a tool definition is valid JSON and has an input schema of type object.
+
+    SDKs reject a whole list for one bad definition, which would hide the other servers' tools.
+    """
     try:
         json.dumps(tool, allow_nan=False)
     except ValueError:

@@ -38,7 +38,7 @@ _INVALID_PARAMS: Final = -32602
 
 @dataclass(frozen=True, slots=True)
 class McpEndpoint:
-    """The MCP part of grid_route."""
+    """Handles grid_route's MCP requests: routes tool calls, and answers the other methods itself."""
 
     routing: RoutingState
     catalog: ToolCatalog
@@ -118,11 +118,14 @@ class McpEndpoint:
                 return _error(message, _METHOD_NOT_FOUND, "Method not found")
 
     def _common_version(self, wanted: str, candidates: list[Candidate]) -> str:
-        """Return the newest version that no server lacks, so that it also holds after a failover."""
+        """Return the oldest of *wanted* and the candidates' MCP versions, so that failover keeps working."""
         return min([wanted, *(self.catalog[each].version or wanted for each in candidates)])
 
     def _list(self, exchange: Exchange, message: McpMessage, candidates: list[Candidate]) -> Response:
-        """Take each definition from the best candidate that has one. Clients keep an empty list for good."""
+        """Answer `tools/list`, taking each definition from the best candidate that has one.
+
+        If no server has answered, this returns 503, because clients would keep an empty list for good.
+        """
         if candidates and not any(self.catalog[each].has_answered for each in candidates):
             return refusal(exchange, Reason.CLOSED)
         definitions: dict[str, Json] = {}
@@ -133,7 +136,10 @@ class McpEndpoint:
         return _json_rpc(message, 200, result={"tools": list(definitions.values())})
 
     async def _ask(self, client: Exchange, snapshot: Snapshot, candidate: Candidate) -> Listing:
-        """Address a request like a call, but without the client's headers: all tenants get the answer."""
+        """Fetch a candidate's tool list through the same forwarding filters as a tool call.
+
+        The client's headers are left out, because all tenants share the answer.
+        """
         routing, request = self.routing, Request(client.mcp.path if client.mcp else b"/")
         request.method, target = b"POST", routing.target(snapshot, candidate)
         steps = client.chain.steps if isinstance(client.chain, Chain) else ()

@@ -325,7 +325,10 @@ class Options(StrictModel):
 
     @property
     def enabled_affinity(self) -> AffinityOptions | None:
-        """Either form of affinity. An empty `secret_file` stands for a random or a public key."""
+        """The settings of `affinity` or `session_affinity`, whichever is enabled; None if neither is.
+
+        An empty `secret_file` stands for a random or a public key.
+        """
         local = self.session_affinity
         if local is not None and local.enabled:
             return AffinityOptions.model_construct(

@@ -42,11 +42,11 @@ _ABOUT_ONE_REQUEST: Final = ("configuration_changed", "response_unavailable")
 
 
 class ProbeMemory:
-    """What probing keeps across reloads.
+    """The state of the outlier detector that survives reloads.
 
     probers: by stable ID.
     streams: the stable ID of each open stream, for the spreads that do not track load.
-    outcomes: what the latest requests met.
+    outcomes: the results of the latest requests, for `/status`.
     """
 
     def __init__(self) -> None:
@@ -56,7 +56,7 @@ class ProbeMemory:
 
 
 class OutlierDetector:
-    """One grid_route's link to the health registry. Each attempt is judged once.
+    """Reports each attempt of one grid_route to the health registry, once, and starts probes.
 
     load: None unless the filter routes by least-request.
     has_other_workers: other processes of this gateway send requests too.
@@ -85,7 +85,7 @@ class OutlierDetector:
         self._wall = wall
 
     def outcomes(self) -> list[Outcome]:
-        """Return what the latest requests met at the current candidates."""
+        """Return the results of the latest requests to the current candidates, for `/status`."""
         snapshot = self._view.snapshot
         candidates = () if snapshot is None else snapshot.overlay.candidates
         return self._memory.outcomes.report(candidates, self._overlays.listed_at, self.registry, self._wall())
@@ -102,7 +102,10 @@ class OutlierDetector:
         self._record(exchange, result, fault.cause.value)
 
     def awaits_proof(self, exchange: Exchange, fault: RemoteFault) -> bool:
-        """Return whether *fault* is an open circuit that a probe or another tenant may yet refute."""
+        """Return whether *fault* is an open circuit whose server is not yet proven to be down.
+
+        A probe, or another tenant's request, may still show that the server works.
+        """
         if not fault.is_unproven:
             return False
         if self._probe_path(exchange):
@@ -111,7 +114,10 @@ class OutlierDetector:
         return fault.cause is Cause.TENANT_CIRCUIT_OPEN and len(self.registry.tenants) > 1
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Judge a failure before the client can ask again. A good status alone shows nothing."""
+        """Record a failed response at its head, before the client can retry.
+
+        A 2xx status alone does not yet count as a success.
+        """
         if reply.local:
             if exchange.fault is not None:
                 self.on_unsent(exchange, exchange.fault)
@@ -152,7 +158,7 @@ class OutlierDetector:
             self._memory.streams[exchange] = exchange.candidate
 
     def on_left(self, exchange: Exchange) -> None:
-        """Judge a hang-up at once, although the gateway goes on waiting for the answer's usage."""
+        """Record a client that left before any response, while the gateway waits on for the usage."""
         if exchange.status is None:
             if exchange.active_attempt is not None:
                 exchange.active_attempt.is_abandoned = True
@@ -176,7 +182,10 @@ class OutlierDetector:
             self._record(exchange, result, "error event", words=_wording_of(exchange, 200, error))
 
     def did_no_work(self, exchange: Exchange, reply: Reply) -> bool:
-        """Return whether the response proves that the server did not start on the request, and judge it."""
+        """Return whether the response proves that the server did not start on the request.
+
+        If so, the refusal is recorded for server health.
+        """
         result = self._result_of(exchange, reply)
         if result not in (Result.SHED, Result.NOT_READY, Result.NO_CREDIT):
             return False
@@ -184,7 +193,7 @@ class OutlierDetector:
         return True
 
     def was_trial(self, exchange: Exchange, reply: Reply) -> bool:
-        """Judge a refusal, and return whether its server was already known to refuse like that."""
+        """Record a refusal, and return whether its server was already known to refuse in the same way."""
         server = self.registry.server(exchange.candidate or "", exchange.cluster or "", exchange.model or "")
         result = self._result_of(exchange, reply)
         is_known = server.is_known_to_refuse(result, wording(reply.status, exchange.excerpt), exchange.tenant)
@@ -192,7 +201,7 @@ class OutlierDetector:
         return is_known
 
     def repeats_error(self, exchange: Exchange, reply: Reply) -> bool:
-        """Judge a 500 or 502, and return whether its server was already known to fail with that status."""
+        """Record a 500 or 502, and return whether its server already failed with that status before."""
         server = self.registry.server(exchange.candidate or "", exchange.cluster or "", exchange.model or "")
         is_known = server.is_known_error(f"status {reply.status}", exchange.tenant)
         self._record_refusal(exchange, reply, self._result_of(exchange, reply))
@@ -223,7 +232,10 @@ class OutlierDetector:
         self._record(exchange, result, cause, retry_after_s or 0.0, words)
 
     def _note_path_miss(self, exchange: Exchange) -> None:
-        """Count for `/status` what no probe will check, as at a model's only server. Routing ignores it."""
+        """Count a "no such path" error at a path that used to work, if the server cannot be probed.
+
+        A model's only server is such a case. The count is for `/status`, and routing ignores it.
+        """
         key = exchange.candidate
         if key is None or not exchange.is_unjudged or _client_can_cause_404(exchange):
             return
@@ -311,7 +323,10 @@ class OutlierDetector:
         return exchange.candidate in self._memory.streams.values()
 
     def _may_be_working(self, exchange: Exchange, result: Result) -> bool:
-        """Return whether the server may have work. Later requests may be about to be refused as well."""
+        """Return whether the server may still be working on earlier requests.
+
+        Later requests do not count, since they may be about to be refused as well.
+        """
         attempt = exchange.active_attempt
         has_unseen_clients = exchange.trusts_unsent or (attempt is None and self.has_other_workers)
         if has_unseen_clients and result is not Result.REFUSED and not exchange.is_external:
@@ -368,14 +383,17 @@ def _wording_of(exchange: Exchange, status: int, error: bytes) -> bytes:
 
 
 def _client_can_cause_404(exchange: Exchange) -> bool:
-    """A request can name a missing response or voice, or need something that no host of a vendor has."""
+    """Return whether a 404 could be the request's fault rather than the server's.
+
+    A request can name a missing response or voice, or need something that none of a vendor's hosts has.
+    """
     if exchange.is_external or not runs_model(exchange.request, exchange.model):
         return True
     return api_of(exchange.probe_path) in (b"", b"/responses")
 
 
 def _is_priced(exchange: Exchange) -> bool:
-    """Return whether the attempt's server is listed among our own, but bills."""
+    """Return whether the attempt's server is not external but still has a price."""
     return (
         not exchange.is_external and exchange.usage is not None and exchange.usage.is_paid(is_external=False)
     )

@@ -1,4 +1,4 @@
-"""Send one probe. At a server with a price, the probe first needs room under the caps, and is booked."""
+"""Send one health probe. A probe to a paid server must fit under the spending caps, and is billed."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class ProbeAttempt:
 
     @property
     def awaits_reservation(self) -> bool:
-        """Whether it still waits for the usage file, so that the server has had no chance to answer."""
+        """Whether the probe is still waiting for its spending reservation, and so has not been sent."""
         return self._exchange.is_waiting()
 
     def start(self) -> None:

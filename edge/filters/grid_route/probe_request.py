@@ -1,4 +1,7 @@
-"""The smallest request that makes a server run a model, built as a client's would be forwarded."""
+"""Build a health probe: the smallest request that makes a server run a model.
+
+The probe passes through the same forwarding filters as a client's request.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +33,7 @@ _FORWARDING_FILTERS: Final = ("headers", "credential_inject", "upstream_rewrite"
 
 
 class Input(Enum):
-    """What a probe's body has beside the model."""
+    """The variants of a probe's body: no input, the smallest input, or that without `max_tokens`."""
 
     NONE = auto()
     SMALLEST = auto()
@@ -67,7 +70,7 @@ class ProbeTarget:
 
 
 def all_routes(path: bytes) -> list[bytes]:
-    """Return the inference routes beside *path*."""
+    """Return the paths of all inference APIs under the same base path as *path*."""
     base = path.removesuffix(api_of(path))
     return [base + each.removeprefix("/v1").encode() for each in INFERENCE_PATHS]
 
@@ -81,7 +84,7 @@ def api_of(path: bytes) -> bytes:
 
 
 def build_probe(target: ProbeTarget, path: bytes, now: Callable[[], float], given: Input) -> Exchange | None:
-    """Return the probe, with the filters that have yet to book it and address it to the server.
+    """Build a probe's Exchange, whose filters will bill it and address it to the server.
 
     Returns None if there is no such probe.
     """

@@ -1,7 +1,9 @@
-"""Probe a suspect server, and keep probing a failing one, so that no client's request has to find out.
+"""Probe suspect and failing servers, so that clients' requests do not have to test them.
 
-A sound server may refuse the probe. If its words are those that clients get, variants follow: without input,
-and without `max_tokens`. A sound server answers one of them, or at least objects in other words.
+A healthy server may refuse the probe. If its error text is the same as the one that clients get, variants of
+the
+probe follow: one without input, and one without `max_tokens`. A healthy server answers one of them, or at
+least refuses it with a different error.
 """
 
 from __future__ import annotations
@@ -32,11 +34,11 @@ _FORBIDDEN: Final = 403
 
 
 class Prober:
-    """The probes of one model at one server. It is idle while the server is neither suspect nor failing.
+    """Sends the probes for one model at one server while that server is suspect or failing.
 
     load: None unless the filter routes by least-request.
     streams: otherwise, a live view of the open streams' stable IDs.
-    evidence: the last failure of a client's request, which decides if a cap has no room for the probe.
+    evidence: the last failure of a client's request, used instead of a probe that a spending cap denies.
     was_denied: a cap had no room for the last probe, and the server has not answered since.
     """
 
@@ -156,7 +158,10 @@ class Prober:
         return bool(refused.wording) and refused.wording == self._server.route(refused.path).wording
 
     def _send_variants(self, refused: AttemptReport, given: Input) -> None:
-        """Ask the refused route again. A server that has never answered may have any other."""
+        """Send a variant of the refused probe to the same path.
+
+        If the server has never answered at any path, the variant goes to all inference paths.
+        """
         self._refused = refused
         for path in [refused.path] if self._server.good_paths else all_routes(refused.path):
             request = self._request(path, given, partial(self._on_variant, refused, given, path))
@@ -180,7 +185,11 @@ class Prober:
             self._conclude(refused)
 
     def _judge_refusal(self, path: bytes, status: int, text: bytes) -> AttemptReport:
-        """Classify an error. One that blames the probe counts only if the server used to accept it."""
+        """Classify a probe's error response.
+
+        An error that blames the request counts against the server only if the server used to accept that
+        request.
+        """
         if status < 300:
             result = event_result(text)
             failure = self._failure(result, "error event")
@@ -222,7 +231,7 @@ class Prober:
         self._conclude_silence()
 
     def _conclude_denied(self) -> None:
-        """Leave the judgement to clients' requests, which no longer need to keep away for this probe."""
+        """End a probe that the spending caps did not allow, and let clients' requests test the server."""
         server = self._server
         if server.state is State.FAILING:
             server.avoid_until = self._avoided_until
@@ -231,7 +240,7 @@ class Prober:
         self._end(keeps_late=True)
 
     def _conclude_silence(self) -> None:
-        """An unanswered probe proves nothing while it may be queued behind work that goes on."""
+        """End an unanswered probe as a failure, unless it may be queued behind work that is progressing."""
         server = self._server
         if self._may_be_working(server) or server.progress_at > self._sent_at:
             self._conclude(None)
@@ -254,7 +263,10 @@ class Prober:
         return AttemptReport(result, f"{cause}{TO_A_PROBE}", self._sent_at, may_be_working=may_be_working)
 
     def _has_work(self) -> bool:
-        """Return whether requests may be running at the server. Other edges share one behind a gateway."""
+        """Return whether requests may be running at the server.
+
+        Behind a provider gateway this is always true, because other edges share the server.
+        """
         if self.target.is_behind_gateway():
             return True
         if self.load is None:

@@ -25,7 +25,10 @@ _MAX_ISSUED: Final = 1024
 
 
 class ResponseIdRewriter:
-    """A BodyRewriter that buffers one line of a stream, or a whole JSON body. Items are optional."""
+    """A BodyRewriter that replaces a provider's response and item IDs with public ones.
+
+    It buffers one line of a stream, or a whole JSON body. Item IDs change only if *public_item_id* is given.
+    """
 
     def __init__(
         self, public_id: Callable[[str], str], public_item_id: Callable[[str], str] | None = None
@@ -73,7 +76,7 @@ class ResponseIdRewriter:
                 event[name] = msgspec.Raw(_edit(bytes(event[name]), change))
 
     def _response(self, response: Members) -> None:
-        """Edit a response, or the list of its input items."""
+        """Replace the IDs in a response object, or in a list of its input items."""
         _replace(response, self._public_id, "id", "previous_response_id")
         if self._public_item_id is None:
             return

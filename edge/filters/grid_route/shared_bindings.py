@@ -52,10 +52,11 @@ return id
 
 @dataclass(slots=True)
 class BindingBacklog:
-    """Work for the store, kept across reloads and outages.
+    """Session binding writes and lookups that wait for the store, kept across reloads and outages.
 
-    moved: a move stays until it is confirmed; the value tells it from a later move of the same session.
-    lookups: the keys to ask for, current secret first, and who waits.
+    moved: rebound sessions, kept until the store confirms; the value distinguishes a move from a later move
+        of the same session.
+    lookups: the keys to ask for, current secret first, and the waiter for the answer.
     """
 
     moved: dict[bytes, object] = field(default_factory=dict)
@@ -65,7 +66,7 @@ class BindingBacklog:
 
 @dataclass(slots=True, repr=False)
 class SharedBindings:
-    """The StoreUser of one grid_route."""
+    """Syncs one grid_route's session bindings with the store, as a StoreUser."""
 
     store: Store
     plan: StorePlan

@@ -50,7 +50,7 @@ def read_secrets(options: Options, context: FilterContext) -> tuple[AffinitySecr
 
 
 def _accepted_keys(path: str, context: FilterContext) -> tuple[bytes, ...]:
-    """Read the further keys of a rotation, if there are any. Raises FilterConfigError."""
+    """Read the additional affinity keys accepted during a rotation. Raises FilterConfigError."""
     context.files.watch_optional(Path(path))
     if not os.path.lexists(path):
         return ()
@@ -119,7 +119,10 @@ def server_ceilings(options: Options) -> dict[str, float]:
 
 
 def _static_tier(given: StaticCandidate, options: Options) -> Tier | None:
-    """Make equals of the candidates that least-request chooses among. Other spreads go by list order."""
+    """Return a static candidate's locality tier, within which least-request treats all as equal.
+
+    Returns None for the other spreads, which go by list order.
+    """
     if options.spread != "least_request":
         return None
     if given.external:

@@ -60,10 +60,10 @@ class RoutingState:
     rejects: an expired overlay rejects requests.
     model_header: the header in which json_body_field repeats the model.
     shared: set if bindings are shared through a store.
-    overlays: has never accepted one if the candidates are static.
+    overlays: the accepted overlays; always empty with static candidates.
     turns: the round-robin counter per model.
-    retried_clusters: those after whose refusal a request may go elsewhere.
-    moves_long_prompts: so may a prompt that is too long for one of our servers.
+    retried_clusters: the clusters after whose "busy" refusal a request may go elsewhere.
+    moves_long_prompts: a prompt that is too long for one of our servers may go elsewhere.
     filters_api_headers: provider gateways are asked to keep a client's headers from a paid API.
     names_routes: provider gateways are asked to name the backend that answers.
     """
@@ -107,7 +107,11 @@ class RoutingState:
         self.binding_counts = {outcome: self.metrics.affinity.cell(outcome) for outcome in BindingOutcome}
 
     def turn(self, model: str) -> int:
-        """Advance the model's round-robin counter. A shared one would pin models that alternate."""
+        """Advance and return the model's round-robin counter.
+
+        With one counter for all models, requests that alternate between two models would always pick the same
+        servers.
+        """
         if len(self.turns) > MAX_ALL_CANDIDATES:
             self.turns.clear()
         turn = self.turns[model] = self.turns.get(model, -1) + 1

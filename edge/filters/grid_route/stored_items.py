@@ -1,4 +1,4 @@
-"""Put the providers' own IDs back into the `input` of a Responses API request."""
+"""Replace the gateway's item IDs in a Responses API request's `input` with the providers' own."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class NamedItems:
 
     Attributes:
         required: The items that only their provider has.
-        preferred: Those that it may want to look up.
+        preferred: Reasoning items that their provider may look up, so that provider is preferred.
     """
 
     required: list[StoredResponse] = field(default_factory=list)
@@ -35,7 +35,10 @@ class NamedItems:
 def resolve_items(
     members: Members, decode: Callable[[str], StoredResponse | None], named: NamedItems
 ) -> bool:
-    """Edit the body's *members* and fill *named*, or return False if no ID is ours. Raises NotFound."""
+    """Replace the gateway's item IDs in the body's `input`, and list those items in *named*.
+
+    Returns False if `input` has no ID of ours. Raises NotFound.
+    """
     text = bytes(members.get("input", b""))
     if not text.startswith(b"[") or _MARK not in text:
         return False
@@ -51,7 +54,10 @@ def resolve_items(
 
 
 def _resolve(item: Members, decode: Callable[[str], StoredResponse | None], named: NamedItems) -> None:
-    """An item that is sent whole can go to any provider, so a history that is replayed still fails over."""
+    """Replace the gateway's IDs in one input item, and note in *named* if it needs its provider.
+
+    An item that is sent whole can go to any provider, so a replayed history can still fail over.
+    """
     kind = read_value(item, "type")
     is_reference = kind == "item_reference" or (kind is None and "role" not in item)
     for name in ITEM_ID_FIELDS:

@@ -39,7 +39,10 @@ _AFTER: Final = re.compile(rb"(?<=[?&]after=)[a-z]{1,16}_g1_[\w-]+")
 
 @dataclass(slots=True)
 class _Named(NamedItems):
-    """All that a request names. known: response IDs as the client wrote them, by the provider's ID."""
+    """The stored responses and items that a request refers to.
+
+    `known` maps each provider's response ID to the ID as the client wrote it.
+    """
 
     known: dict[str, str] = field(default_factory=dict)
     is_stored: bool = True
@@ -47,7 +50,7 @@ class _Named(NamedItems):
 
 @dataclass(frozen=True, slots=True)
 class StoredResponses:
-    """The Responses API part of grid_route."""
+    """Routes grid_route's Responses API requests to the provider that holds the stored response."""
 
     routing: RoutingState
     codec: ResponseIdCodec
@@ -105,7 +108,7 @@ class StoredResponses:
     def _without_holder(
         self, exchange: Exchange, snapshot: Snapshot, stored: StoredResponse, model: str
     ) -> Response:
-        """Say why *snapshot* has no candidate for *model* that holds *stored*."""
+        """Return the error for a request whose stored response is at no usable candidate for *model*."""
         if exchange.tenant in snapshot.overlay.exhausted_tenants:
             with_paid = self.routing.snapshot_for(exchange.tenant, model)
             if with_paid is not None and self._holder(with_paid, stored, model) is not None:
@@ -117,7 +120,10 @@ class StoredResponses:
         return refuse(exchange, 503, "response_unavailable", why, retry_after_s=1)
 
     def _resolve_path(self, exchange: Exchange, named: _Named) -> bool:
-        """Put the provider's IDs into a target that names a response, or return False for another."""
+        """Replace the gateway's IDs in the request's URL with the provider's own.
+
+        Returns False if the path names no response.
+        """
         request = exchange.request
         path = match_path(normalise(request.path))
         if path is None or path["id"] is None:
@@ -154,7 +160,10 @@ class StoredResponses:
             exchange.request.body = msgspec.json.encode(members)
 
     def _decode(self, public_id: str, exchange: Exchange, named: _Named) -> str:
-        """Return a response's own ID, and record it so that the client gets the same one back."""
+        """Decode a public response ID to the provider's own ID. Raises NotFound.
+
+        The pair is recorded in *named*, so that the client gets the same public ID back.
+        """
         stored = self.codec.decode(public_id, exchange.tenant or "")
         if stored is None:
             raise NotFound

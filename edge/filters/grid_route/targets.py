@@ -32,7 +32,7 @@ CLIENT_DETAILS: Final = (
     b"x-forwarded-proto",
     b"x-real-ip",
 )
-"""Headers that tell where a client is, which is no business of a third party's API."""
+"""Request headers that reveal where a client is, and are not sent to a third party's API."""
 
 
 @dataclass(slots=True, eq=False)

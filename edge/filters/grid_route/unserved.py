@@ -32,7 +32,7 @@ def is_too_long(exchange: Exchange, reply: Reply) -> bool:
 
 
 def as_response(exchange: Exchange, reply: Reply) -> Response:
-    """Keep a server's error about a long prompt, so that the client can still get it later."""
+    """Copy a server's "prompt too long" error into a Response, to send it to the client later."""
     text = KeyMask(exchange.upstream_key or b"").hide(exchange.excerpt)
     if len(text) >= EXCERPT_BYTES:  # only its start was read, which is no longer valid JSON
         is_anthropic = exchange.probe_path.endswith(b"/messages")

@@ -89,7 +89,7 @@ class JsonFieldReader:
         return value
 
     def find_in_form(self, content_type: bytes, body: bytes | bytearray) -> str | None:
-        """Like `find`, for a multipart form."""
+        """Return the field's value from a multipart form, or None if absent. Raises ValueError."""
         self.found_other_models = False
         if self.guards_model:
             for other in FORM_FIELDS:
@@ -133,7 +133,11 @@ class JsonFieldReader:
                 self._safe_keys.add(key)
 
     def _has_room_for_duplicate(self, body: bytes | bytearray, members: dict[str, msgspec.Raw]) -> bool:
-        """Avoid searching a large body: a duplicate makes it at least `,"model":0` longer than *members*."""
+        """Return whether *body* is long enough to hold a second copy of the field beside *members*.
+
+        This avoids searching a large body: a duplicate makes it at least `,"model":0` longer than its
+        members.
+        """
         shortest = 1
         for key, raw in members.items():
             shortest += len(key.encode()) + 4 + len(raw)
@@ -195,7 +199,10 @@ class JsonBodyField(_FilterMetadata):
         )
 
     def sent_headers(self, _: Exchange) -> list[bytes]:
-        """Return the headers that a paid API receives too. The model's is only for routing."""
+        """Return the names of this filter's headers that a paid API receives too.
+
+        The model's header is left out, because it is only for routing.
+        """
         return [reader.header for reader in self.readers if reader.name != "model"]
 
     def on_body(self, exchange: Exchange) -> Response | None:
@@ -246,7 +253,7 @@ class JsonBodyField(_FilterMetadata):
 
 
 def _needs_no_body(request: Request) -> bool:
-    """Check for a request that names no model, including the POST that cancels a stored response."""
+    """Return whether a request has no real body: a bodiless GET or similar, or a Responses cancel."""
     if request.method in _BODILESS:
         return not request.body
     path = match_path(request.path) if normalise(request.path) == request.path else None

@@ -58,7 +58,10 @@ def has_model_tool(tools: msgspec.Raw) -> bool:
 
 
 def without_other_models(body: bytes | bytearray) -> bytes:
-    """Return *body* without those fields and tools. Raises ValueError or RecursionError."""
+    """Return *body* without the fields and tools that could run another model.
+
+    Raises ValueError or RecursionError.
+    """
     kept: Members = {}
     has_lost_all_tools = False
     for key, value in read_members(body).items():

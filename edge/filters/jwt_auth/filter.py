@@ -36,7 +36,10 @@ class _FilterMetadata:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class JwtAuth(_FilterMetadata):
-    """The JWT filter. retried: the request that has just waited for keys, and whether it got them."""
+    """The JWT filter.
+
+    `retried` holds the request that has just waited for signing keys, and whether fresh keys arrived.
+    """
 
     options: Options
     issuers: list[Issuer]
@@ -69,7 +72,10 @@ class JwtAuth(_FilterMetadata):
         return "api_key_auth" if self.options.allow_api_keys else None
 
     def has_keys(self) -> bool:
-        """Return whether every issuer has been asked and one has keys: the others must not stop it."""
+        """Return whether at least one issuer has keys, and fetching has failed for each of the others.
+
+        An unreachable issuer thus does not block the rest.
+        """
         now = self.now()
         usable = [issuer for issuer in self.issuers if issuer.has_keys(now)]
         failed = [issuer for issuer in self.issuers if issuer.keys.has_failed and not issuer.has_keys(now)]
@@ -124,7 +130,10 @@ class JwtAuth(_FilterMetadata):
         )
 
     def _refuse(self, exchange: Exchange, reason: JwtRefusal, issuer: Issuer | None) -> Response:
-        """Only keys fetched after a token arrived show that its key is unknown (OIDC Core, 10.1.1)."""
+        """Refuse a token, or return WAIT until the issuer's keys are fetched if its key is unknown.
+
+        Only keys fetched after a token arrived prove that its key is unknown (OIDC Core, 10.1.1).
+        """
         is_early = reason is JwtRefusal.KEYS_UNAVAILABLE and issuer is not None and not issuer.keys.has_failed
         if issuer is not None and (reason is JwtRefusal.UNKNOWN_KEY or is_early):
             if exchange not in self.retried and issuer.keys.wait(partial(self._retry, exchange)):
@@ -177,7 +186,10 @@ def read_token(path: str, files: SecretReader) -> str:
 
 
 def _issuer(options: IssuerOptions, context: FilterContext) -> Issuer:
-    """Fetched keys survive a reload, unless their source changed. A file is read again."""
+    """Build an Issuer, reading its keys from `jwks_file` if that is set.
+
+    Fetched keys survive a reload, unless their source changed. A file is read again.
+    """
     if options.jwks_file is not None:
         try:
             jwks = read_key_set(context.files.read(options.jwks_file, "jwks_file", limit=MAX_BYTES))

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 RETRY_S = 5.0
-"""The shortest time between fetches that a failure or an unknown key ID can cause."""
+"""The shortest time in seconds between key fetches caused by a failure or an unknown key ID."""
 MAX_BYTES = 1024 * 1024
 _WAIT_S = 8.0
 _MAX_WAITERS = 1024
@@ -19,7 +19,10 @@ _PRIVATE = frozenset(("d", "p", "q", "dp", "dq", "qi", "oth"))
 
 Jwk = dict[str, Any]
 Waiter = Callable[[bool | None], None]
-"""Called once: True after a fetch that began later than its wait, False if there was none, None to retry."""
+"""The callback of a request that waits for signing keys. It is called once.
+
+Its argument is True after a fetch that began later than the wait, False if there was none, and None to retry.
+"""
 
 
 def read_key_set(text: bytes) -> tuple[Jwk, ...]:
@@ -40,7 +43,7 @@ def read_key_set(text: bytes) -> tuple[Jwk, ...]:
 
 
 def _verifies(key: Jwk) -> bool:
-    """RFC 7517, 4.2 and 4.3."""
+    """Return whether a JWK may be used to verify signatures (RFC 7517, 4.2 and 4.3)."""
     operations = key.get("key_ops", ["verify"])
     return key.get("use", "sig") == "sig" and isinstance(operations, list) and "verify" in operations
 
@@ -49,8 +52,8 @@ def _verifies(key: Jwk) -> bool:
 class SigningKeys:
     """The last fetched JWK Set; an empty one revokes every key. Times are monotonic seconds.
 
-    has_failed: the last fetch did.
-    waiters: each with the timer that ends its wait.
+    has_failed: the last fetch failed.
+    waiters: the waiting requests' callbacks, each with the timer that ends its wait.
     wake: tells the refresh loop that a fetch is wanted.
     """
 

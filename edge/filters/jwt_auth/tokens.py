@@ -30,7 +30,12 @@ class Issuer:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Accepted:
-    """A valid token. expires_at: Unix seconds, with leeway. fetched_at: that of the keys that verified it."""
+    """A verified token and its tenant.
+
+    `expires_at` is in Unix seconds and includes the leeway. `fetched_at` is when the keys that verified it
+    were
+    fetched.
+    """
 
     issuer: Issuer
     tenant: str
@@ -83,7 +88,10 @@ class TokenVerifier:
         return Accepted(issuer, tenant, float(expires_at), issuer.keys.fetched_at)
 
     def _check(self, token: bytes, key_id: str | None, algorithm: str, issuer: Issuer) -> JwtRefusal | None:
-        """Try each key that fits: IDs are optional, and keys of different types may share one."""
+        """Verify the token with each of the issuer's keys that fits; return the refusal, or None if valid.
+
+        Several keys can fit, because key IDs are optional and keys of different types may share one.
+        """
         named = [key for key in issuer.keys.jwks if key_id in (None, key.get("kid"))]
         fitting = [key for key in named if key.get("alg", algorithm) == algorithm][:_MAX_TRIED_KEYS]
         reason = JwtRefusal.UNUSABLE_KEY

@@ -20,7 +20,7 @@ _MAX_SETTING_BYTES: Final = 32
 _MAX_COMMAS: Final = 500_000
 
 Decoded = tuple[dict[str, object], bool]
-"""A request's members, and whether that is all of them."""
+"""A request's decoded top-level JSON members, and whether all of them were decoded."""
 
 
 def read_request(
@@ -40,7 +40,10 @@ def read_request(
 
 
 def decode_request(body: bytes | bytearray) -> Decoded:
-    """Decode a JSON request. Of one that is too dense for that, only the short members are read."""
+    """Decode a JSON request body, and return its members and whether they are complete.
+
+    If the body has too many elements to decode quickly, or is invalid, only its short members are returned.
+    """
     request = None if _is_dense(body) else _decoded(body)
     if isinstance(request, dict):
         return request, True
@@ -85,7 +88,10 @@ def _is_dense(body: bytes | bytearray) -> bool:
 
 
 def count_of(value: object) -> int:
-    """Return a positive whole number, or else 0. Validation is the provider's job."""
+    """Return *value*, capped at 10**9, if it is a positive integer, or else 0.
+
+    Validation is the provider's job.
+    """
     return min(value, _MAX_COUNT) if type(value) is int and value > 0 else 0
 
 

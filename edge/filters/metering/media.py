@@ -31,7 +31,10 @@ _MOST_IMAGE_TOKENS: Final = 25_000
 
 
 def usual_units(path: bytes, request: RequestCost) -> Units:
-    """Return the estimate for an answer without a usage report, besides the text of its prompt."""
+    """Estimate the billable units of a speech, transcription or image request with no usage report.
+
+    The text of its prompt is not included.
+    """
     if path.endswith(SPEECH):
         return {"output_tokens": math.ceil(request.characters * _SPOKEN_TOKENS_PER_CHARACTER)}
     if path.endswith(RECORDINGS):
@@ -40,7 +43,10 @@ def usual_units(path: bytes, request: RequestCost) -> Units:
 
 
 def most_units(path: bytes, request: RequestCost) -> Units:
-    """Return a generous bound on what a request uses besides its text; empty on other routes."""
+    """Return a generous bound on a media request's billable units, besides its text.
+
+    The result is empty for other routes.
+    """
     if path.endswith(SPEECH):
         spoken = request.characters * _SPOKEN_TOKENS_PER_CHARACTER * _SLOWEST_SPEECH
         return {"input_characters": request.characters, "output_tokens": max(spoken, _LEAST_SPOKEN_TOKENS)}
@@ -52,7 +58,7 @@ def most_units(path: bytes, request: RequestCost) -> Units:
 
 
 def with_media_parts(units: Units, path: bytes, request: RequestCost) -> Units:
-    """Return *units* with the parts that the route implies, such as that a speech's output is audio."""
+    """Add the unit kinds that the route implies to *units*, such as audio output tokens for speech."""
     implied: Units = {}
     if path.endswith(SPEECH):
         implied["input_characters"] = request.characters

@@ -33,7 +33,7 @@ _ONLY_TEXT: Final = RequestCost()
 
 
 class TokenMeter(UsageReader):
-    """A UsageReader that also knows the request. All filters of a chain share it.
+    """Measures one request's tokens from its body and its response. All filters of a chain share it.
 
     Attributes:
         path: The path that the client asked for.
@@ -41,7 +41,7 @@ class TokenMeter(UsageReader):
         reserved: The estimated prompt plus the most output that the request asks for.
         can_ask: The request is for a stream that reports usage only if asked to.
         is_counted: A quota has added the result to the metrics.
-        usd: The request's cost, once a filter has priced it. Every book gets this amount.
+        usd: The request's cost, once a filter has priced it. Every ledger records this amount.
         is_in_spend: A filter has added the cost to the tenant's spend, for Grid's budgets.
         quota_prices: The prices of the quotas that the request has passed.
         decoded: With *keeps_decoded*, the request for `begin_paid`. Clear it soon, since it may be large.
@@ -137,7 +137,7 @@ class TokenMeter(UsageReader):
         return max(self._prompt, self.request_cost.most_prompt_tokens), self._most_output()
 
     def tokens_if_killed(self, exchange: Exchange) -> Tokens:
-        """Return what a running paid attempt has used if its connection closes before the next save."""
+        """Estimate the tokens to bill for a running paid attempt if the gateway dies before the next save."""
         self.catch_up()
         if self._is_billed_whole and not self.has_final_report:
             return self._with_output(self._whole_answer())
@@ -176,7 +176,7 @@ class TokenMeter(UsageReader):
         return (0 if self.tokens is None else self.tokens[1]) + (self.unreported or 0)
 
     def _within_limit(self, output: int) -> int:
-        """Bound an estimate by the request's limit, unless the text shows that the API ignores that."""
+        """Cap an output estimate at the request's token limit, unless the API visibly exceeded that limit."""
         visible = self._visible_output()
         limit = self._output_for(self._paid_limit or _LONGEST_ANSWER)
         if not self._is_limit_binding and _excess(visible, limit):
@@ -184,7 +184,7 @@ class TokenMeter(UsageReader):
         return min(output, limit)
 
     def _with_output(self, output: int) -> Tokens:
-        """Return the prompt and *output*, but no less than the API has reported so far."""
+        """Return (prompt tokens, *output* tokens), raised to what the API has reported so far."""
         reported = self.tokens or (0, 0)
         return reported[0] or self._prompt, max(reported[1], output)
 
@@ -228,7 +228,10 @@ class TokenMeter(UsageReader):
         return self.estimated
 
     def _is_priced(self, exchange: Exchange) -> bool:
-        """A quota's prices also apply to own servers, which bill nothing that they hide."""
+        """Return whether the attempt went to a paid upstream, which may bill for output that it hides.
+
+        A quota's prices alone are not enough, because they also apply to our own servers.
+        """
         if self.is_free_upstream:
             return False
         return self.is_priced_upstream or (bool(self.quota_prices) and self.streams and exchange.is_external)

@@ -1,4 +1,4 @@
-"""Price a request three times: the most before it leaves, an estimate while it runs, and its final charges.
+"""Price a request: its reservation beforehand, an estimate while it runs, and its final charges.
 
 At the end, what the API reported is priced first, and then the same with the estimate of the rest. The
 difference is booked as estimated, so both parts have the tier of the whole and no fee counts twice.
@@ -124,7 +124,10 @@ def add_to_spend(meter: TokenMeter, tenant: str, spend: SpendCounter) -> bool:
 
 
 def _unreported_units(meter: TokenMeter, estimated: Charge, reported: Units) -> Units:
-    """Return what the API used without reporting it. The tokens of media are added to *estimated* too."""
+    """Return the estimated units that the API did not report.
+
+    For media routes, this also adds the estimated tokens to *estimated*.
+    """
     request = meter.request_cost
     units: Units = {}
     if meter.tokens is None and meter.path.endswith(MEDIA_ROUTES) and not meter.is_unanswered:
@@ -155,7 +158,10 @@ def _has_details(meter: TokenMeter, units: Units, tier: Tier) -> bool:
 
 
 def _context_tokens(prices: PriceList) -> int:
-    """Return the longest prompt. A price for long prompts may apply beyond the listed context."""
+    """Return the most prompt tokens to reserve for: the model's context window, or a million.
+
+    The larger figure applies if the model has a long-prompt price, which may apply beyond the listed context.
+    """
     if prices.listing is None or prices.long_context_starts:
         return _LARGEST_CONTEXT
     return prices.listing.info.context_window or _LARGEST_CONTEXT

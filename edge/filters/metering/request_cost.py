@@ -67,7 +67,7 @@ class RequestCost:
 
 
 def read_json_cost(request: Mapping[str, object], body_bytes: int) -> RequestCost:
-    """Read a decoded request whose JSON has *body_bytes*."""
+    """Return the billable features of a decoded JSON request, whose body has *body_bytes* bytes."""
     cost = RequestCost(hosted_calls=_hosted_calls(request))
     cost.choices = max(1, count_of(request.get("n")), count_of(request.get("best_of")))
     for name in TIER_PARAMS:
@@ -99,7 +99,7 @@ def read_json_cost(request: Mapping[str, object], body_bytes: int) -> RequestCos
 
 
 def read_form_cost(content_type: bytes, body: bytes | bytearray) -> RequestCost:
-    """Read the upload of a recording, or of images to edit."""
+    """Return the billable features of a multipart upload of a recording, or of images to edit."""
     cost = RequestCost(has_media=True, upload_bytes=len(body))
     try:
         fields = list(form_fields(content_type, body))

@@ -1,4 +1,4 @@
-"""Keep the usage event that the gateway asked for from a client that did not ask for it."""
+"""Remove a stream's usage event if the gateway asked for it and the client did not."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _MAX_LINE: Final = 32 * 1024 * 1024
 
 
 class UsageEventRemover:
-    """A BodyRewriter that buffers one line of an event stream."""
+    """A BodyRewriter that removes the usage event from a stream, buffering at most one line."""
 
     def __init__(self) -> None:
         self._dropped_line = False

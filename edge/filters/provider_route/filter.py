@@ -191,7 +191,10 @@ class ProviderRoute(_FilterMetadata):
     def _discovery_route(
         self, exchange: Exchange, served: dict[str, BackendRoute], grid: bytes, method: str
     ) -> BackendRoute | None:
-        """Let an edge ask a tool's server for its version and its declared tools."""
+        """Return the route for an MCP discovery request, such as `initialize`; None if no path matches.
+
+        For `tools/list`, the response is cut down to the tools that this gateway routes to that server.
+        """
         path = exchange.request.path
         routes = [route for route in served.values() if path in route.paths]
         if routes and method == "tools/list":
@@ -261,7 +264,10 @@ def _reference(credential: CredentialRef | None) -> str | None:
 
 
 def _stored_response_route(served: Mapping[str, BackendRoute], request: Request) -> BackendRoute | None:
-    """Allow a request by response ID on the route that may create responses."""
+    """Return the route for a bodiless request that names a stored response by ID, or None.
+
+    That is the route whose paths allow creating responses.
+    """
     path = match_path(request.path)
     if path is None or path["id"] is None or request.body:
         return None

@@ -13,7 +13,10 @@ from edge.wire.sse import is_event_stream
 
 
 class ToolListFilter:
-    """A BodyRewriter that sends only the response, in the server's format."""
+    """A BodyRewriter that removes the tools not in *names* from an MCP `tools/list` response.
+
+    It sends only the JSON-RPC response, as JSON or as an event, whichever the server used.
+    """
 
     def __init__(self, names: set[str]) -> None:
         self._names = names

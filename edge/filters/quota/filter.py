@@ -78,7 +78,12 @@ class _FilterMetadata:
 
 @dataclass(slots=True)
 class Quota(_FilterMetadata):
-    """The quota filter. Counts are shared by `sync` or by `workers`, if at all. `spend` needs prices."""
+    """The quota filter.
+
+    Counts are shared through the store by `sync`, between workers by `workers`, or not at all. `spend` is
+    None
+    unless the filter has prices.
+    """
 
     options: Options
     default: Allowance
@@ -125,7 +130,8 @@ class Quota(_FilterMetadata):
         """Reserve the request's share of its quotas, or return the refusal.
 
         Args:
-            may_ask: Reservations elsewhere may have ended, so ask the store before they refuse a request.
+            may_ask: Ask the store before refusing because of other processes' reservations, which may have
+                ended.
         """
         tenant = exchange.tenant or ""
         allowance, usage, sync = self.tenants.get(tenant, self.default), None, self.sync
@@ -215,7 +221,10 @@ class Quota(_FilterMetadata):
             self.sync.mark(usage)
 
     def _check(self, exchange: Exchange, charge: Charge, usage: Usage, may_ask: bool) -> Response | None:
-        """Refuse a request by what this process knows already, or have it checked again."""
+        """Check the quota against the counts known locally; return None if the request may pass.
+
+        Returns WAIT if only other processes' reservations exceed the limit, so that the store can be asked.
+        """
         sync, exceeded = self.sync, charge.exceeded(usage)
         if sync is not None:
             sync.mark(usage)
@@ -230,7 +239,7 @@ class Quota(_FilterMetadata):
         return None
 
     def _record(self, meter: TokenMeter, tokens: Tokens) -> None:
-        """Add to the metrics, once per request however many quotas it passed."""
+        """Add the request's tokens to the metrics, once however many quotas it passed."""
         if not meter.is_counted:
             meter.is_counted = True
             estimated = sum(meter.estimated)
@@ -238,7 +247,10 @@ class Quota(_FilterMetadata):
             self.metrics.quota_tokens.add("estimated", by=estimated)
 
     def _add_spend(self, exchange: Exchange, meter: TokenMeter, spend: SpendCounter, used: int) -> None:
-        """Add the cost that `usage` has booked. Without that filter, price the request as it would."""
+        """Add the request's cost to the tenant's spend for Grid's budgets.
+
+        The cost comes from the `usage` filter, or else is computed here from the quotas' prices.
+        """
         if meter.reported_usd and exchange.candidate is not None:
             self.prices.cost_reporters.add(exchange.candidate)
         if meter.usd is None and used:
@@ -271,7 +283,7 @@ class Quota(_FilterMetadata):
     def _confirm(
         self, exchange: Exchange, charge: Charge, usage: Usage, is_answered: bool
     ) -> Response | None:
-        """Decide a request that waited for the store."""
+        """Admit or refuse a request that waited for the store to count it."""
         exceeded = charge.exceeded(usage)
         if exceeded is None and (is_answered or self.options.on_store_failure == "local"):
             return None
@@ -303,7 +315,7 @@ def _unavailable(exchange: Exchange) -> Response:
 
 
 def _report(reply: Reply, unit: bytes, limit: int, used: int, reset: bytes) -> None:
-    """Set one unit's headers. Of several quotas, the one with the least remaining wins."""
+    """Set the `x-ratelimit-*` headers for requests or tokens. The quota with the least left wins."""
     names = b"x-ratelimit-limit-" + unit, b"x-ratelimit-remaining-" + unit, b"x-ratelimit-reset-" + unit
     remaining, other = max(0, limit - used), reply.get(names[1])
     if other is not None:

@@ -9,7 +9,7 @@ MAX_TENANTS: Final = 100_000
 
 
 class Allowance:
-    """A tenant's limits, and how much of each a process may admit ahead of the store."""
+    """A tenant's limits, and how much of each a process may admit before the store has counted it."""
 
     __slots__ = ("request_batch", "requests", "token_batch", "tokens")
 
@@ -91,7 +91,7 @@ class WindowCounts:
         self.rows: dict[str, Usage] = {}
 
     def advance(self, wall: float) -> None:
-        """Start a new window if one is due. A clock that steps back by under a window grants nothing."""
+        """Start a new window if one is due. A clock step back of under one window keeps the counts."""
         window = int(wall) // self.window_s
         if window > self.window or window < self.window - 1:
             self.window, self.rows = window, {}

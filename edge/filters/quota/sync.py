@@ -80,7 +80,10 @@ return others
 """
 
 _Sent = tuple[Usage, int, int, tuple[int, int], list[Waiter]]
-"""A tenant in a batch: its unsynced requests and tokens, its settled ones, and who waits."""
+"""One tenant's entry in a batch for the store.
+
+It has the Usage, the unsynced requests and tokens, the settled requests and tokens, and the waiters.
+"""
 
 
 def probe(key: bytes) -> Arguments:
@@ -89,7 +92,7 @@ def probe(key: bytes) -> Arguments:
 
 
 class QuotaSync:
-    """The StoreUser of one quota. Kept across reloads, with the requests that wait for it."""
+    """Syncs one quota's counts with the store. It and its waiting requests survive reloads."""
 
     def __init__(self, store: Store, counts: WindowCounts, key: bytes, wall: Callable[[], float]) -> None:
         self.store = store

@@ -7,7 +7,7 @@ from edge.shared_memory import SharedMemory
 
 
 class WorkerCounts:
-    """Every worker's counts by window and tenant.
+    """The quota counts of all workers, by window and tenant, in shared memory.
 
     A dead worker's successor adds to its counts. Reservations have their own table, which ends with a worker.
     """
@@ -30,7 +30,7 @@ class WorkerCounts:
         return True
 
     def add(self, usage: Usage, requests: int, tokens: int, held: int) -> None:
-        """Add amounts as `Usage.add` does."""
+        """Add requests, tokens and reserved tokens to this worker's shared counts, like `Usage.add`."""
         tables, amounts = (self._used, self._used, self._held), (requests, tokens - held, held)
         for table, row, amount in zip(tables, self._rows(usage), amounts, strict=True):
             if row >= 0:

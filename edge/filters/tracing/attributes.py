@@ -20,7 +20,10 @@ _MCP_METHODS: Final = ("initialize", "notifications/initialized", "ping", "tools
 
 
 def describe(exchange: Exchange) -> tuple[str, Attributes]:
-    """Return the span's name and attributes. A model or tool is the client's text until it is routed."""
+    """Return the name and attributes of the request's span.
+
+    A model or tool name is included only once the request is routed. Until then it is unchecked client text.
+    """
     request, tokens, usage, mcp = exchange.request, exchange.tokens, exchange.usage, exchange.mcp
     method, is_routed = request.method.decode("latin-1"), exchange.cluster is not None
     model = exchange.model if is_routed else None

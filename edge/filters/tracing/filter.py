@@ -45,7 +45,10 @@ class _FilterMetadata:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Tracing(_FilterMetadata):
-    """The tracing filter. sampled: the trace, span and parent ID, flags and tracestate by request."""
+    """The tracing filter.
+
+    `sampled` maps each sampled request to its trace ID, span ID, parent ID, flags and tracestate.
+    """
 
     sample_rate: float
     follow_parent: bool

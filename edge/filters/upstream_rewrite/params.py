@@ -18,7 +18,10 @@ _MAX_DIGITS: Final = 18
 
 
 def with_params(request: Request, params: Params) -> bytes:
-    """Return the changed body. A request that only counts tokens gains no field. Raises ValueError."""
+    """Return the request's body with the operator's default, set and dropped parameters applied.
+
+    A request that only counts tokens gains no field. Raises ValueError.
+    """
     given = read_members(request.body)
     if params.default and not is_free(request):
         stated = [name for name, value in given.items() if value != encoded(None)]
@@ -57,7 +60,10 @@ def asks_for_background(request: Request) -> bool:
 
 
 def _fit_thinking_budget(members: Members, limit: int) -> None:
-    """Anthropic refuses a budget that is not below the output limit. Half is left for the answer."""
+    """Lower `thinking.budget_tokens` if it is not below the output *limit*, which Anthropic refuses.
+
+    The new budget is half the limit, to leave room for the answer, but at least 1024.
+    """
     if not bytes(members.get("thinking", b"")).startswith(b"{"):
         return
     thinking = read_members(members["thinking"])

@@ -59,7 +59,7 @@ def refusal_at_cap(claim: Claim, spend: Mapping[Scope, Spend], wall: float, requ
 
 
 def _final(refusal: LocalFault, request: Request) -> LocalFault:
-    """Return *refusal* in the form that makes the request's client stop and show the reason.
+    """Return *refusal* in the form that makes the client stop retrying and show the reason.
 
     SDKs and Claude Code obey `x-should-retry`. Codex, which uses the Responses API, does not. It tries a 503
     thirty times, which takes 25 s unless it is told not to pause. Of a 429 it shows only one header.

@@ -99,7 +99,10 @@ class Usage(_FilterMetadata):
         return usage
 
     def on_head(self, exchange: Exchange) -> Response | None:
-        """Tell a client its tenant's spend, once the file has every request that has ended here."""
+        """Answer a GET of `spend_path` with the tenant's spend.
+
+        The request waits for the next save, so that the answer includes every request that has ended here.
+        """
         request = exchange.request
         if not self._spend_path or request.path != self._spend_path or request.method != b"GET":
             return None
@@ -167,29 +170,38 @@ class Usage(_FilterMetadata):
         return self.tariff_at("", model, candidate.external is True)
 
     def tariff_at(self, cluster: str, model: str, is_external: bool) -> Tariff | None:
-        """Return the tariff of *model* at *cluster*, or else that of its external candidates."""
+        """Return the tariff of *model* at *cluster*, or else its `paid` tariff if *is_external*."""
         tariff = self.tariffs.get((cluster, model)) if cluster else None
         if tariff is None and is_external:
             return self.tariffs.get((ANY_EXTERNAL, model))
         return tariff
 
     def bills(self, candidate: Candidate) -> bool:
-        """Tell `grid_route` whether a probe of *candidate* costs money, and so has to pass this filter."""
+        """Return whether a probe of *candidate* costs money, and so has to pass this filter.
+
+        `grid_route` calls this.
+        """
         tariff = self.tariff_of(candidate, candidate.name)
         return tariff is not None and self._may_bill(tariff) and not self.is_free_at(candidate)
 
     def _may_bill(self, tariff: Tariff) -> bool:
-        """Return False for a server that may be the operator's own, and has never reported a cost."""
+        """Return whether the upstream is known to bill, has reported a cost, or has a cap or an account.
+
+        Any other server may be the operator's own.
+        """
         reports_cost = tariff.payee in self.journal.cost_reporters
         return tariff.is_known_to_bill or reports_cost or tariff.spending.has_cap or bool(tariff.account)
 
     def is_free_at(self, candidate: Candidate) -> bool | None:
-        """Tell `grid_route` whether an upstream costs nothing; None if it has no prices of its own."""
+        """Return whether *candidate* costs nothing; None if it has no prices of its own.
+
+        `grid_route` calls this.
+        """
         tariff = self.tariff_of(candidate, candidate.name)
         return is_free_by_tariff(tariff, self.journal.cost_reporters, self._wall())
 
     def _ask_for_usage(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff | None) -> None:
-        """Ask the upstream for an answer whose usage can be read."""
+        """Change the request so that the upstream's answer reports its usage in a readable form."""
         request = exchange.request
         request.fields.pop(b"accept-encoding", None)
         if meter.can_ask:
@@ -198,7 +210,11 @@ class Usage(_FilterMetadata):
             exchange.rewriter = PlainTranscript()
 
     def _should_ask(self, exchange: Exchange, tariff: Tariff | None) -> bool:
-        """A tariff decides alone, so that hidden reasoning passes no limit."""
+        """Return whether to ask the upstream to report a stream's usage.
+
+        If the upstream has a tariff, only that decides, so that hidden reasoning cannot get past a spending
+        limit.
+        """
         if tariff is not None:
             return tariff.request_usage
         if exchange.is_external and not self.options.request_external_usage:
@@ -206,7 +222,10 @@ class Usage(_FilterMetadata):
         return "*" in self._asked or not self._asked.isdisjoint(exchange.cluster_names)
 
     def _begin_paid(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Response | None:
-        """Refuse the attempt at a cap. Below one, it waits until its reservation is in the file."""
+        """Start an attempt at a priced upstream, or refuse it if a spending cap is used up.
+
+        Under a cap or budget, this returns WAIT until the attempt's reservation is in the usage file.
+        """
         if not self._may_bill(tariff):
             self.journal.begin(exchange, tariff)
             return None
@@ -225,7 +244,7 @@ class Usage(_FilterMetadata):
         return WAIT
 
     def _claim(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Claim:
-        """Return the attempt's reservation."""
+        """Build the attempt's Claim, which asks to reserve the most that the attempt can cost."""
         wall = self._wall()
         members = meter.begin_paid(exchange.request, tariff)
         meter.time_events(exchange.clock)
@@ -263,7 +282,10 @@ class Usage(_FilterMetadata):
     def _after_waiting(
         self, exchange: Exchange, meter: TokenMeter, claim: Claim, verdict: Admission
     ) -> Response | None:
-        """The wait may have been long, so the client's key and the tariff are checked again."""
+        """Send or refuse an attempt once the *verdict* on its reservation is known.
+
+        The wait may have been long, so the client's key and the tariff are checked again.
+        """
         current = self._tariff_in_force(exchange)
         if isinstance(current, Response):
             return current
@@ -322,7 +344,10 @@ class Usage(_FilterMetadata):
             add_to_spend(meter, usage_key.tenant, self.spend)
 
     def _note_prompt(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> float:
-        """Remember a prompt that the API now has cached. Without a report, return its share that was."""
+        """Remember the prompt as cached at the API, and estimate the share of it that was already cached.
+
+        The share is 0 if the API reported its own token counts.
+        """
         recent, tenant, blocks = self.journal.recent_prompts, exchange.tenant or "", meter.prompt_blocks
         if not blocks:
             return 0.0
@@ -339,7 +364,7 @@ class Usage(_FilterMetadata):
         return UsageKey(day_of(self._wall()), tenant, key_id, exchange.model or "", is_paid)
 
     def _tariff_in_force(self, exchange: Exchange) -> Tariff | Response:
-        """Return the attempt's tariff in the configuration that holds now, or the refusal by that."""
+        """Return the attempt's tariff in the current configuration, or a refusal if it no longer applies."""
         chain = exchange.configuration.in_force()
         if isinstance(chain, Chain):
             refusal = None if exchange.is_probe else recheck(exchange, chain)
@@ -356,7 +381,10 @@ class Usage(_FilterMetadata):
 
 
 def _billed_as(exchange: Exchange, tariff: Tariff | None, *, awaits_price: bool) -> str:
-    """Name the upstream for the books. APIs that share a price, or lack one, still send separate bills."""
+    """Return the upstream's name in the usage file.
+
+    APIs that share a price, or lack one, get separate names, because they still send separate bills.
+    """
     if tariff is None and not awaits_price:
         return UNPRICED
     if tariff is not None and tariff.cluster != ANY_EXTERNAL:

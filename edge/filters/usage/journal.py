@@ -29,9 +29,9 @@ class _Waiter(NamedTuple):
 
 @dataclass(slots=True)
 class _Running:
-    """A paid request that has left.
+    """A paid request that was admitted, and may be running at its upstream.
 
-    charged: what is booked for it on `day`; None if nothing is yet.
+    charged: the estimate that is booked for it on `day`; None if nothing is yet.
     estimate: returns what it has cost so far.
     """
 
@@ -44,7 +44,7 @@ class _Running:
 class Journal:
     """One process's view of a usage file, kept across reloads. It does no I/O.
 
-    tariffs: those of the configuration in force.
+    tariffs: the tariffs of the current configuration.
     statement: the result of the last transaction.
     capped: the scopes whose cap has been reported as reached.
     cost_reporters: the upstreams that have reported a cost above 0.
@@ -80,9 +80,9 @@ class Journal:
         )
 
     def is_capped(self, claim: Claim) -> bool:
-        """Return whether the last transaction already shows why *claim* is refused.
+        """Return whether the last transaction shows that an upstream or account cap of *claim* is used up.
 
-        It does not if the tenant has a budget, since it has only the tenants that it was asked for.
+        This is False if the tenant has a budget, because that transaction may lack the tenant's spend.
         """
         tariff = claim.tariff
         if self.statement.today != claim.usage_key.day or tariff.budgets.of(claim.usage_key.tenant).has_cap:
@@ -98,7 +98,10 @@ class Journal:
     def wait(
         self, exchange: Exchange, claim: Claim, wait_s: float, go_on: Callable[[Admission], None]
     ) -> None:
-        """Have *go_on* told the verdict. It is told to wait after *wait_s*, or if the tariff changes."""
+        """Queue *claim* for the next transaction, and call *go_on* with the verdict.
+
+        A verdict to wait is passed on only after *wait_s* seconds, or if the tariff has changed.
+        """
         self._waiting[exchange] = _Waiter(claim, exchange.clock() + wait_s, go_on)
         self._ask_to_save()
 
@@ -108,7 +111,7 @@ class Journal:
         running.estimate = estimate
 
     def release(self, exchange: Exchange) -> bool:
-        """Take back what a request reserved and was charged ahead, and return whether it had begun."""
+        """Undo a request's reservation and its running estimate. Return whether the request had begun."""
         if exchange not in self._begun:
             return False
         if self._begun.pop(exchange) is not None:
@@ -126,7 +129,7 @@ class Journal:
         charges: dict[Basis, Charge],
         billed_as: str,
     ) -> None:
-        """Book an ended request. Its USD are those of *charges*."""
+        """Queue an ended request's token *amounts* and its *charges* in USD for the usage file."""
         if self.file is None:
             return
         rows = self._entries.rows
@@ -142,12 +145,15 @@ class Journal:
                 self.cost_reporters.add(tariff.payee)
 
     def read_spend(self, tenant: str, tell: Callable[[CommitResult | None], None]) -> None:
-        """Have *tell* given the next statement, with the spend of *tenant*; None if the file is unusable."""
+        """Call *tell* with the next transaction's result, which will include the spend of *tenant*.
+
+        It is called with None if the file is unusable.
+        """
         self._next_readers.append((tenant, tell))
         self._ask_to_save()
 
     def take_batch(self, wall: float) -> Batch:
-        """Hand over what is to be written. `on_saved` or `on_unsaved` must follow."""
+        """Return the next batch for the usage file. `on_saved` or `on_unsaved` must follow."""
         reservations: list[Reservation] = []
         for running in self._running.values():
             charge = self._update_charge(running)
@@ -172,7 +178,10 @@ class Journal:
         self._tell_readers(statement)
 
     def on_unsaved(self, batch: Batch) -> None:
-        """Keep the batch for the next try. Its requests cannot leave: a restart would forget their cost."""
+        """Keep the entries of a failed *batch* for the next try, and refuse its waiting requests.
+
+        They cannot be sent, because a restart would forget their cost.
+        """
         self._entries.add(batch.entries)
         self._announce(dict.fromkeys(batch.claims, Admission.UNSAVED))
         self._tell_readers(None)

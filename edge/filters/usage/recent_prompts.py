@@ -58,7 +58,7 @@ class RecentPrompts:
             self._prompts.popitem(last=False)
 
     def cached_share(self, tenant: str, payee: Payee, blocks: Blocks, sent_at: float) -> float:
-        """Return the part of a prompt, from 0 to 1, that was in the cache when it was sent."""
+        """Estimate the share of a prompt, from 0 to 1, that the upstream had cached when it was sent."""
         longest = 0
         for earlier in self._prompts.get((tenant, payee), ()):
             if 0 <= sent_at - earlier.ended_at <= _CACHE_LIFETIME_S:

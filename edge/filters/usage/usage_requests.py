@@ -26,7 +26,10 @@ _MAX_REMEMBERED: Final = 4096
 
 
 class AttemptsRemover:
-    """A remover that belongs to one attempt, unlike a quota's. A compiled class cannot be extended here."""
+    """A wrapper of UsageEventRemover for one attempt, unlike a quota's, which lasts for all attempts.
+
+    It is not a subclass, because a compiled class cannot be extended here.
+    """
 
     def __init__(self) -> None:
         remover = UsageEventRemover()
@@ -47,7 +50,10 @@ class _Refusal(NamedTuple):
 
 
 class UsageRequests:
-    """The upstreams that refuse `stream_options`. It outlives a reload."""
+    """Asks upstreams for stream usage, and remembers those that refuse `stream_options`.
+
+    It survives reloads.
+    """
 
     def __init__(self) -> None:
         self._refused_at: dict[int, float] = {}
@@ -57,7 +63,10 @@ class UsageRequests:
         self._warned_at: dict[int, float] = {}
 
     def prepare(self, exchange: Exchange, *, should_ask: bool) -> None:
-        """Change the attempt's body. A quota may have asked already, before the upstream was known."""
+        """Add `stream_options.include_usage` to the attempt's body, or remove it if the upstream refuses it.
+
+        A quota may have added it already, before the upstream was known.
+        """
         request = exchange.request
         body = with_usage(request.body) if should_ask else None
         if body is not None:
@@ -72,7 +81,10 @@ class UsageRequests:
         exchange.amend = self._amend
 
     def end_attempt(self, exchange: Exchange, *, is_answered: bool = False) -> None:
-        """Release the attempt, and remember a refusal that named the field if the repeat was answered."""
+        """Forget the attempt, and record whether its upstream accepts `stream_options`.
+
+        A refusal is remembered only if it named the field and the request then succeeded without it.
+        """
         exchange.amend = None
         was_asked = self._asked.pop(exchange, None) is not None
         if was_asked and is_answered and _is_priced(exchange) and len(self._accepting) < _MAX_REMEMBERED:
@@ -97,7 +109,7 @@ class UsageRequests:
         return refused_at is not None and exchange.clock() - refused_at < _REMEMBER_S
 
     def _amend(self, exchange: Exchange, reply: Reply) -> bool:
-        """Remove the field from the request if *reply* may object to it, and return whether it may."""
+        """Remove the usage request from the body if *reply* may be refusing it. Return whether to resend."""
         if reply.status not in (400, 422) or not self._may_object(exchange):
             return False
         kind = _kind_of(exchange, self._asked.pop(exchange))
@@ -123,5 +135,8 @@ def _is_priced(exchange: Exchange) -> bool:
 
 
 def _kind_of(exchange: Exchange, body: bytes | bytearray) -> int:
-    """Identify the upstream and the request's fields. A hash keeps no long names in memory."""
+    """Return a hash of the request's cluster, model and top-level field names.
+
+    A hash avoids keeping long names in memory.
+    """
     return hash((exchange.cluster, exchange.model, member_names(body)))
