@@ -245,7 +245,10 @@ def _log_changes(file: OverlayFile) -> None:
 
 
 def _log_unconfigured(file: OverlayFile, now: float) -> None:
-    """Warn of candidates that stay without a cluster, once for each number of them."""
+    """Warn about overlay candidates that have had no configured cluster for ten seconds.
+
+    The warning is repeated only when their number changes.
+    """
     count = file.unconfigured()
     if not count:
         file.unconfigured_since, file.logged_unconfigured = None, 0

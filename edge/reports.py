@@ -1,3 +1,3 @@
-"""The released name of `edge.cli.reports`."""
+"""An alias of `edge.cli.reports`, which keeps the released import path working."""
 
 from edge.cli.reports import *  # noqa: F403

@@ -1,4 +1,4 @@
-"""What the filters and the engine know of one request. `edge.exchange` runs the filters."""
+"""The per-request state that the filters and the engine share. `edge.exchange` runs the filters."""
 
 from __future__ import annotations
 

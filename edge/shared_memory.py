@@ -61,7 +61,7 @@ class SharedMemory:
         return self._tables[name]
 
     def release(self, worker: int) -> None:
-        """Clear what a dead worker held."""
+        """Clear a dead worker's values in the `held` tables, such as its counts of open requests."""
         for name, table in self._tables.items():
             if self.regions[name][2]:
                 table.clear(worker)
@@ -150,7 +150,7 @@ class SharedTable:
             fcntl.lockf(self._memory.fd, fcntl.LOCK_UN)
 
     def _hash(self, key: str) -> int:
-        """Hash with a secret, so that clients cannot aim at another key's rows. Never 0."""
+        """Return a keyed, non-zero hash of *key*, so that clients cannot cause collisions on purpose."""
         digest = blake2b(key.encode(errors="surrogatepass"), digest_size=8, key=self._memory.salt).digest()
         return int.from_bytes(digest, "big") >> 3 or 1
 

@@ -11,7 +11,10 @@ from edge.wire.active_request import ActiveRequest
 from edge.wire.native import PARSE_REQUEST
 
 BUILD: Final = "interpreted" if isinstance(ActiveRequest.begin, FunctionType) else "compiled"
-"""Both builds behave the same; the compiled one needs half the CPU per request."""
+"""Whether the request path is `compiled` or `interpreted`.
+
+Both builds behave the same, but the compiled one needs half the CPU per request.
+"""
 EXTENSION: Final = "" if PARSE_REQUEST is None else " with the C extension"
 HOW_TO_COMPILE: Final = "install a release wheel, or reinstall with a C compiler and PRAXIS_COMPILE=1"
 

@@ -10,20 +10,25 @@ from edge.config.spending import Caps, Spending
 from edge.money.price_list import PriceList
 
 ANY_EXTERNAL: Final = ""
-"""In place of a cluster or `billed_as`: a model's external candidates together."""
+"""The cluster or `billed_as` value that stands for all of a model's external candidates."""
 UNPRICED: Final = "-"
-"""In place of `billed_as`: an upstream without a tariff. No upstream's or account's cap counts it."""
+"""The `billed_as` value of an upstream without a tariff. No upstream or account cap counts it."""
 PROBES: Final = "(gateway probes)"
-"""In place of a tenant: the gateway's own health probes. No tenant's name has a space."""
+"""The tenant name under which the gateway's own health probes are booked.
+
+It cannot clash with a real tenant, whose name has no space.
+"""
 
 
 def upstream_name(cluster: str, model: str) -> str:
-    """Return the `billed_as` of an upstream that the configuration gives none."""
+    """Return the default `billed_as` name of an upstream, for when none is configured."""
     return f"{cluster} {model}"
 
 
 class Payee(NamedTuple):
-    """A model at a paid upstream, as the books name it. Renaming one part does not restart its caps.
+    """A model at a paid upstream, as the usage file identifies it.
+
+    Renaming only one of the two parts does not reset its caps.
 
     Attributes:
         model: The name that clients use.
@@ -48,7 +53,7 @@ class Payer:
 
 
 Scope = Payee | Payer
-"""What a cap adds up."""
+"""The upstream, tenant or account whose spend a cap limits."""
 
 
 @dataclass(frozen=True, slots=True)

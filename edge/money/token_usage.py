@@ -28,7 +28,7 @@ Tokens = tuple[int, int]
 """(prompt, completion) token counts. Embeddings have 0 completion tokens."""
 
 USAGE_HINT: Final = b"_tokens"
-"""Every usage object has this, and few other events do."""
+"""The text that every usage object contains and few other events do, used to skip parsing."""
 
 _BATCH_BYTES: Final = 8 * 1024
 _MAX_PARSED: Final = 1024 * 1024  # a larger body or event is scanned as it passes
@@ -134,7 +134,10 @@ class UsageReader(BodyObserver):
         self._read(is_last=True)
 
     def cached_tokens(self) -> int | None:
-        """Return `cache_read`, or None if the server did not say, which is no sign of a miss."""
+        """Return the prompt tokens read from a cache, or None if the server did not report them.
+
+        None does not mean a cache miss.
+        """
         usage = self._reported
         if usage is None:
             return None
@@ -254,7 +257,10 @@ class UsageReader(BodyObserver):
         self.report_texts = [*self.report_texts[:1], text]
 
     def _count_text(self, size: int) -> None:
-        """An event with text has at least one token, however short it is."""
+        """Add an event with *size* bytes of text to the estimate of unreported output.
+
+        An event with text counts as at least one token, however short it is.
+        """
         if size:
             self._text_bytes += size
             self._text_events += 1
@@ -263,7 +269,10 @@ class UsageReader(BodyObserver):
         self.unreported = max(self._text_events, -(-self._text_bytes // self.bytes_per_token))
 
     def _report(self, usage: Usage | None) -> None:
-        """Take a report. Those of a stream are cumulative, and `message_delta` omits what has not changed."""
+        """Update the token counts and the cost from one usage report.
+
+        A stream's reports are cumulative, and `message_delta` omits the counts that have not changed.
+        """
         if usage is None:
             return
         if usage.cost is not None or usage.estimated_cost is not None:
@@ -293,7 +302,7 @@ class UsageReader(BodyObserver):
 
 
 def read_answer(body: bytes) -> UsageReader:
-    """Read a body, or the start of a stream, that is at hand."""
+    """Parse a body, or the start of a stream, that is already in memory, and return the reader."""
     reader = UsageReader()
     reader.observe(body, is_framed=False)
     reader.finish()
@@ -301,7 +310,7 @@ def read_answer(body: bytes) -> UsageReader:
 
 
 def _may_have_error(text: bytes) -> bool:
-    """A quick test that spares nearly all answers a second parse."""
+    """Return whether *text* could contain an error, so that most answers need no second parse."""
     return b"error" in text or b".failed" in text
 
 

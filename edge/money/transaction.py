@@ -45,15 +45,15 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """The input of one transaction: all that a process has to write and to ask.
+    """The input of one transaction: a process's new usage, reservations and spend queries.
 
     Attributes:
         today: The date in UTC.
         entries: The usage since its last transaction.
         running: The reservations of its running requests.
-        claims: Its requests that wait to leave, oldest first.
+        claims: Its requests that wait for a reservation, oldest first.
         payees: The configured upstreams, with the name of each one's account.
-        tenants: Those who have asked what they have spent.
+        tenants: The tenants who have asked what they have spent.
     """
 
     today: str
@@ -65,7 +65,7 @@ class Batch:
 
     @property
     def tenants_to_read(self) -> frozenset[str]:
-        """Those who have asked for their spend, or have a claim."""
+        """The tenants who have asked for their spend, or have a claim."""
         return self.tenants.union(claim.usage_key.tenant for claim in self.claims)
 
 
@@ -83,9 +83,9 @@ class CommitResult:
         unpriced: This month's unpriced requests today and earlier, for the tenants who asked.
         cost_reporters: The upstreams that have reported a cost above 0 this month.
         held: This process's reservations, for running requests and for places in a queue.
-        shares: What the store has to be told.
+        shares: The shares and breakdowns to send to the store.
         earlier: The shares from files of earlier releases; None unless they have changed.
-        unnamed_changes: As in `MonthTotals`.
+        unnamed_changes: Rises when a share from a file of 0.6.0 or earlier arrives or changes.
     """
 
     today: str = ""
@@ -111,7 +111,9 @@ def commit(
     is_first: bool = False,
     connection: UsageConnection | None = None,
 ) -> CommitResult:
-    """Write all of *batch* or none. Blocks; raises UsageFileError.
+    """Write *batch* to the usage file in one transaction, and decide on its claims.
+
+    Blocks, and raises UsageFileError.
 
     *is_first* marks a process's first transaction, and its first with each store.
     """
@@ -146,7 +148,8 @@ def commit(
 def commit_past_month(connection: UsageConnection, month: str, sharing: Sharing) -> list[Share | Breakdown]:
     """Share the late changes of a month that has ended, such as the end of a request across midnight.
 
-    A file that was not in the store then adds nothing, since its copies would add the same.
+    Returns the shares and breakdowns to send. A file that had not joined the store in that month adds
+    nothing, since its copies would add the same spend.
     """
     news: list[Share | Breakdown] = []
     with connection.transaction() as database:
@@ -164,7 +167,7 @@ def commit_past_month(connection: UsageConnection, month: str, sharing: Sharing)
 
 
 def receive(database: sqlite3.Connection, sharing: Sharing, month: str) -> None:
-    """Keep what has arrived from the store."""
+    """Merge the shares and breakdowns that have arrived from the store into the file."""
     ShareTable(database, sharing, month).merge(sharing.received)
     breakdowns.merge(database, sharing.prefix, sharing.received)
 
@@ -176,7 +179,10 @@ def _check_and_reserve(
     totals: MonthTotals,
     sharing: Sharing | None,
 ) -> tuple[CommitResult, Entries]:
-    """Decide on the batch's claims, and store this process's reservations. Also return what that booked."""
+    """Decide on the batch's claims, and store this process's reservations.
+
+    Returns the result, and the estimates that were booked for the admitted requests.
+    """
     by_process = reservations.read_live(database, liveness_lock)
     own_before = by_process.pop(liveness_lock.id, [])
     local = list(batch.running)
@@ -240,7 +246,7 @@ def _read_statement(
 def _credit(
     database: sqlite3.Connection, sharing: Sharing, batch: Batch, ahead: Entries, totals: MonthTotals
 ) -> list[Share | Breakdown]:
-    """Credit this process with what the books have gained, and return what the store has to be told."""
+    """Add newly booked spend to this process's shares, and return the records to send to the store."""
     month = batch.today[:7]
     table = ShareTable(database, sharing, month)
     gains = gains_from(month, batch.entries, ahead)
@@ -267,6 +273,6 @@ def _credit(
 def _has_uncredited_upstreams(
     database: sqlite3.Connection, table: ShareTable, month: str, gains: dict[Item, float]
 ) -> bool:
-    """Return whether the upstreams' books have gained anything but *gains* that is in no share."""
+    """Return whether the file has upstream spend, other than *gains*, that is in no share."""
     found = table.uncredited_of_kind("upstream", read_upstream_books(database, month, {}))
     return any(abs(usd - gains.get(item, 0.0)) > DRIFT_USD for item, usd in found.items())

@@ -20,7 +20,7 @@ from edge.config.params import TIER_PARAMS
 from edge.config.vendors import Listing
 
 Units = dict[str, float]
-"""Counts under the package's names, such as `input_tokens` or `web_searches`."""
+"""Usage counts by `genai-prices` unit name, such as `input_tokens` or `web_searches`."""
 
 Tier = dict[str, str]
 """The fields that choose among a model's prices, such as `{"service_tier": "flex"}`."""

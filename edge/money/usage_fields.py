@@ -103,7 +103,10 @@ def read_body(text: bytes) -> Usage | None:
 
 
 def read_event(text: bytes) -> Event:
-    """Decode an event. A client can cause what msgspec rejects: lone surrogates, -Infinity, deep nesting."""
+    """Decode a stream event, with more lenient parsers as a fallback.
+
+    A client can cause JSON that msgspec rejects: lone surrogates, -Infinity or deep nesting.
+    """
     try:
         return _EVENT(text)
     except INVALID:

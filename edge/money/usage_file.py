@@ -35,9 +35,9 @@ __all__ = [
 ]
 
 ROUNDING_USD: Final = 1e-9
-"""What floating point may leave of a charge that was taken back."""
+"""The largest USD amount that is treated as zero, to allow for floating-point rounding."""
 DRIFT_USD: Final = 1e-6
-"""How far two sums of the same charges may differ."""
+"""The most USD by which two sums of the same charges may differ."""
 
 ESTIMATED_BASES: Final = ("estimate", "detailed_estimate", "running")
 """The values of `edge.money.charges.Basis` for charges that no API reported."""
@@ -142,7 +142,7 @@ Spent = dict[tuple[str, str], float]
 
 
 def add_usage(file: Path, rows: Mapping[UsageKey, Amounts]) -> None:
-    """Add all of *rows* or none."""
+    """Add *rows* to the file's totals in one transaction."""
     with writing(file) as database:
         add_rows(database, rows)
 

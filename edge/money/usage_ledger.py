@@ -25,7 +25,7 @@ Totals = dict[str, dict[str, list[int]]]
 
 
 class UsageLedger:
-    """Totals since the process started. Past a limit, new names are added up under OTHER.
+    """In-memory usage totals by tenant and model. Past a size limit, new names are added up under OTHER.
 
     since: the Unix time of the earliest usage that was restored from a file; None if none was.
     """
@@ -67,7 +67,7 @@ class UsageLedger:
         self.since = since if self.since is None else min(self.since, since)
 
     def take(self) -> Totals:
-        """Hand the totals over to another ledger, and start again."""
+        """Return the totals and reset them, so that another ledger can merge them."""
         totals, self._totals, self._rows = self._totals, {}, 0
         return totals
 

@@ -29,7 +29,7 @@ _NUMBERS: Final = 2**31
 
 
 class Header(NamedTuple):
-    """What the file's first page says about its state."""
+    """The transaction number and schema version in the usage file's first page."""
 
     number: int
     schema_version: int

@@ -105,7 +105,7 @@ def _store_plan(loaded: LoadedConfig, files: SecretReader, problems: list[Config
 
 
 def _placeholder_clusters(found: ClusterSet) -> dict[str, Cluster]:
-    """Stand in for invalid clusters, so that references to them are not reported as further problems."""
+    """Return dummy clusters for the invalid ones, so that references to them cause no more errors."""
     return {name: Cluster(name, [Endpoint("127.0.0.1", 1)]) for name in found.unusable or ()}
 
 

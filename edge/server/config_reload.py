@@ -30,7 +30,7 @@ _POLL_MS = 5000  # network file systems and single-file mounts produce no events
 
 
 class WorkersDisagree(Exception):
-    """A worker could not build the configuration, or read other files than the supervisor."""
+    """A worker could not build the configuration, or read different files from the supervisor."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ class ConfigReloader:
     _deleted: frozenset[Path] = frozenset()
 
     def is_rejected(self) -> bool:
-        """Return whether the files are not in force, because they were rejected."""
+        """Return whether the configuration on disk was rejected, so that an older one is active."""
         return bool(self._rejected.problems)
 
     def request_reload(self) -> None:
@@ -242,14 +242,20 @@ class ConfigReloader:
         self._deleted = deleted
 
     async def _differs(self) -> bool:
-        """Detect a change, ignoring content that was already rejected. Undoing such content is one."""
+        """Return whether the files have changed in a way that needs a reload.
+
+        Content that was already rejected does not count, but a revert to the active content does.
+        """
         active_digest, watched_digest = await self._read_digests()
         is_undone = self.is_rejected() and active_digest == self.config.digest
         return is_undone or self._has_changed(active_digest, watched_digest)
 
 
 def _deleted_files(files: frozenset[Path]) -> frozenset[Path]:
-    """Return the files that only a mount still keeps, so that no edit or revocation can reach them."""
+    """Return the files that were deleted or replaced on the host but are still bind-mounted here.
+
+    No edit or key revocation can reach such a file.
+    """
     deleted = set()
     for file in files:
         with suppress(OSError):

@@ -23,7 +23,7 @@ def _marker(file: Path) -> Path:
 
 
 class FirstSync:
-    """Create it before anything writes *file*.
+    """Tracks whether a new *file* still awaits its first sync. Create this before anything writes the file.
 
     Attributes:
         is_awaited: The file still lacks what the store has.

@@ -18,7 +18,7 @@ _UNABLE = (State.FAILING, State.DOWN)
 
 
 class HealthReport:
-    """The listener of one process's health registry and health checks.
+    """Logs and counts changes in server health, and passes health check results to the registry.
 
     stands_for_breaker: whether to feed the circuit breaker's metric too, as the short form does.
     """

@@ -52,7 +52,10 @@ async def refresh_signing_keys(active: Callable[[], RuntimeConfig | None]) -> No
 
 
 async def _refresh(issuer: Issuer, now: Callable[[], float]) -> None:
-    """Fetch once. A request that begins to wait meanwhile may have a newer key, so it only tries again."""
+    """Fetch an issuer's signing keys once, and release the requests that wait for them.
+
+    A request that began to wait during the fetch may have a newer key, so it is only told to try again.
+    """
     keys, earlier = issuer.keys, set(issuer.keys.waiters)
     keys.tried_at = now()
     try:

@@ -93,5 +93,8 @@ def _revoked_digests(file: object, load_context: LoadContext) -> set[bytes]:
 
 
 def _digests(entries: object) -> set[bytes]:
-    """Collect digests without validation, so that a malformed entry revokes nothing and blocks nothing."""
+    """Return every SHA-256 hex digest that appears anywhere in *entries*.
+
+    Nothing is validated, so that a malformed entry neither revokes a key nor blocks other revocations.
+    """
     return {bytes.fromhex(digest) for digest in _SHA256.findall(str(entries))}

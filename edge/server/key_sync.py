@@ -42,7 +42,10 @@ class KeySync:
         self._awaits_reload = False
 
     def await_shared_keys(self, config: RuntimeConfig, *, has_never_served: bool) -> None:
-        """At the start, note whether the gateway is new. A site that joins brings one key of its own."""
+        """At start-up, decide whether the gateway is new, and so must wait for the store's keys.
+
+        A site that has never served and has only its own first key counts as new too.
+        """
         file = _shared_file(config)
         if file is not None:
             self._first = FirstSync(Path(file))
@@ -62,7 +65,7 @@ class KeySync:
         return self._first.is_awaited or self._awaits_reload
 
     async def run(self, current: Callable[[], RuntimeConfig]) -> None:
-        """Follow the configuration in force, until cancelled."""
+        """Sync the current configuration's key file with the store regularly, until cancelled."""
         while True:
             await asyncio.sleep(_POLL_S)
             async with self._lock:
@@ -115,7 +118,11 @@ class KeySync:
         self._warnings = warnings
 
     async def _merge(self, shared: SharedKeys) -> list[str]:
-        """Return the warnings. A missing line is no revocation, since the file may be an old backup."""
+        """Merge the key file with the store, and return warnings.
+
+        A key that is missing from the file is put back rather than revoked, since the file may be an old
+        backup.
+        """
         missing = self._listed - await asyncio.to_thread(_key_ids, shared.file)
         warnings = await shared.sync(is_new=self._is_new)
         self._listed = await asyncio.to_thread(_key_ids, shared.file)

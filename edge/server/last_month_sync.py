@@ -23,7 +23,10 @@ _INTERVAL_S: Final = 10.0
 
 
 async def share_past_month(file: Path, plan: StorePlan, month: str) -> None:
-    """Run until cancelled. The saver meets the same failures, and reports them."""
+    """Sync a past *month* with the store every ten seconds, until cancelled.
+
+    Failures are ignored here, because the usage saver gets the same ones and reports them.
+    """
     link = SpendLink(plan, month)
     writer = secrets.token_hex(8)
     credited: dict[Item, float] = {}

@@ -271,7 +271,7 @@ class Server:
         self._group.create_task(_drain(old.listener, within_s))
 
     def _retire_chains(self, config: RuntimeConfig) -> None:
-        """Let the requests that have not been sent yet find the new configuration."""
+        """Mark the old chains as replaced, so that unsent requests move to the new configuration."""
         for name, chain in (self.config.chains if self.config else {}).items():
             if chain is not config.chains.get(name):
                 chain.successor = config.chains.get(name)
@@ -337,7 +337,7 @@ class Server:
 
 
 def connection_counts(shared: SharedMemory) -> SharedTable:
-    """Return the workers' client connections per listener, and in total."""
+    """Return the shared table of the workers' client connections, per listener and in total."""
     return shared.table("connections", _MAX_LISTENERS + 1, held=True)
 
 

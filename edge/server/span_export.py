@@ -41,7 +41,10 @@ def _tracing_filters(config: RuntimeConfig | None) -> list[Tracing]:
 
 
 async def _export(tracing: Tracing, senders: dict[Collector, SpanSender]) -> None:
-    """Send the queue. After a failure the rest is given up, so that a dead collector costs one timeout."""
+    """Export a tracing filter's queued spans in batches.
+
+    After a failure the rest are dropped, so that a dead collector costs only one timeout.
+    """
     records, tracing.queue.records = tracing.queue.records, []
     try:
         while records:

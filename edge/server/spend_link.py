@@ -85,7 +85,7 @@ _PLACE: Final = TypeAdapter(tuple[Item, NonNegativeFloat])
 
 
 class SpendLink:
-    """One process's connection to a month's keys.
+    """One process's connection to the store for exchanging one month's spend.
 
     Attributes:
         prefix: The store's `key_prefix`.
@@ -115,7 +115,7 @@ class SpendLink:
         return bool(self._unsent)
 
     def on_saved(self, news: Iterable[Share | Breakdown]) -> None:
-        """Note that the file has what was received, and send *news* with the next exchange."""
+        """Forget the received shares, which the file now has, and queue *news* for the next exchange."""
         in_store = set(self.received) if self.needs_all and not self._is_refill else set()
         for each in news:
             if each not in in_store:
@@ -124,11 +124,14 @@ class SpendLink:
         self.needs_all = False
 
     def rewind(self) -> None:
-        """Receive everything again."""
+        """Reset the read position, so that the next exchange receives all shares again."""
         self._cursor = 0
 
     async def exchange(self, held: Sequence[Reservation] = (), claimed: Sequence[Reservation] = ()) -> None:
-        """Send and receive all news, and replace this process's reservations. Raises StoreFailure."""
+        """Send the queued shares, receive new ones, and replace this process's reservations in the store.
+
+        Raises StoreFailure.
+        """
         text = json.dumps([_totals(held), _totals(claimed)]) if held or claimed else ""
         try:
             while await self._exchange_page(text):

@@ -20,7 +20,10 @@ Samples = dict[tuple[str, ...], float]
 
 
 class SpendReporter:
-    """Reports on *journals*, which is a live view."""
+    """Provides the spending and cap gauges, and warns about lost spend.
+
+    *journals* is a live list, to which the caller may add.
+    """
 
     def __init__(self, journals: Sequence[Journal], metrics: EdgeMetrics) -> None:
         self._journals = journals
@@ -34,7 +37,7 @@ class SpendReporter:
     def warn_of_lost_spend(
         self, journal: Journal, statement: CommitResult, *, has_store: bool = False
     ) -> None:
-        """Compare a new *statement* with the journal's last one, and with its tariffs."""
+        """Warn if *statement* shows a new usage file, a fall in spend, or spend that no cap counts."""
         if not any(tariff.has_cap for tariff in journal.tariffs) or not statement.spend:
             return
         configured = [tariff.payee for tariff in journal.tariffs]

@@ -74,7 +74,7 @@ class SpendSync:
         return self._has_news or self._link.needs_all or not self._is_up
 
     async def before(self, batch: Batch, *, needs_store: bool) -> Sharing:
-        """Announce the batch's claims, and return what its transaction must know."""
+        """Announce the batch's claims to the store, and return the store's data for its transaction."""
         now = time.monotonic()
         self._link.has_rival = False
         # A batch with charges is refreshed by the exchange that publishes them.
@@ -137,7 +137,10 @@ class SpendSync:
         await self._link.close()
 
     def _follow_copy(self, earlier: EarlierSpend) -> None:
-        """Send what `mark-copy` has withdrawn, or ask for it. Only the operator knows if a file is a copy."""
+        """Send the shares that `mark-copy` has withdrawn, or warn that the usage file may be a copy.
+
+        Only the operator knows whether it is one.
+        """
         declared = earlier.declared()
         if declared != self._declared:
             self._declared = declared
@@ -151,7 +154,10 @@ class SpendSync:
             log.warning("earlier spend may count twice", extra={"reason": reason})
 
     async def _exchange(self, claimed: list[Reservation]) -> None:
-        """Send and receive all news. While the store is down, only the `Store` client waits for it."""
+        """Exchange shares and reservations with the store, and record any failure.
+
+        After a failure, this returns at once until the `Store` client finds the store usable again.
+        """
         if not self._is_up and not (self._store.is_usable and time.monotonic() >= self._refresh_at):
             return
         try:

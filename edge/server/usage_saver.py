@@ -76,7 +76,7 @@ class UsageSaver:
                 self._journals.append(usage.journal)
 
     def await_shared_spend(self) -> None:
-        """At the start, note which files under a limit are new."""
+        """At start-up, note which usage files with a cap are new, and so must wait for the store's spend."""
         for journal in self._journals:
             if self._store and journal.file is not None and any(each.has_cap for each in journal.tariffs):
                 self._first_syncs[journal] = FirstSync(journal.file)
@@ -187,7 +187,7 @@ class UsageSaver:
             await asyncio.sleep(random.SystemRandom().uniform(0, _WAITING_INTERVAL_S))
 
     async def _sync_for(self, journal: Journal, file: Path, month: str) -> SpendSync | None:
-        """Return the journal's link to the store in force; None without a store."""
+        """Return the journal's SpendSync for the current store and *month*; None without a store."""
         sync = self._syncs.get(journal)
         if sync is not None:
             if self._store and sync.plan.settings == self._store[1].settings and sync.month == month:
@@ -207,7 +207,7 @@ class UsageSaver:
 
 
 def restore_usage(config: RuntimeConfig, ledger: UsageLedger) -> None:
-    """Start `/usage` from the totals in the usage files. Blocks."""
+    """Load the totals in the usage files into *ledger*, which `/usage` serves. Blocks."""
     files = {usage.journal.file for usage in _usage_filters(config) if usage.journal.file is not None}
     for file in files:
         try:

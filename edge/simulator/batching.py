@@ -14,7 +14,7 @@ class Step:
     """One iteration of the simulated engine's batch.
 
     Attributes:
-        tokens: How many it processes.
+        tokens: The number of tokens that it processes.
         prefilled: The requests whose first token it produces.
     """
 

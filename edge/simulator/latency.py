@@ -18,7 +18,10 @@ from edge.simulator.steps import StepRunner
 
 @dataclass(slots=True)
 class LatencyModel:
-    """Requests take their time apart from each other, or with `batch_tokens` in shared steps."""
+    """Simulates the delays of token generation.
+
+    Each request is timed on its own, or with `batch_tokens` in batch steps that all requests share.
+    """
 
     settings: Settings
     faults: FaultInjector

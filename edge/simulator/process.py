@@ -70,8 +70,12 @@ class SimulatorProcess:
             await self._runner.cleanup()
 
     async def _drain(self) -> None:
-        """Let keep-alive connections end with a response. Closing one at once would lose a request that is
-        already on its way, and a gateway cannot retry that."""
+        """Stop accepting connections, and wait up to `linger_s` for the open ones to end.
+
+        Closing a keep-alive connection at once would lose a request that is already on its way, and a gateway
+        cannot
+        retry that.
+        """
         self._stopping = True
         self._close_listener()
         server = self._runner.server if self._runner else None

@@ -11,7 +11,10 @@ from edge.simulator.batching import BatchModel, Step
 
 @dataclass(slots=True)
 class StepRunner:
-    """Steps follow each other while the batch has a request. duration: a step's seconds, by its tokens."""
+    """Runs the batch's steps one after another while it has a request.
+
+    `duration` returns a step's seconds from its number of tokens.
+    """
 
     batch: BatchModel
     duration: Callable[[int], float]
@@ -37,7 +40,10 @@ class StepRunner:
         self.batch.remove(request)
 
     def _begin_step(self, at: float) -> None:
-        """*at* is the last step's planned end, so that late timers do not add up."""
+        """Plan a step that starts at loop time *at*, and schedule its end.
+
+        *at* is the previous step's planned end, so that late timers do not add up.
+        """
         self._is_running = True
         step = self.batch.step()
         ends_at = at + self.duration(step.tokens)

@@ -121,7 +121,7 @@ class Store:
         return waiter
 
     def note_failure(self, user: object, reason: str | None) -> None:
-        """Record why a *user* with a connection of its own has failed, or None once it has not.
+        """Record the failure of a *user* with its own store connection. A *reason* of None clears it.
 
         This client notices outages itself, but not an ACL that refuses only that user's commands or keys.
         Such a store is reported as down, while quotas and sessions go on using it.
@@ -134,7 +134,7 @@ class Store:
             self._refusals.discard(user)
 
     def note_write(self) -> None:
-        """Put off the probe, since a scripted write on another connection has just shown the same.
+        """Postpone the health probe, because a scripted write on another connection has just succeeded.
 
         This client's connection can break alone, so its own probe is not put off for long.
         """

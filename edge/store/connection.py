@@ -25,13 +25,19 @@ _CAUSES = {
     "NOREPLICAS": "it has fewer replicas than its min-replicas-to-write",
     "MISCONF": "it cannot save to its disk",
 }
-"""By a pattern for the error's class and text. Errors inside a script have no class of their own."""
+"""Explanations of store errors for the log, by a pattern for the error's class name and text.
+
+The text is needed because errors inside a script have no class of their own.
+"""
 _HUNG_UP = re.compile("reset by peer|broken pipe|connection (lost|closed)", re.IGNORECASE)
-"""TLS 1.3 refuses a client's certificate after the handshake, and the reset can overtake that alert."""
+"""Matches the errors of a connection that the store closed, perhaps over a refused certificate.
+
+TLS 1.3 refuses a client's certificate after the handshake, and the reset can overtake that alert.
+"""
 
 
 class StoreFailure(Exception):
-    """The store did not answer. Both texts are fixed, since a server's error can echo the password.
+    """A store command failed. The texts never quote the server's error, which can echo the password.
 
     Args:
         reason: One word, for metrics and the status. It is the exception's message.
@@ -47,7 +53,10 @@ class StoreFailure(Exception):
 
 
 class _Dialing(Connection):
-    """redis-py would wait for a name's first address until the store counts as down."""
+    """A redis-py connection that opens its socket with `dial`, to try all of a name's addresses.
+
+    By itself, redis-py would wait for the first address until the store counts as down.
+    """
 
     async def _connect(self) -> None:
         self._dialed = await dial(self.host, self.port)
@@ -63,7 +72,7 @@ class _DialingTls(_Dialing, SSLConnection):
 
 
 class StoreConnection:
-    """Connects on first use and after each failure, with the TLS files as they are then.
+    """A connection to the store. It connects on first use and after each failure, with the current TLS files.
 
     Attributes:
         refusal: Why the server rejected a command of the last batch, if that is known.
@@ -116,7 +125,10 @@ class StoreConnection:
             await self._connection.disconnect(nowait=True)
 
     def _renew(self) -> None:
-        """A redis-py connection keeps its TLS context, which is too slow to build for every attempt."""
+        """Create a new redis-py connection object, at first use or if the TLS files have changed.
+
+        Otherwise the old one is kept with its TLS context, which is too slow to build for every attempt.
+        """
         versions: list[object] = []
         for file in self._files:
             with suppress(OSError):

@@ -21,7 +21,10 @@ class StoreConfigError(Exception):
 
 
 def plan_store(options: StoreOptions, read: Callable[[str, str], bytes]) -> StorePlan:
-    """Return a plan without users. *read* takes a path and its option. Blocks; raises StoreConfigError."""
+    """Read the store's secret and TLS files, and return a StorePlan that has no users yet.
+
+    *read* takes a path and the name of its option. Blocks, and raises StoreConfigError.
+    """
     importlib.import_module("edge.store.connection")  # slow, so keep it off the event loop
     password = None
     if options.password_file is not None:

@@ -23,7 +23,7 @@ class StoreUser(Protocol):
     """State that is kept in step with the store."""
 
     def commands(self) -> list[Command]:
-        """Return a bounded batch to send now. Every earlier batch is done."""
+        """Return a bounded batch of commands to send now. Called only after the previous batch is done."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Tell the requests that run a model from those that do not."""
+"""Decide whether a request runs a model, and so uses tokens."""
 
 from __future__ import annotations
 
@@ -58,5 +58,8 @@ def is_free(request: Request) -> bool:
 
 
 def runs_model(request: Request, model: str | None) -> bool:
-    """Return whether a request uses tokens. A server with one model does not need it named."""
+    """Return whether a request uses tokens.
+
+    A request to a model API counts even without a model name, since a server with one model needs none.
+    """
     return not is_free(request) and (model is not None or api_path(request).endswith(MODEL_APIS))

@@ -9,7 +9,10 @@ Attributes = dict[str, str | int | float]
 
 @dataclass(frozen=True, slots=True)
 class SpanRecord:
-    """One request. parent_id: 0 for the first span of a trace. Times are Unix seconds."""
+    """The finished span of one request.
+
+    `parent_id` is 0 for the first span of a trace. Times are Unix seconds.
+    """
 
     trace_id: int
     span_id: int

@@ -14,14 +14,20 @@ from __future__ import annotations
 from typing import Final
 
 DEFAULT_BYTES: Final = 200 * 1024 * 1024
-"""Rewriting and encrypting a body each take a copy of it, and all of that has to fit in the chart's 1 GiB."""
+"""The default limit on the request bodies held in memory, in bytes.
+
+Rewriting and encrypting a body each take a copy of it, and all of that has to fit in the chart's 1 GiB.
+"""
 
 _SPARE_BODIES: Final = 8
 _MOST_SPARE_PERCENT: Final = 15
 _SHARE_PERCENT: Final = 80
 _SPARE_PERCENT_OF_SHARE: Final = 5
 _FEW_PERCENT: Final = 1
-"""A tenant that holds no more than this may go past its share for one body, and must leave as much."""
+"""The percentage of the limit up to which a tenant may exceed its share for one more body.
+
+That body must leave room for several more of its size, up to the same percentage.
+"""
 
 
 class BodyMemory:

@@ -29,7 +29,10 @@ def rewrite_body(rewriter: BodyRewriter, observer: BodyObserver | None, reader: 
 
 
 def hide_key(key: bytes, mask: KeyMask | None, reader: ResponseParser) -> KeyMask | None:
-    """Hide *key* once the response has shown an error, and return the *mask* for its next part."""
+    """Mask the provider's *key* in the newly parsed body data, once the response has shown an error.
+
+    Returns the mask to pass in with the next data, or None if there has been no error yet.
+    """
     if mask is None:
         if not shows_error(b"".join(reader.pieces) if reader.raw is None else reader.raw):
             return None

@@ -70,7 +70,7 @@ class ClientConnection(Timer):
 class AbsentClient(ClientConnection):
     """Takes the place of a client that has left, and discards the rest of its response.
 
-    cancel: ends the request.
+    cancel: a callback that ends the request.
     """
 
     __slots__ = ("_cancel",)

@@ -63,7 +63,7 @@ class Connector:
             dial.cancel()
 
     def check_connections(self, endpoint: Endpoint) -> None:
-        """Find out soon whether the connections to an unhealthy endpoint are still alive."""
+        """Shorten TCP keep-alive on the connections to an unhealthy endpoint, so that dead ones end soon."""
         for upstream in self.upstreams:
             if upstream.endpoint is endpoint and upstream.transport is not None:
                 notice_vanished_peer(upstream.transport, is_urgent=True)

@@ -43,7 +43,10 @@ class DnsResolver:
         return found
 
     async def _resolve(self, host: str) -> tuple[str, ...]:
-        """Return no addresses on failure, since no caller may be left to receive an exception."""
+        """Look up *host*, and return no addresses if that fails.
+
+        It does not raise, since no caller may be left to receive the exception.
+        """
         try:
             return await self._look_up(host)
         except (OSError, ValueError):

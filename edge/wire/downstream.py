@@ -31,7 +31,7 @@ OVERLOADED: Final = LocalFault(503, "overloaded", "The gateway has too many conn
 # Time for an idle client to close TLS. One that never reads would otherwise delay shutdown by 30 s.
 _TLS_CLOSE_S: Final = 1.0
 _MAX_LINGER_BYTES: Final = 1024 * 1024
-"""Input discarded while closing. A peer that sends more is not waiting for the response."""
+"""The most input bytes to discard while closing. A peer that sends more is not awaiting a response."""
 _MAX_UPLOAD_BYTES: Final = 256 * 1024 * 1024
 _UPLOAD_LINGER_S: Final = 30.0  # nginx's lingering_time
 _UPLOAD_PAUSE_S: Final = 5.0  # nginx's lingering_timeout
@@ -207,11 +207,11 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
         return self._half_closed or self._parser.closed
 
     def hold_request(self) -> None:
-        """Read nothing while the head phase waits, since the body has not been admitted."""
+        """Pause reading while the head phase waits, since the body has not been admitted."""
         self._pause_reading(pause=True)
 
     def release_request(self) -> None:
-        """Run the head phase again."""
+        """Resume reading after `hold_request`, and run the head phase again."""
         self._pause_reading(pause=False)
         active = self._active
         if active is not None:
@@ -385,7 +385,10 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
         return _UPLOAD_PAUSE_S if is_large else self.listener.limits.linger_s
 
     def _let_upload_finish(self, request: IncomingRequest) -> None:
-        """Many clients send their whole body before they read, and would see a broken pipe, not the error."""
+        """Keep discarding the rest of a rejected request's body for up to 30 s before closing.
+
+        Many clients send their whole body before they read, and would see a broken pipe instead of the error.
+        """
         length = request.declared_length
         if length < 0 and request.fault is None:  # chunked
             length = min(self.listener.limits.body_bytes, _MAX_UPLOAD_BYTES)

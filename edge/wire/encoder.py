@@ -13,7 +13,10 @@ CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 _REASONS: Final = {status.value: status.phrase.encode() for status in HTTPStatus}
 STATUS_LINES: Final = {n: b"HTTP/1.1 %d %b\r\n" % (n, _REASONS.get(n, b"Status")) for n in range(200, 600)}
-"""The upstream's reason phrase is not forwarded, since it is meaningless and untrusted."""
+"""The encoded status line for each status code, with the standard reason phrase.
+
+The upstream's reason phrase is not forwarded, since it is meaningless and untrusted.
+"""
 
 _BODILESS: Final = frozenset((b"GET", b"HEAD", b"OPTIONS", b"DELETE"))
 

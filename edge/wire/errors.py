@@ -8,7 +8,10 @@ from typing import Final
 from edge.wire.messages import Response
 
 LONGEST_RETRY_S: Final = 120
-"""Beyond this Retry-After, SDKs are told not to retry: Anthropic's would sleep for all of it."""
+"""The longest Retry-After, in seconds, for which SDKs may retry.
+
+Beyond it they are told not to, because Anthropic's SDK would sleep for the whole time.
+"""
 
 MESSAGES: Final = {
     "backend_full": "The backend is full. Try again later.",

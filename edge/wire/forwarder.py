@@ -32,7 +32,7 @@ _SAFE: Final = frozenset((b"GET", b"HEAD", b"OPTIONS"))
 EXCERPT_BYTES: Final = 4096
 
 _MAX_ATTEMPTS: Final = 16
-"""The limit across all clusters, so that a route with many candidates cannot cause a retry storm.
+"""The most attempts of one request across all clusters, so that many candidates cause no retry storm.
 
 Only a route that allows more clusters than this raises it.
 """
@@ -217,7 +217,10 @@ class Forwarder(UpstreamRequest):
         return True
 
     def _holds_reply(self, reader: ResponseParser) -> bool:
-        """Keep a response back while the handler needs more of its body, or drop one that it takes back."""
+        """Hold back a response while the handler needs more of its body, or drop it for another attempt.
+
+        Returns whether the response must not be forwarded now.
+        """
         reply, writer = reader.reply, self._writer
         if reply is None:
             return False
@@ -269,7 +272,7 @@ class Forwarder(UpstreamRequest):
         return True
 
     def _exceeds_size_limit(self, reader: ResponseParser) -> bool:
-        """Count the new body bytes, or the declared length if there is one."""
+        """Return whether the response body, by its declared length or its bytes so far, is too large."""
         if reader.reply is None:
             return False
         if reader.until is BodyFraming.LENGTH:
@@ -335,7 +338,10 @@ class Forwarder(UpstreamRequest):
         self._start_over(handler.on_unsent(RemoteFault(Cause.BUSY, unsent=True, endpoint=endpoint)))
 
     def _end_refused(self, reader: ResponseParser) -> None:
-        """End an attempt whose response is not passed on. That is routine, so save the next handshake."""
+        """End an attempt whose response is not passed on, and pool its connection if that is complete.
+
+        Such refusals are routine, so reusing the connection saves the next handshake.
+        """
         if self._upstream is not None and reader.complete:
             reader.raw, reader.pieces = None, []
             self._complete(self._upstream)

@@ -122,7 +122,7 @@ class Handler:
         raise NotImplementedError
 
     def holds(self, reply: Reply) -> bool:
-        """Return whether the response head should wait for the start of the body, to be judged with it."""
+        """Return whether to delay the response head until the start of the body can be inspected too."""
         raise NotImplementedError
 
     def takes_back(self, reply: Reply) -> bool:

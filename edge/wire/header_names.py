@@ -16,7 +16,10 @@ HOP_BY_HOP: Final = (
     b"upgrade",
     b"http2-settings",
 )
-"""Never forwarded (RFC 9110, 7.6.1), like any header listed in Connection."""
+"""The hop-by-hop headers, which are never forwarded (RFC 9110, 7.6.1).
+
+Any header that is listed in Connection is dropped too.
+"""
 
 _UNDERSCORE: Final = 0x5F
 

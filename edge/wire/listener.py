@@ -24,7 +24,10 @@ log = logging.getLogger(__name__)
 
 _WARNING_INTERVAL_S: Final = 60.0
 _QUEUE_GRACE_S: Final = 5.0
-"""How long queued requests may still get a slot during a drain, before they are sent to another gateway."""
+"""The seconds that queued requests may still wait during a drain, before they get a 503.
+
+Their clients can then retry at another gateway.
+"""
 _FLUSH_S: Final = 0.05
 _MAX_EXCESS_CONNECTIONS: Final = 64
 """Connections over max_connections that still get a 503. Further ones are closed, to save memory."""

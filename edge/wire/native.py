@@ -11,14 +11,21 @@ from importlib import import_module
 from typing import Any, Final
 
 ParseRequest = Callable[[bytes, int], tuple[bytes, bytes, bytes, dict[bytes, bytes], int, int] | None]
-"""Gives the method, target, unchecked Host, end-to-end headers, body length and body offset."""
+"""The C request parser.
+
+It returns the method, target, unchecked Host, end-to-end headers, body length and body offset.
+"""
 
 ParseResponse = Callable[[bytes, int], tuple[int, list[tuple[bytes, bytes]], bytes | None, int, int] | None]
-"""Gives the status, end-to-end headers, Content-Length as sent, body length (-1 if chunked) and offset."""
+"""The C response parser.
+
+It returns the status, end-to-end headers, Content-Length as sent, body length (-1 if chunked) and body
+offset.
+"""
 
 Fields = dict[bytes, bytes] | list[tuple[bytes, bytes]]
 EncodeHead = Callable[[bytes, Fields, bytes], bytes | None]
-"""Gives the same as `encoder.join_head`."""
+"""The C head encoder, which returns the same as `encoder.join_head`."""
 
 
 def _load(name: str) -> Any:

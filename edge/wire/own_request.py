@@ -16,11 +16,11 @@ from edge.wire.upstream import UpstreamConnection, UpstreamRequest
 _KEPT_BYTES: Final = 4096
 
 OnOutcome = Callable[[int | Cause, bytes], None]
-"""Takes the status and the start of the body, or why there is no response."""
+"""A callback that gets the status and the start of the body, or the Cause if there is no response."""
 
 
 class OwnRequest(UpstreamRequest):
-    """One attempt, which ends with one call of *on_outcome* unless it is cancelled.
+    """A request that the gateway sends itself, without retries. It calls *on_outcome* once unless cancelled.
 
     is_sent: the request has been written to a connection, so the server may have worked on it.
     """
@@ -60,7 +60,7 @@ class OwnRequest(UpstreamRequest):
         self._endpoint = None
 
     def on_dialed(self, seconds: float) -> None:
-        """The time is already in the cluster's metrics."""
+        """Do nothing, since the connect time is already in the cluster's metrics."""
 
     def on_connected(self, upstream: UpstreamConnection) -> None:
         request = self._request
@@ -102,7 +102,7 @@ class OwnRequest(UpstreamRequest):
 
 
 class Outbound:
-    """The process's way to send its own requests. `connector` is set while the server runs."""
+    """Holds the connector for the gateway's own requests. It is set only while the server runs."""
 
     def __init__(self) -> None:
         self.connector: Connector | None = None

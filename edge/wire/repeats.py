@@ -20,7 +20,7 @@ _END: Final = b"\r\n\r\n"
 _MAX_DIGITS: Final = 8  # enough for any length that fits in one read
 
 MOST_BYTES: Final = 2048
-"""Longer heads are not cached, to bound the memory per connection."""
+"""The size of the longest head that is cached, which bounds the memory per connection."""
 
 
 class HeadPattern:

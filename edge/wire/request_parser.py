@@ -44,7 +44,10 @@ One-byte chunks need a ratio of five. Node and Go also limit extensions to 16 Ki
 """
 
 _STRIPPED_FIELDS: Final = 3
-"""Host, Content-Length and Connection count towards the limit, but the C extension leaves them out."""
+"""The number of headers that the C extension leaves out, but that count towards the limit.
+
+They are Host, Content-Length and Connection.
+"""
 
 BAD_REQUEST: Final = LocalFault(400, "bad_request", "The bytes received are not a valid HTTP/1.1 request.")
 HEAD_TOO_LARGE: Final = LocalFault(431, "head_too_large", "The request headers are too large.")

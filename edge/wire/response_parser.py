@@ -173,7 +173,10 @@ class ResponseParser:
         return self._chunk_is_over and last_byte == _LF and not self.complete and not self.faulty
 
     def _name_set(self, fields: list[tuple[bytes, bytes]]) -> frozenset[bytes]:
-        """Reuse the last set of names if possible: filters look it up, and identity is the fastest match."""
+        """Return the set of header names in *fields*, reusing the previous set if they are the same.
+
+        Filters use it as a cache key, and an identical object is the fastest match.
+        """
         names = [name for name, _ in fields]
         if names != self._names:
             self._names, self._received = names, frozenset(names)

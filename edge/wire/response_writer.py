@@ -25,7 +25,7 @@ _LENGTH: Final = BodyFraming.LENGTH
 _HEAD: Final = BodyFraming.HEAD
 
 _TAIL_BYTES: Final = 1024
-"""Kept of the last two response pieces, to tell whether a broken stream ended between events."""
+"""The bytes kept of each of the last two response pieces, to see if a stream broke mid-event."""
 
 
 class ResponseWriter:
@@ -110,7 +110,7 @@ class ResponseWriter:
             )
 
     def end_with_error_event(self, reply: Reply, body: bytes) -> None:
-        """Finish a stream that has its head with a response that is no stream."""
+        """Send *reply* as an error event and finish, when a stream's head was already sent early."""
         self._forwarder = None
         self._streams_events = False
         self.handler.on_reply(reply)

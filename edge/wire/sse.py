@@ -45,7 +45,7 @@ def asks_for_stream(body: bytes | bytearray) -> bool:
 
 
 def _is_stream_true(text: bytes | bytearray) -> bool:
-    """Read the field of a JSON object. Raises ValueError or RecursionError."""
+    """Return whether `stream` is true in a JSON object. Raises ValueError or RecursionError."""
     value = _MEMBERS(text).get("stream")
     return value is not None and bytes(value) in _TRUE
 
@@ -65,7 +65,10 @@ def is_between_events(tail: bytes) -> bool:
 
 
 def as_error_event(status: int, body: bytes) -> bytes:
-    """Turn a response that came too late for its status into an event, in OpenAI's form if it has another."""
+    """Encode a response as an SSE error event, for a client that already got a 200 stream head.
+
+    A body that is not a JSON error is replaced by an error in OpenAI's form.
+    """
     line = b" ".join(body.splitlines()).strip()
     if status < 400 or not line.startswith(b"{") or not line.endswith(b"}") or b'"error"' not in line:
         line = error_body(502, "upstream_protocol", f"The upstream answered {status} instead of a stream.")

@@ -38,7 +38,7 @@ _FLUSH_S: Final = 1.0
 """Time to flush an alert or remaining output before aborting."""
 
 _MAX_DISCARDED_BYTES: Final = 1024 * 1024
-"""Input discarded while closing. A peer that sends more is not waiting for the response."""
+"""The most input bytes to discard while closing. A peer that sends more is not awaiting a response."""
 
 _RECORD_BYTES: Final = 16 * 1024
 """Maximum plaintext per record (RFC 8446, 5.1). A memory BIO never shrinks, so feed it no more at once."""

@@ -23,7 +23,10 @@ _CERTIFICATE_ALERTS: Final = (
     "ALERT_CERTIFICATE_",
     "ALERT_DECRYPT_ERROR",
 )
-"""Handshake-only alerts (RFC 8446, 6.2). With TLS 1.3 they arrive after the client has sent its request."""
+"""The TLS alerts by which a server rejects our client certificate (RFC 8446, 6.2).
+
+They occur only in the handshake, but with TLS 1.3 they arrive after the client has sent its request.
+"""
 
 
 class UpstreamRequest:

@@ -23,7 +23,7 @@ class ChannelEnd:
     descriptors: socket.socket
 
     def send_sockets(self, sockets: list[socket.socket]) -> None:
-        """Raises OSError if the other side has exited."""
+        """Pass *sockets* to the other process. Raises OSError if it has exited."""
         for at in range(0, len(sockets), _SOCKETS_AT_ONCE):
             socket.send_fds(self.descriptors, [b"s"], [s.fileno() for s in sockets[at:][:_SOCKETS_AT_ONCE]])
 

@@ -82,7 +82,10 @@ def _run_child(run: Callable[[], None], keep: Collection[int], stdout: int, mask
 
 
 def _disconnect(keep: Collection[int]) -> None:
-    """Point the supervisor's descriptors at /dev/null. Closed, their numbers could be closed twice."""
+    """Point the inherited sockets and pipes, except *keep*, at /dev/null.
+
+    They are not closed, because the supervisor's objects could later close a reused descriptor number.
+    """
     null = os.open(os.devnull, os.O_RDWR)
     for fd in map(int, os.listdir("/dev/fd")):  # noqa: PTH208 - only the names are needed
         with suppress(OSError):  # the descriptor of the listing itself

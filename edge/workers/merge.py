@@ -67,7 +67,7 @@ def _combiner(family: Family) -> Callable[[float, float], float]:
 
 
 def merge_status(statuses: Sequence[GatewayStatus], *, with_outcomes: bool = False) -> GatewayStatus:
-    """Report the overlay of the worker that is furthest behind, and every reason for not being ready."""
+    """Combine the workers' statuses, with the oldest overlay and every reason for not being ready."""
     behind = min(statuses, key=lambda status: status.accepted.accepted_at if status.accepted else 0)
     reasons = tuple(reason for reason in NotReady if any(reason in status.not_ready for status in statuses))
     stores = [status.store for status in statuses if status.store is not UNSET]

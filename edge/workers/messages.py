@@ -67,7 +67,7 @@ class Prepared(Struct, tag=True):
     """A worker's answer when it is asked to prepare a reload.
 
     Attributes:
-        digest: That of the files that the worker read; empty if they changed meanwhile or were invalid.
+        digest: The hash of the files that the worker read; empty if they changed meanwhile or were invalid.
     """
 
     digest: str

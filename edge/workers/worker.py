@@ -72,7 +72,10 @@ class SupervisorLink:
         return None
 
     async def _run_changes(self, writer: asyncio.StreamWriter) -> None:
-        """An exception ends the worker, and its replacement starts with the supervisor's state."""
+        """Apply the supervisor's queued changes in order, and send each result.
+
+        An exception ends the worker, and its replacement starts with the supervisor's state.
+        """
         while True:
             number, change = await self._changes.get()
             active = self.server.config
