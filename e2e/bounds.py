@@ -8,7 +8,10 @@ from enum import StrEnum
 
 
 class Bound(StrEnum):
-    """docs/architecture/verifier.md says where each measurement starts and ends."""
+    """The names of the measured times that have an upper bound.
+
+    docs/architecture/verifier.md says where each measurement starts and ends.
+    """
 
     REQUEST = "request"
     CONVERGENCE = "convergence"
@@ -57,6 +60,6 @@ _DEFAULTS: dict[Bound, tuple[float, Callable[[LabTimings], float] | None]] = {
 
 
 def default_bound(name: Bound, timings: LabTimings | None) -> float:
-    """Return the default in seconds. timings: None if the lab's configuration could not be read."""
+    """Return a bound's default in seconds. *timings* is None if the lab's could not be read."""
     margin_s, lab_timings = _DEFAULTS[name]
     return margin_s + (lab_timings(timings) if lab_timings is not None and timings is not None else 0.0)

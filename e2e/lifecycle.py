@@ -71,7 +71,7 @@ def execute(lab: GridLab, out: Path, work: Callable[[Console, threading.Event], 
 
 
 def _check_writable(out: Path) -> None:
-    """Check the report directory now, not after a run of several minutes."""
+    """Create the report directory and check that it is writable, before a run of several minutes."""
     try:
         out.mkdir(parents=True, exist_ok=True)
     except OSError as error:

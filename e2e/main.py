@@ -139,7 +139,7 @@ class _Job:
     """What a command runs.
 
     Attributes:
-        scenarios: Called once it is known whether the lab is a fleet.
+        scenarios: Returns the scenarios to run, given whether the lab is a fleet.
         required: The names of the scenarios that must not be skipped.
     """
 
@@ -259,7 +259,10 @@ def _execute(lab: GridLab, job: _Job) -> None:
 
 
 def _run(lab: GridLab, job: _Job, console: Console, cancel: threading.Event) -> int:
-    """Return the exit code. A lab created here is removed even after a failure, unless `keep` is set."""
+    """Bring the lab up, run the scenarios, write the report, and return the exit code.
+
+    A lab created here is removed even after a failure, unless `keep` is set.
+    """
     _check_is_grid_lab(lab)
     if job.needs_fleet and not is_fleet(lab):
         raise LabUnavailable(f"{lab.config} has no traffic manager; pass -c {_FLEET_CONFIG}")
@@ -329,7 +332,7 @@ def _select_scenarios(only: str) -> tuple[Scenario, ...]:
 
 
 def _check_is_grid_lab(lab: GridLab) -> None:
-    """Reject another environment before anything is created. Raises LabUnavailable."""
+    """Raise LabUnavailable unless the configuration is a grid-edge lab, before anything is created."""
     missing = {f"grid-edge-{edge}" for edge in (US, EU)} - lab.publishers
     if missing:
         raise LabUnavailable(

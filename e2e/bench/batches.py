@@ -63,7 +63,7 @@ def _unless_ready(started: router.Router) -> list[str]:
 
 @dataclass
 class Batch:
-    """Runs that share their time. `measure` fills in their outcomes.
+    """Benchmark runs that are measured at the same time. `measure` fills in their outcomes.
 
     router_command: starts the arm `router`.
     """
@@ -77,7 +77,10 @@ class Batch:
     _peer_kills: dict[str, list[Callable[[], None]]] = field(default_factory=dict)
 
     def measure(self) -> None:
-        """Raises Interrupted, LabUnavailable, ForgeError or KubeRequestFailed."""
+        """Start the servers, edges and peer routers, send every run's requests, and clean up.
+
+        Raises Interrupted, LabUnavailable, ForgeError or KubeRequestFailed.
+        """
         self._stop_if_cancelled()
         edges = sorted({edge for run in self.runs for edge in run.workload.edges})
         with ExitStack() as stack:
@@ -164,7 +167,10 @@ class Batch:
             self._urls |= {(name, edge): url for name, url in urls.items()}
 
     def _start_routers(self, stack: ExitStack) -> None:
-        """Start one for each run and edge, one after another, so that none takes the next one's port."""
+        """Start a `--router` process for each run and edge.
+
+        They start one after another, so that none takes the next one's port.
+        """
         for run in self.runs:
             if run.arm != "router":
                 continue
@@ -202,7 +208,10 @@ class Batch:
             raise failure
 
     async def _inject_fault(self, began: float) -> ForgeError | None:
-        """Return a failure, which the task group would otherwise wrap."""
+        """Kill the workload's edge or region when its second phase starts.
+
+        A ForgeError is returned instead of raised, because the task group would wrap it.
+        """
         workload = self.runs[0].workload
         if workload.loses is None:
             return None

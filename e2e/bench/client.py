@@ -20,7 +20,7 @@ class Client:
     """Sends a benchmark's requests on schedule, and times the answers.
 
     Attributes:
-        edges: Their base URLs.
+        edges: The base URLs of the edges.
         shared: The URL of the server with outside load.
         began: Monotonic seconds.
     """
@@ -43,7 +43,10 @@ class Client:
         return time.monotonic() - self.began
 
     async def _ask(self, number: int, request: Request) -> None:
-        """Go to the next edge only if no connection opens. A request that was sent is never repeated."""
+        """Send one request and record its outcome.
+
+        The next edge is tried only if no connection opens. A request that was sent is never repeated.
+        """
         at = self._now()
         outcome = Outcome(at, max(0.0, at - request.at), request.edge or 0, request.tenant)
         urls = [self.shared] if request.edge is None else self.edges
@@ -62,7 +65,7 @@ class Client:
             self.run.outcomes.append(outcome)
 
     async def _stream(self, url: str, number: int, request: Request, outcome: Outcome) -> str:
-        """Fill in *outcome*, and return its error."""
+        """Stream one chat completion into *outcome*, and return its error, or "" if it completed."""
         body = {
             "model": self.run.name,
             "messages": [{"role": role, "content": text} for role, text in request.messages],

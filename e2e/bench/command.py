@@ -51,7 +51,7 @@ def choose(only: str | None, seeds: str, trace: Path | None, *, has_router: bool
 
 
 def read_router(command: str | None) -> tuple[str, ...]:
-    """Return the words of --router, or none. Raises typer.BadParameter."""
+    """Split the `--router` command into words; empty if it is unset. Raises typer.BadParameter."""
     try:
         return () if command is None else router.parse(command)
     except router.BadCommand as error:
@@ -82,7 +82,10 @@ def run(
     verbose: bool,
     router_command: Sequence[str] = (),
 ) -> int:
-    """Return the exit code. The report is written after each batch. Raises LabUnavailable."""
+    """Bring the lab up, measure each batch, and return the exit code.
+
+    The report is written after each batch. Raises LabUnavailable.
+    """
     edges = {edge for batch in batches for each in batch for edge in each.workload.edges}
     if missing := edges - {service.name for service in lab.api.spec().services}:
         raise LabUnavailable(f"{lab.config} is not a grid-bench lab: it has no service {min(missing)}")

@@ -1,4 +1,4 @@
-"""The peer: HAProxy on this machine, balancing by least connections."""
+"""Run HAProxy on this machine, balancing by least connections, to compare the grid with."""
 
 from __future__ import annotations
 

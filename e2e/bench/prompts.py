@@ -13,7 +13,7 @@ from e2e.bench.workloads import SITES, Request, Schedule, Server, Workload, arri
 
 Message = tuple[str, str]
 Prompt = tuple[float, tuple[Message, ...], int]
-"""When it is sent, its messages, and the tokens of its answer."""
+"""One prompt: its send time in seconds, its messages, and the tokens of its answer."""
 
 _DOCUMENTS = 70
 _AGENT_TURNS = 10
@@ -21,7 +21,10 @@ _LONG_SHARE = 1 / 8
 
 
 def generate(workload: Workload, seed: int) -> Schedule:
-    """Return the same prompts for any number of edges."""
+    """Return a long-prompt workload's servers and requests.
+
+    The prompts depend only on the kind of workload and the seed, and not on the number of edges.
+    """
     chance = random.Random(f"{workload.prompts} {seed}")  # noqa: S311 - no secret
     prompts = sorted(_GENERATORS[workload.prompts](chance, workload))
     requests = []

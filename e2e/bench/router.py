@@ -1,4 +1,4 @@
-"""A further peer: any router that a command starts on this machine."""
+"""Run a user's own router on this machine, as a third arm of the benchmark."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _HOST = "127.0.0.1"
 
 
 class BadCommand(Exception):
-    """The text cannot start a router."""
+    """The `--router` command is not usable, for the reason in the message."""
 
 
 def parse(command: str) -> tuple[str, ...]:
@@ -52,7 +52,10 @@ class Router:
         return f"http://{_HOST}:{self.port}"
 
     def is_ready(self) -> bool:
-        """Ask for one token, as routers listen before they know their servers. Raises LabUnavailable."""
+        """Return whether the router answers a one-token request. Raises LabUnavailable if it has exited.
+
+        An open port is not enough, because routers listen before they know their servers.
+        """
         if self.process.poll() is not None:
             self.log.seek(0)
             output = self.log.read()[-500:].decode(errors="replace")
@@ -65,7 +68,7 @@ class Router:
         return response.status == 200
 
     def kill(self) -> None:
-        """Kill its children too: the command may be a script."""
+        """Kill the router's whole process group, since the command may be a script with children."""
         with suppress(ProcessLookupError):
             os.killpg(self.process.pid, signal.SIGKILL)
 

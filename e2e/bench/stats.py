@@ -39,7 +39,10 @@ class Outcome:
 
 @dataclass(slots=True)
 class Run:
-    """One seed of a workload through one arm. name: its model. kill: when the fault began and was done."""
+    """One seed of a workload, sent through one arm.
+
+    `name` is also the run's model name. `kill` has the seconds at which the fault began and was done.
+    """
 
     name: str
     workload: Workload

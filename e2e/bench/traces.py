@@ -108,7 +108,7 @@ def _count(text: str) -> int:
 
 
 def replay(entries: Sequence[Entry], seed: int) -> Schedule:
-    """Squeeze a seeded sample of whole conversations into the workload's time.
+    """Build a schedule from a seeded sample of whole conversations, sped up to fit the workload.
 
     A window of the trace would cut conversations short. A sample with a cache that shrinks alike keeps the
     hit rates of the whole trace.

@@ -46,7 +46,10 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """What both arms get for one seed. scaling: how it was derived from a trace."""
+    """The servers and requests for one seed, which are the same for every arm.
+
+    `scaling` describes how they were derived from a trace.
+    """
 
     servers: tuple[Server, ...]
     requests: tuple[Request, ...]
@@ -176,12 +179,15 @@ WORKLOADS = (
 
 
 def capacity(server: Server) -> float:
-    """Return the generated requests a second that *server* completes."""
+    """Return how many of the generated requests *server* can complete per second."""
     return server.running * 1000 / (server.ttft_ms + server.itl_ms * ((_SHORTEST + _LONGEST) / 2 - 1))
 
 
 def generate(workload: Workload, seed: int) -> Schedule:
-    """Return Poisson arrivals. `local` and `local-declared` get the same ones."""
+    """Return a workload's servers, and requests with Poisson arrivals.
+
+    `local` and `local-declared` get the same requests.
+    """
     chance = random.Random(f"{workload.name.removesuffix('-declared')} {seed}")  # noqa: S311 - no secret
     servers = tuple(
         Server(site, site, ttft_ms=100 * factor, itl_ms=1000 * factor)

@@ -68,7 +68,10 @@ def _environ() -> dict[str, str]:
 
 
 def _wait(process: subprocess.Popen[bytes], cancel: threading.Event) -> int:
-    """Return the exit code. Ctrl-C reaches Forge too, so it gets time to stop before it is sent a signal."""
+    """Wait for *process* and return its exit code, or terminate it once *cancel* is set.
+
+    Ctrl-C reaches Forge too, so it gets time to stop before it is sent a signal.
+    """
     while not cancel.is_set():
         with suppress(subprocess.TimeoutExpired):
             return process.wait(_POLL_S)

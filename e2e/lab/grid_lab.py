@@ -53,7 +53,7 @@ ADMIN_PORT = 9901
 SYNC_PORT = 9902
 GATEWAY_PORT = 8443
 _RELAY_SERVICE = f"grid-overlay-sync-{EU}"
-"""No scenario stops this service."""
+"""The service whose container relays requests into the lab. No scenario stops it."""
 EVIDENCE_MARK = "e2e"
 """The name under which Forge stores the process baseline."""
 
@@ -75,7 +75,7 @@ class GridLab:
 
     @cached_property
     def api(self) -> Lab:
-        """Raises LabUnavailable."""
+        """The `forge.api` handle of the lab, opened on first use. Raises LabUnavailable."""
         if malformed := [one for one in self.inputs if "=" not in one and not one.endswith("-")]:
             raise LabUnavailable(f"--set {malformed[0]}: write INPUT=VALUE")
         settings = (setting.partition("=") for setting in self.inputs)
@@ -113,7 +113,7 @@ class GridLab:
             yield
 
     def kube(self, cluster: str) -> ClusterClient:
-        """Raises LabUnavailable."""
+        """Return a Kubernetes client for one of the lab's clusters. Raises LabUnavailable."""
         try:
             return ClusterClient(cluster, self.api.kube(cluster))
         except ForgeError as error:

@@ -110,7 +110,10 @@ class HttpConnection:
         )
 
     def _on_event(self, event: str, _details: object) -> None:
-        """Fail where httpx would silently reconnect: a dropped connection can mean an edge restart."""
+        """An httpx trace hook that fails the request if a keep-alive connection has to be reopened.
+
+        httpx would reconnect silently, but a dropped connection can mean that an edge restarted.
+        """
         if event == "connection.connect_tcp.started" and self._kept_alive:
             raise ConnectionAbortedError("the server closed the keep-alive connection")
 
@@ -126,7 +129,10 @@ def send(endpoint: Endpoint, method: str, path: str, body: str = "", timeout_s: 
 
 
 def _describe(error: BaseException) -> str:
-    """Name the underlying socket or TLS error: httpx has one class for a closed port and a TLS alert."""
+    """Describe the socket or TLS error behind an httpx error.
+
+    httpx has the same class for a closed port and a TLS alert.
+    """
     while not isinstance(error, OSError) and (cause := error.__cause__ or error.__context__):
         error = cause
     reason = getattr(error, "reason", None) or getattr(error, "strerror", None) or error

@@ -18,13 +18,13 @@ from e2e.runner.traffic import Sender, join_access_log
 FLEET_RATE = 20.0
 _CONNECTIONS = 8
 _PER_CONNECTION = 12
-"""Requests on one connection. Renewing connections keeps the traffic manager choosing."""
+"""The number of requests after which a sender reconnects, so that the traffic manager picks again."""
 _STREAM_EVERY, _SESSION_EVERY, _SESSIONS = 4, 3, 16
 
 
 @dataclass
 class _FleetSender(Sender):
-    """Every fourth request is a stream, and every third belongs to a session."""
+    """A sender for fleet traffic: every fourth request is a stream, and every third has a session."""
 
     run: str
     number: int

@@ -11,7 +11,7 @@ _HANGS = ("pause", "partition")
 
 
 def explain(request: TrafficSample, outages: Sequence[Outage]) -> str:
-    """Name the outage that made a failure unavoidable, or return an empty string."""
+    """Describe the outage that made a request's failure unavoidable, or return an empty string."""
     for outage in outages:
         if _is_connected(request, outage):
             return f"on a connection to edge {outage.edge} when it was {_past(outage)}"

@@ -11,7 +11,7 @@ from grid.contract.overlay import Overlay
 
 @dataclass(frozen=True, slots=True)
 class OverlayDelivery:
-    """The three components' timestamps for one revision, so the stages always add up to the total."""
+    """When one overlay revision was rendered, synced and accepted, by each component's own timestamp."""
 
     revision: int
     rendered_at: float

@@ -23,7 +23,7 @@ from forge.errors import ForgeError
 
 StepCallback = Callable[[Scenario, Step, StepResult | None], None]
 _LOG_FLUSH_S = 0.5
-"""An edge writes its access log in batches."""
+"""The seconds to wait before reading an edge's access log, which is written in batches."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -150,7 +150,7 @@ class ScenarioContext:
     traffic: Traffic | None = None
 
     def await_requests(self) -> None:
-        """Let background requests meet a fault before it is restored."""
+        """Wait briefly for more background requests, so that some are sent while a fault is active."""
         if self.traffic is not None and self.traffic.is_running:
             self.traffic.wait(2, at_most=_REQUESTS_S)
 

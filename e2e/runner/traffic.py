@@ -32,7 +32,10 @@ class Sender:
 def background_traffic(
     senders: Sequence[Sender], rate: float, on_start: Callable[[Traffic], None] = lambda _: None
 ) -> Iterator[list[TrafficSample]]:
-    """Yield a list that holds the requests once the block ends. Nothing is sent while all senders wait."""
+    """Send background requests during the block, and yield a list that is filled when it ends.
+
+    No request is sent while all senders are waiting for responses.
+    """
     idle, sent = deque(senders), list[TrafficSample]()
 
     def send() -> TrafficSample:

@@ -72,7 +72,10 @@ def judge_traffic(
     at: float,
     outages: Sequence[Outage] | None = None,
 ) -> StepResult:
-    """Fail if there was no traffic, or if a request failed that no fault explains. outages: in a fleet."""
+    """Return a verdict that fails without traffic, or if no fault explains a failed request.
+
+    *outages* is None unless the lab is a fleet.
+    """
     failed = failed_requests(sent, kills, outages or ())
     evidence = [Evidence("background requests", f"{len(sent)} sent, {len(failed)} failed")]
     evidence += [Evidence(f"request {f.request.request_id}", f.cause) for f in failed if f.is_explained]

@@ -1,1 +1,1 @@
-"""One independent module per scenario, each defining SCENARIO. e2e/main.py lists them."""
+"""One independent module per scenario, each defining SCENARIO. e2e/catalog.py lists them."""

@@ -30,7 +30,10 @@ _WAIT_S = 45.0
 
 
 def _add_apis(run: ScenarioContext) -> None:
-    """Each API has its own key, and serves the shared model and a model of its own name."""
+    """Start two simulated third-party APIs in provider-east, and add them as providers.
+
+    Each API has its own key, and serves the shared model and a model of its own name.
+    """
     keys = run.memory["secrets"] = {name: secrets.token_hex(16) for name in _STRATEGIES}
     temporary.create(
         run, EAST, {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": _SECRET}, "stringData": keys}
@@ -76,7 +79,7 @@ def _apis_unused(run: ScenarioContext) -> Evidence:
 
 
 def _reopen(run: ScenarioContext) -> None:
-    """Give the traffic somewhere to go before the APIs are removed."""
+    """Undrain the east providers and wait for the edge to use them, then remove the APIs."""
     actions.set_drain(None, *_EAST_PROVIDERS)(run)
     if "secrets" not in run.memory:
         return

@@ -22,7 +22,7 @@ from e2e.runner.scenario import (
 from e2e.steps import actions, checks, gossip, routing, steady_state, timing
 
 _STREAM_TOKENS = 600
-"""About three seconds at the simulator's default pace."""
+"""The tokens in each stream, which lasts about three seconds at the simulator's default pace."""
 
 
 class _StreamingClient(threading.Thread):

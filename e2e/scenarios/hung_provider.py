@@ -15,7 +15,10 @@ _MARGIN_S = 3.0
 
 
 def _outlast_hang_bound(run: ScenarioContext) -> None:
-    """An earlier resume would end the hung requests within their bound, even at an edge without timeouts."""
+    """Keep the provider paused until the bound for hung requests has passed.
+
+    An earlier resume would end the hung requests within their bound, even at an edge without timeouts.
+    """
     run.cancel.wait(run.outages[-1].injected_by + run.bound(Bound.HANG) + _MARGIN_S - time.time())
 
 

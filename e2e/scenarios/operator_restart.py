@@ -63,7 +63,10 @@ def _overlay_is_renewed(run: ScenarioContext) -> Evidence:
 
 
 def _same_routes(run: ScenarioContext) -> Evidence:
-    """Compare every revision since the fault. Only ranks may differ: they follow the providers' load."""
+    """Check that no revision since the fault dropped a provider or changed its admission.
+
+    Ranks may differ, because they follow the providers' load.
+    """
     before = run.recall("overlay")
     routes = {(c.cluster, c.admission) for c in before.candidates}
     current = run.lab.read_overlay()

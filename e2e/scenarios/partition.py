@@ -11,7 +11,10 @@ from e2e.steps import actions, checks, fleet, routing
 
 
 def _healthy_inside(run: ScenarioContext) -> Evidence:
-    """The site itself sees nothing wrong, so only gossip can have told the edges."""
+    """Check that the cut-off site still reports its own providers as available.
+
+    This shows that only gossip can have told the edges to avoid it.
+    """
     providers = run.lab.kube(EAST).items(f"{GRID}/inferenceproviders")
     phases = [provider["status"]["phase"] for provider in providers]
     if phases != ["Available"] * len(EAST_CLUSTERS):

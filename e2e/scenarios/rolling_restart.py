@@ -17,7 +17,10 @@ from e2e.runner.scenario import Check, CheckFailed, CheckPending, Evidence, Scen
 from e2e.steps import fleet, routing
 
 _TOKENS = (500, 700)
-"""One client each. Streams of about three seconds, of different lengths so that they do not end together."""
+"""The stream length in tokens for each client.
+
+The streams last about three seconds, and differ in length so that they do not end together.
+"""
 
 
 class _StreamingClient(threading.Thread):
@@ -69,7 +72,10 @@ def _no_stream_cut(run: ScenarioContext) -> Evidence:
 
 
 def _finished_open_stream(edge: str) -> Check:
-    """Without a stream that was open at SIGTERM, the restart would prove nothing."""
+    """Check that *edge* finished at least one stream that was open when it was stopped.
+
+    Without such a stream, the restart would prove nothing.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         _no_stream_cut(run)

@@ -28,7 +28,10 @@ _LEADER = "app.kubernetes.io/name=grid-operator,grid.praxis-proxy.io/mesh=leader
 _METRICS_PORT = 9090
 _EDGES = (f"grid-edge-{US}", f"grid-edge-{EU}")
 _PEERS = {EAST: (WEST, CONTROL, *_EDGES), WEST: (CONTROL, *_EDGES)}
-"""Every pair of sites once, and each edge with each provider, so that all requests cross a slow link."""
+"""The links to slow down: every pair of sites once, and each edge with each provider site.
+
+So all requests cross a slow link.
+"""
 
 
 def _mesh(lab: GridLab, cluster: str) -> dict[str, float]:

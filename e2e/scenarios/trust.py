@@ -120,7 +120,10 @@ def _agree_on_spend(*clusters: str) -> Check:
 
 
 def _edge_refuses_tenant(edge: str) -> tuple[Check, ...]:
-    """Wait for the overlay first, so that the tenant spends nothing at this edge."""
+    """Return checks that *edge* refuses the tenant with `budget_exhausted`.
+
+    They wait for the overlay first, so that the tenant spends nothing at this edge.
+    """
 
     def mismatch(found: Overlay) -> str | None:
         return None if found.exhausted_tenants else "no tenant is at its cap"
@@ -149,7 +152,10 @@ def _raise_cap(run: ScenarioContext) -> None:
 
 
 def _restore(run: ScenarioContext) -> None:
-    """Pin the certificates again before the CA goes, so that no site is ever without trust."""
+    """Undo the scenario's changes to the edges' files, the trust settings and the budget.
+
+    The certificates are pinned again before the CA goes, so that no site is ever without trust.
+    """
     if "changed" not in run.memory:
         return
     actions.restore_all(run)

@@ -48,7 +48,7 @@ def _never_restarted(edge: str, since: float) -> Check:
 
 
 def scenario(edge: str, since: float) -> Scenario:
-    """Judge the time from the Unix time *since* until the scenario runs."""
+    """Return a scenario that checks that *edge* has not restarted or grown since the Unix time *since*."""
     checks = (
         _never_restarted(edge, since),
         _stays_flat(edge, since, f"praxis_process_resident_bytes{{}} / {_MIB}", "MiB", MAX_GROWTH_MIB),

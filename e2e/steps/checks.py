@@ -142,7 +142,7 @@ _REPEAT_S = 1.0
 
 
 def revision_changed(edge: str = US) -> Check:
-    """The rendered revision is above the one remembered as `revision_before`."""
+    """Check that the rendered revision is above the one remembered as `revision_before`."""
 
     def mismatch(run: ScenarioContext) -> OverlayCondition:
         before = run.recall("revision_before")
@@ -152,7 +152,7 @@ def revision_changed(edge: str = US) -> Check:
 
 
 def sync_has_revision(edge: str = US) -> Check:
-    """overlay-sync has written the rendered revision."""
+    """Check that overlay-sync has written the rendered revision or a later one."""
 
     def check(run: ScenarioContext) -> Evidence:
         wanted = run.recall("revision")
@@ -166,7 +166,7 @@ def sync_has_revision(edge: str = US) -> Check:
 
 
 def edge_has_revision(edge: str = US) -> Check:
-    """The edge serves the rendered revision or a later one."""
+    """Check that the edge serves the rendered revision or a later one."""
 
     def check(run: ScenarioContext) -> Evidence:
         wanted = run.recall("revision")
@@ -184,7 +184,10 @@ def edge_has_revision(edge: str = US) -> Check:
 
 
 def serves_last_good(run: ScenarioContext) -> Evidence:
-    """The edge serves the remembered overlay, or a newer one from the operator: load can reorder ranks."""
+    """Check that the edge serves the remembered overlay, or a newer one from the operator.
+
+    A newer one is allowed because load can reorder the ranks.
+    """
     before = run.recall("revision_before")
     good = {(n.revision, n.overlay.digest) for n in run.revisions if n.overlay and n.revision > before}
     good.add((before, run.recall("digest_before")))
@@ -249,7 +252,7 @@ def _start_time(process: Mapping[str, Any]) -> str:
 
 
 def no_ready_pods(*names: str) -> Check:
-    """No pod of these Deployments (`cluster/namespace/deployment/name`) is ready, so none takes requests."""
+    """Check that no pod of these Deployments (`cluster/namespace/deployment/name`) is ready."""
 
     def check(run: ScenarioContext) -> Evidence:
         for workload in names:

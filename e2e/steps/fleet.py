@@ -30,7 +30,7 @@ from grid.contract.overlay import Admission
 _WAIT_S = 120.0
 _ALERT_S = 60.0
 _GRACE_S = 130
-"""Longer than the edges' `shutdown_timeout_secs`."""
+"""The grace period in seconds of a `stop` fault, longer than the edges' `shutdown_timeout_secs`."""
 
 
 def fault(how: str, target: str) -> Action:
@@ -164,7 +164,7 @@ def _logged_by(lab: GridLab, edges: Collection[str], ids: set[str]) -> Evidence:
 
 
 def is_whole(run: ScenarioContext) -> Evidence:
-    """Both edges are in rotation, reach the store and may use every provider."""
+    """Check that both edges are in rotation, reach the store and may use every provider."""
     rotation_is(EDGES)(run)
     store_is(up=True)(run)
     seen = steady_state.all_open(run).seen
@@ -188,7 +188,7 @@ STEADY = Step(
 
 
 def scenario(name: str, intent: str, *steps: Step, cleanup: Action | None = None) -> Scenario:
-    """Define a scenario that starts from a whole fleet, runs under its traffic and restores it."""
+    """Define a fleet scenario that first waits for a healthy fleet, and restores it afterwards."""
     return Scenario(
         name,
         intent,

@@ -9,7 +9,7 @@ from e2e.runner.scenario import Check, CheckPending, Evidence, ScenarioContext
 
 
 def rejects(claim: str, endpoint: Callable[[ScenarioContext], Endpoint], code: str = "") -> Check:
-    """The server rejects a request: with the error *code*, or without one by ending the TLS connection."""
+    """Check that a server rejects a request with the error *code*, or else by ending the TLS connection."""
 
     def check(run: ScenarioContext) -> Evidence:
         target = endpoint(run)

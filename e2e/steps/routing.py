@@ -59,7 +59,7 @@ def _locate(name: str, sessions: Sequence[str], request_ids: Sequence[str]) -> C
 
 
 def spread_over_east(name: str) -> Check:
-    """The sessions use both east providers and no other."""
+    """Check that the sessions remembered as *name* use both east providers and no other."""
 
     def check(run: ScenarioContext) -> Evidence:
         used = sorted(set(run.recall(name)))
@@ -71,7 +71,7 @@ def spread_over_east(name: str) -> Check:
 
 
 def only_moved(before: str, after: str, moves: Mapping[str, str]) -> Check:
-    """Sessions moved as *moves* says (old cluster -> new cluster), and all others stayed."""
+    """Check that sessions moved as *moves* says (old cluster -> new cluster), and all others stayed."""
 
     def check(run: ScenarioContext) -> Evidence:
         pairs = list(zip(run.recall(before), run.recall(after), strict=True))

@@ -17,7 +17,7 @@ from e2e.runner.scenario import Check, CheckFailed, CheckPending, Evidence, Scen
 from e2e.steps import routing
 
 _WINDOWS = 6
-"""How many quota windows a busy machine gets to fit the requests into one."""
+"""How many quota windows to try before giving up on fitting all requests into one."""
 _BATCHES = "praxis_store_round_trip_seconds_count"
 
 
@@ -52,7 +52,10 @@ def _quota_filter(run: ScenarioContext) -> Any:
 
 
 def _within_one_window(run: ScenarioContext, window_s: int, count: int) -> list[HttpResponse]:
-    """Windows are aligned to Unix time, and a lab has one clock."""
+    """Send *count* requests to the edges in turn, all within one quota window, and return the responses.
+
+    Windows are aligned to Unix time, and a lab has one clock.
+    """
     key = fleet.metered_key(run.lab)
     for _ in range(_WINDOWS):
         start = (time.time() // window_s + 1) * window_s
@@ -84,7 +87,10 @@ def session_follows(name: str, first: str) -> Check:
 
 
 def _has_written(edge: str, batches: float) -> Check:
-    """Bindings are written in the background. The second batch from now began after the request."""
+    """Check that *edge* has sent two more batches to the store since it had sent *batches*.
+
+    Bindings are written in the background, and only the second batch is sure to have begun after the request.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         if fleet.edge_metric(run.lab, edge, _BATCHES) < batches + 2:

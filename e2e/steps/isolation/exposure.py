@@ -10,7 +10,10 @@ from e2e.steps.isolation.rules import external_routes
 
 
 def models_are_internal(run: ScenarioContext) -> Evidence:
-    """No Service or host port exposes a model server. Positive control: the gateway's Service is found."""
+    """Check that no Service or host port exposes a model server.
+
+    As a positive control, the same search must find the gateway's Service.
+    """
     count = 0
     for site in (EAST, WEST):
         kube = run.lab.kube(site)
@@ -24,7 +27,7 @@ def models_are_internal(run: ScenarioContext) -> Evidence:
 
 
 def only_edges_publish_ports(run: ScenarioContext) -> Evidence:
-    """No cluster and no other service maps a port to the host."""
+    """Check that only the edges publish host ports, and no cluster or other service does."""
     mapped = {c.name for c in run.lab.api.spec().clusters if "extraPortMappings" in str(c.kind_config)}
     publishers = run.lab.publishers | mapped
     if others := publishers - {f"grid-edge-{edge}" for edge in (US, EU)}:

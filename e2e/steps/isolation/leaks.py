@@ -10,11 +10,14 @@ from e2e.runner.scenario import Check, CheckFailed, CheckPending, Evidence, Scen
 
 _SECRETS = ("demo-api-key", "provider-token", "affinity-key")
 _HOPS = 3
-"""The edge, the provider gateway and the model server each log a request."""
+"""The number of components that log each request: the edge, provider gateway and model server."""
 
 
 def no_secret_visible(request: str) -> Check:
-    """No secret is found. Positive control: the same search finds the remembered request at every hop."""
+    """Check that no secret appears in the lab's logs, configuration or status pages.
+
+    As a positive control, the same search must find the remembered request at every hop.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         texts = _texts(run.lab)

@@ -21,7 +21,10 @@ _LIFETIME_S = 300.0
 
 
 def _connect(probe: dict[str, Any]) -> socket.socket:
-    """Retry while the network plug-in may still be learning about this pod."""
+    """Connect to a probe's address, retrying for 20 s unless the probe is expected to be denied.
+
+    The network plug-in may still be learning about this pod.
+    """
     deadline = time.monotonic() + (0 if probe.get("denied") else 20)
     while True:
         try:

@@ -29,7 +29,10 @@ def external_routes(pods: Sequence[Object], services: Sequence[Object]) -> list[
 
 
 def judge_client_key(results: ProbeResults) -> Evidence:
-    """The model takes only the provider's token, so a request that succeeds through the edge carried it."""
+    """Check that the model server accepts the provider's token and rejects the client's key.
+
+    A request that succeeds through the edge must therefore have carried the provider's token.
+    """
     seen = _expect(results, {"model with the provider token": "200", "model with the client key": "401"})
     return Evidence("the client's key is not a provider credential", seen)
 
@@ -47,7 +50,11 @@ def judge_credentials(results: ProbeResults) -> Evidence:
 
 
 def judge_policies(results: ProbeResults) -> Evidence:
-    """Detect enforcement with the verifier's own policy, so that a broken lab policy is never a skip."""
+    """Check that NetworkPolicies keep an unrelated pod from the model server.
+
+    The step is skipped if the verifier's own test policy is not enforced, so a broken lab policy is never a
+    skip.
+    """
     controls = {"model with the provider token": "200", "allowed port": "connected", "gateway": "connected"}
     _expect(results, controls)
     if results["denied port"] == "connected":
