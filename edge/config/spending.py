@@ -34,8 +34,7 @@ class Price(StrictModel):
         """Return the cost of these token counts, in millionths of a USD.
 
         *read* and *written* are the cache reads and writes within *prompt*. *long* is the part of *written*
-        that
-        went to a long-lived cache.
+        that went to a long-lived cache.
         """
         read_price = self.input if self.cache_read is None else self.cache_read
         write_price = self.input if self.cache_write is None else self.cache_write

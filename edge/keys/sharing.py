@@ -85,8 +85,7 @@ class SharedKeys:
         """Merge keys and revocations between the file and the store, and return warnings.
 
         If the gateway *is_new* and the store has only records that it cannot verify, this raises OtherSecret.
-        Any other
-        gateway goes on, since it may be the first to get a new secret. Also raises StoreFailure or
+        Any other gateway goes on, since it may be the first to get a new secret. Also raises StoreFailure or
         KeysUnchanged.
         """
         stored = await asyncio.to_thread(self._verify, await self._call(("EVAL", _RECORDS, 1, self._key)))

@@ -91,8 +91,7 @@ class LoadView:
         """Return whether a backend has reached a candidate's ceiling on concurrent requests.
 
         If a server's models have different ceilings, each counts only its own model's requests. Otherwise a
-        busier
-        model would keep it full forever.
+        busier model would keep it full forever.
         """
         at_server = self.load.in_flight(backend)
         if not self.server_ceilings or candidate.cluster not in self.server_ceilings:

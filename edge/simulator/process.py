@@ -73,8 +73,7 @@ class SimulatorProcess:
         """Stop accepting connections, and wait up to `linger_s` for the open ones to end.
 
         Closing a keep-alive connection at once would lose a request that is already on its way, and a gateway
-        cannot
-        retry that.
+        cannot retry that.
         """
         self._stopping = True
         self._close_listener()

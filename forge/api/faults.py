@@ -71,8 +71,7 @@ class Faults:
     Each call returns once its faults are in effect. If it fails, it restores what it had injected.
     With *duration*, they end by themselves after that time. *peers* are the clusters and services on the
     other side of a network fault; the default is all others. The peer `host` is this machine, and so the
-    test's own client. *pod* aims at one pod of a workload: its name,
-    or `any`.
+    test's own client. *pod* aims at one pod of a workload: its name, or `any`.
     """
 
     def __init__(

@@ -2,9 +2,8 @@
 
 A worker that gets SIGTERM hands its job back, so its queue must still run. Code that ends a service therefore
 calls `Shutdown.turn`, which first stops the dependents that the same command ends. Services that do not
-depend
-on each other end in parallel. A turn is exclusive, because many programs take a second signal as an order to
-drop their work. The host knows each service's signal and grace period.
+depend on each other end in parallel. A turn is exclusive, because many programs take a second signal as an
+order to drop their work. The host knows each service's signal and grace period.
 """
 
 from __future__ import annotations

@@ -48,8 +48,8 @@ class BalancedFailover(RequestFailover):
     """Chooses one request's candidates by load, and queues the request while all of them are full.
 
     A refusal for lack of capacity is not a failure, and does not use up an attempt. This class is also the
-    queue's
-    `Waiter`: a queued request is routed by the configuration and overlay in force when it leaves the queue.
+    queue's `Waiter`: a queued request is routed by the configuration and overlay in force when it leaves the
+    queue.
     """
 
     def __init__(

@@ -67,8 +67,7 @@ class _Client:
         """Initialize the connection to the MCP server and list its tools.
 
         The server's session ID is not sent with the listing, so that a server is listed only if a client's
-        stateless
-        call can work too.
+        stateless call can work too.
         """
         hello = {"protocolVersion": KNOWN_VERSIONS[-1], "capabilities": {}, "clientInfo": IMPLEMENTATION}
         result = (await self._call("initialize", hello)).get("result")

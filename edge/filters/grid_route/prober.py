@@ -1,8 +1,7 @@
 """Probe suspect and failing servers, so that clients' requests do not have to test them.
 
 A healthy server may refuse the probe. If its error text is the same as the one that clients get, variants of
-the
-probe follow: one without input, and one without `max_tokens`. A healthy server answers one of them, or at
+the probe follow: one without input, and one without `max_tokens`. A healthy server answers one of them, or at
 least refuses it with a different error.
 """
 

@@ -33,8 +33,7 @@ class Accepted:
     """A verified token and its tenant.
 
     `expires_at` is in Unix seconds and includes the leeway. `fetched_at` is when the keys that verified it
-    were
-    fetched.
+    were fetched.
     """
 
     issuer: Issuer

@@ -81,8 +81,7 @@ class Quota(_FilterMetadata):
     """The quota filter.
 
     Counts are shared through the store by `sync`, between workers by `workers`, or not at all. `spend` is
-    None
-    unless the filter has prices.
+    None unless the filter has prices.
     """
 
     options: Options

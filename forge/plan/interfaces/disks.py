@@ -40,8 +40,7 @@ class Disks(Protocol):
         """Prepare a power loss on a volume, and yield the function that discards its unsynced data.
 
         Inside the block, the death of the volume's services does not flush it. Call the function only once
-        they
-        are dead. They can start again after the block. It returns False if it is known to have discarded
+        they are dead. They can start again after the block. It returns False if it is known to have discarded
         nothing.
         """
         ...
