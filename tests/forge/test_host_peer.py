@@ -5,6 +5,7 @@ import select
 import shutil
 import socket
 import subprocess
+import sys
 import time
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -15,6 +16,7 @@ from forge.errors import UsageError
 from tests.forge.kit.desktop import block_host_to_bridge
 from tests.forge.kit.runtime_labs import running_lab, write_lab
 from tests.kit.images import python_image
+from tests.kit.ports import free_port
 
 pytestmark = pytest.mark.slow
 
@@ -193,6 +195,21 @@ def test_a_fault_that_misses_the_tests_own_client_shows_the_line_with_host(lab, 
     with caplog.at_level(logging.WARNING, "forge"), lab.fault.partition("db", peers=peers):
         pass
     assert ('lab.fault.partition("db", peers="host")' in caplog.text) == is_warned
+
+
+def test_a_server_on_localhost_is_not_taken_for_another_program_during_the_fault(request, tmp_path):
+    port = free_port()
+    command = [sys.executable, "-m", "http.server", "--bind", "127.0.0.1", str(port)]
+    write_lab(tmp_path, services=[{"name": "web", "command": command}])
+    with running_lab(request, "embedded", tmp_path, None) as lab:
+        address = tuple(lab.address("web"))
+        lab.assert_no_crashes()
+        with lab.fault.partition("web", peers="host"):
+            assert is_silent(address)
+            lab.assert_no_crashes()
+            assert "outside the lab" not in str(lab.status())
+        connect(address).close()
+        lab.assert_no_crashes()
 
 
 def test_a_service_called_host_keeps_its_name(request, tmp_path, caplog):

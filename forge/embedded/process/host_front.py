@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 import socket
 from collections.abc import Callable
 
@@ -54,6 +55,7 @@ class HostFront:
         except OSError:
             self._socket.close()
             raise
+        self.own_inode = os.fstat(self._socket.fileno()).st_ino
         self._loop.add_reader(self._socket, self._accept)
 
     def _listen_beside(self, listener: socket.socket) -> None:

@@ -13,6 +13,7 @@ import asyncio
 import contextlib
 import os
 import socket
+from collections import deque
 from collections.abc import Sequence
 from weakref import WeakSet
 
@@ -28,6 +29,7 @@ HOST = "machine/host"
 """The name of this machine in the paths. No service can have it."""
 
 _POLL_S = 0.1
+_REMEMBERED_FRONTS = 256
 _SHORT_CONNECTION_S = 1.0
 """A request that was under way when a delay began may take so long to finish undelayed."""
 
@@ -42,6 +44,8 @@ class HostLink:
         self._pid: int | None = None
         self._began_at = 0.0
         self._fronts: dict[Address, HostFront] = {}
+        # Closed fronts count too, because a reader of the kernel's table may have seen one a moment ago.
+        self.front_inodes: deque[int] = deque(maxlen=_REMEMBERED_FRONTS)
         self._relayed: set[PeerConnection] = set()
         self._cut: dict[Ends, socket.socket] = {}
         self._shared: set[int] = set()  # the inodes of the listeners that were given SO_REUSEPORT
@@ -186,6 +190,7 @@ class HostLink:
                 if not self.route.stalls_streams:
                     self._error = f"its listener on port {address[1]} cannot be relayed: {error.strerror}"
             else:
+                self.front_inodes.append(self._fronts[address].own_inode)
                 self._fronts[address].follow(self.route)
             must_discard = address not in self._fronts and self.route.stalls_streams
             for listener in listeners.values():

@@ -77,8 +77,9 @@ class Network:
     def bindings(self, name: str) -> dict[str, object] | None:
         """Return what tells where a process listens, or None if some of its sockets are not seen.
 
-        That is `Localhost.report`, the lab's published addresses, and who has reached which port of the
-        machine's localhost. The last outlives an exit, because a job may have written there.
+        That is `Localhost.report`, the lab's published addresses, the inodes of the relays that share a
+        service's address during a fault with `host`, and who has reached which port of the machine's
+        localhost. The last outlives an exit, because a job may have written there.
         """
         if name not in self._attached or name in self._with_unseen_sockets:
             return None
@@ -86,7 +87,8 @@ class Network:
         reached = []
         for process, ports in self._reached.items():
             reached += [(process, port) for port in ports]
-        return self._localhost.report(name) | {"published": published, "reached": reached}
+        fronts = [] if self._switch is None else self._switch.front_inodes()
+        return self._localhost.report(name) | {"published": published, "fronts": fronts, "reached": reached}
 
     def offer_ports(self, name: str) -> None:
         """Borrow the ports of the machine's localhost that have become free since the process bound them."""

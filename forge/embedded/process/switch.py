@@ -77,6 +77,10 @@ class Switch:
             self._host_links[name].follow(self._route(HOST, name))
         return self._host_links[name]
 
+    def front_inodes(self) -> list[int]:
+        """Return the inodes of the relays that faults with `host` have put before listeners."""
+        return [inode for link in self._host_links.values() for inode in link.front_inodes]
+
     def host_survey(self, name: str, *, is_cut: bool) -> dict[str, object]:
         """Return `HostLink.survey`, with the ports of this machine to which the service has connected."""
         member = self._members.get(name)

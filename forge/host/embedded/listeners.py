@@ -92,11 +92,13 @@ def last_listeners(supervisor: SupervisorClient, name: str) -> list[Listener] | 
 def _with_outsider(
     listener: Listener, listening: Mapping[int, Address], report: Mapping[str, Any]
 ) -> Listener:
+    """Add to a listener the program outside the lab that holds its port on localhost, if there is one."""
+    of_lab = {*report["inodes"], *report.get("fronts", ())}  # an earlier release's supervisor has no fronts
     for inode, address in listening.items():
         loopback = loopback_of(address)
         if loopback is None or address[1] != listener.port:
             continue
-        if inode in report["inodes"] or list(address) in (*report["loans"], *report["published"]):
+        if inode in of_lab or list(address) in (*report["loans"], *report["published"]):
             continue
         misled = tuple(sorted(name for name, port in report["reached"] if port == listener.port))
         if borrowed_ports.is_borrowed(listener.port):
