@@ -197,6 +197,14 @@ def test_a_fault_that_misses_the_tests_own_client_shows_the_line_with_host(lab, 
     assert ('lab.fault.partition("db", peers="host")' in caplog.text) == is_warned
 
 
+@pytest.mark.parametrize("lab", ["embedded"], indirect=True)
+def test_a_fault_with_host_that_has_run_out_does_not_ask_for_host(lab, caplog):
+    lab.address("db")
+    with caplog.at_level(logging.WARNING, "forge"), lab.fault.partition("db", peers="host", duration="1s"):
+        lab.wait_until(lambda: not lab.fault.active(), within=PATIENCE_S)
+    assert "not affected" not in caplog.text
+
+
 def test_a_server_on_localhost_is_not_taken_for_another_program_during_the_fault(request, tmp_path):
     port = free_port()
     command = [sys.executable, "-m", "http.server", "--bind", "127.0.0.1", str(port)]

@@ -54,6 +54,8 @@ def unaffected_client(
         return ""
     state = view.state
     target = fault.traffic.target
+    if HOST in fault.traffic.peers:  # a fault whose duration has run out is no longer among the paths
+        return ""
     if any(HOST in pair and target in pair for pair in view.topology.paths):
         return ""
     if target.name not in addressed:
