@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import threading
 from pathlib import Path
 
 import pytest
 
-from forge.errors import OperationFailed
+from forge.errors import OperationFailed, ToolMissing
 from forge.host.images import build
 from forge.host.images.build_flags import build_flags
-from forge.plan.resources import BuildCredential, BuildRecipe, Secret
+from forge.plan.resources import BuildCredential, BuildRecipe, ImageResource, Secret
 
 
 @pytest.mark.parametrize(
@@ -73,3 +74,16 @@ def test_a_missing_secret_file_is_named(tmp_path: Path) -> None:
     recipe = BuildRecipe("/app", secrets=(BuildCredential("npm", str(tmp_path / "gone")),))
     with pytest.raises(OperationFailed, match=r"secret npm needs the file .*gone"):
         build_flags("app", recipe)
+
+
+@pytest.mark.docker
+def test_a_build_with_a_secret_asks_for_buildx(docker, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    broken_plugin = tmp_path / "cli-plugins" / "docker-buildx"
+    broken_plugin.parent.mkdir()
+    broken_plugin.touch(mode=0o755)
+    (tmp_path / "Dockerfile").write_text("FROM scratch\n")
+    recipe = BuildRecipe(str(tmp_path), secrets=(BuildCredential("npm", value=Secret("canary")),))
+    with pytest.raises(ToolMissing, match="needs Docker's buildx plugin") as raised:
+        build.build_image(docker, ImageResource("app", build=recipe), lambda _: None, threading.Event())
+    assert raised.value.code == "FG0982"
