@@ -74,9 +74,10 @@ def run_to_end(
     group: int | None = None
     early: list[int] = []
     interruptions: list[int] = []
+    is_in_foreground = _is_in_foreground()
 
     def pass_on(number: int, _frame: object = None) -> None:
-        is_from_keyboard = child is not None and group is None and number in _FROM_KEYS
+        is_from_keyboard = is_in_foreground and number in _FROM_KEYS
         if not (is_from_keyboard and is_interactive):
             interruptions.append(number)
         if child is None:
@@ -97,7 +98,7 @@ def run_to_end(
             if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
                 before[number] = signal.signal(number, pass_on)
     try:
-        with nullcontext() if _is_in_foreground() else watched_group() as group:
+        with nullcontext() if is_in_foreground else watched_group() as group:
             child = subprocess.Popen(argv, env=env, cwd=cwd, pass_fds=pass_fds, process_group=group)
             for missed in early:
                 child.send_signal(missed)
