@@ -47,14 +47,15 @@ def test_a_hung_check_is_killed_with_its_process_group(tmp_path: Path) -> None:
 
 
 def test_a_terminal_command_keeps_its_environment_and_exit_code(capfd: pytest.CaptureFixture[str]) -> None:
-    assert commands.run_interactive(command("sh", "-c", "echo $COLOUR; exit 4", COLOUR="green")) == 4
+    colourful = command("sh", "-c", "echo $COLOUR; exit 4", COLOUR="green")
+    assert commands.run_interactive(colourful, tty=False) == 4
     assert capfd.readouterr().out == "green\n"
-    assert commands.run_interactive(command("sh", "-c", "kill -15 $$")) == 143
+    assert commands.run_interactive(command("sh", "-c", "kill -15 $$"), tty=False) == 143
 
 
 def test_an_unstartable_command_is_rejected() -> None:
     with pytest.raises(OperationFailed, match="FG0503") as raised:
-        commands.run_interactive(command("nothing-there"))
+        commands.run_interactive(command("nothing-there"), tty=False)
     assert raised.value.why == "No such file or directory"
 
 
