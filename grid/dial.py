@@ -28,7 +28,10 @@ def is_numeric(host: str) -> bool:
 
 
 async def dial(host: str, port: int) -> dict[str, Any]:
-    """Return the arguments with which `create_connection` reaches *host*. Raises OSError."""
+    """Return the keyword arguments for `create_connection` to reach *host*. Raises OSError.
+
+    If the name has several addresses, they are raced, and the result holds the connected socket.
+    """
     if is_numeric(host):
         return {"host": host, "port": port}
     found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)

@@ -22,7 +22,10 @@ _HISTORY: Final = "_ca/secrets/affinity.history"
 
 
 def read_history(folder: GridFolder, trust: NetworkTrust, newest: bytes) -> tuple[bytes, ...]:
-    """Return the keys that are not retired, with *newest* last. Raises AdminError if it was replaced."""
+    """Return the affinity keys that are not retired, oldest first and ending with *newest*.
+
+    Raises AdminError if the history shows that a later key has already replaced *newest*.
+    """
     if not folder.has(_HISTORY):
         return (*sorted(_invited_keys(folder, trust) - {newest}), newest)
     history = folder.read(_HISTORY, parse_accepted, "restore it")
@@ -40,14 +43,17 @@ def record_history(folder: GridFolder, history: tuple[bytes, ...]) -> None:
 
 
 def retire_before(folder: GridFolder, key: bytes) -> None:
-    """Leave the keys before *key* out of later invitations, if the CA is in this folder."""
+    """Drop the affinity keys older than *key* from the history, so later invitations omit them.
+
+    Does nothing unless the CA's history is in this folder and contains *key*.
+    """
     history = folder.read(_HISTORY, parse_accepted, "restore it") if folder.has(_HISTORY) else ()
     if key in history:
         record_history(folder, history[history.index(key) :])
 
 
 def starting_keys(folder: GridFolder, trust: NetworkTrust, history: tuple[bytes, ...]) -> tuple[bytes, ...]:
-    """Return the keys with which a site would join now, beginning with the one to use."""
+    """Return the affinity keys for a site that joins now, with the key to encrypt with first."""
     if len(history) == 1:
         return history
     in_use = set()
@@ -72,7 +78,10 @@ def _local_sites(folder: GridFolder, trust: NetworkTrust) -> list[str]:
 
 
 def _invited_keys(folder: GridFolder, trust: NetworkTrust) -> set[bytes]:
-    """Return the keys in the invitations that can be decrypted here. Up to 0.6.0, the CA kept no history."""
+    """Return the affinity keys in the invitations that can be decrypted in this folder.
+
+    This rebuilds the history for a CA of 0.6.0 or earlier, which kept none.
+    """
     quiet = replace(folder, report=lambda _: None, warn=lambda _: None)
     found = set()
     for site in _local_sites(folder, trust):

@@ -27,11 +27,11 @@ _SECRET: Final = "edge-keys"  # noqa: S105 - a name
 
 
 class AffinityKeys(NamedTuple):
-    """An edge's keys, as it reads them.
+    """An edge's affinity keys, which encrypt and decrypt the IDs of stored responses.
 
     Attributes:
-        in_use: The key of new IDs.
-        accepted: All keys whose IDs work, including that one.
+        in_use: The key that encrypts new IDs.
+        accepted: All keys that the edge decrypts IDs with, including `in_use`.
     """
 
     in_use: bytes
@@ -42,12 +42,15 @@ class AffinityKeys(NamedTuple):
         return cls(in_use, frozenset((in_use, *others)))
 
     def files(self) -> dict[str, bytes]:
-        """Return the contents by file name, in an order of writing that is safe under a running edge."""
+        """Return the key files' contents by name, in an order that is safe to write while an edge runs."""
         return {_ACCEPTED: render_accepted(sorted(self.accepted)), _IN_USE: self.in_use}
 
 
 def after_step(held: AffinityKeys, invited: AffinityKeys, newest: bytes, step: str) -> AffinityKeys:
-    """Return the keys after a step towards *newest*. Raises AdminError if a step was left out."""
+    """Return an edge's affinity keys after one step of the rotation to the key *newest*.
+
+    Raises AdminError if an earlier step was skipped.
+    """
     if newest not in held.accepted:
         if step != "add":
             raise AdminError("run --step add at every site first")
@@ -60,7 +63,7 @@ def after_step(held: AffinityKeys, invited: AffinityKeys, newest: bytes, step: s
 
 
 def read_held(folder: GridFolder, site: str) -> AffinityKeys | None:
-    """Return the keys in a site's folder, or None if it has no edge here. Raises AdminError."""
+    """Return the affinity keys in a site's folder, or None if it has no edge here. Raises AdminError."""
     private = f"{site}/secrets"
     if folder.has(f"{private}/{_IN_USE}"):
         in_use = folder.read(f"{private}/{_IN_USE}", bytes, "restore it", is_text=False)
@@ -79,7 +82,7 @@ def read_held(folder: GridFolder, site: str) -> AffinityKeys | None:
 
 
 def write_held(folder: GridFolder, site: str, keys: AffinityKeys) -> None:
-    """Replace the keys in a site's folder, and say how they reach its edge."""
+    """Replace the affinity keys in a site's folder, and report how they reach the site's edge."""
     if host.is_host(folder, site):
         _write_files(folder, site, keys)
     else:
@@ -95,7 +98,10 @@ def _write_files(folder: GridFolder, site: str, keys: AffinityKeys) -> None:
 
 
 def _write_patch(folder: GridFolder, site: str, keys: AffinityKeys) -> None:
-    """Write a patch too: applying the whole Secret would bring back the site's first API keys."""
+    """Update the keys in the `edge-keys` Secret, and write a patch file for `kubectl patch`.
+
+    The patch is needed because applying the whole Secret would bring back the site's first API keys.
+    """
     data = site_secrets.read_secret(folder, site, _SECRET)
     site_secrets.replace_data(folder, site, {_SECRET: data | keys.files()})
     encoded = {name: base64.b64encode(content).decode() for name, content in keys.files().items()}

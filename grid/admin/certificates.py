@@ -95,7 +95,7 @@ def leaf(key: Key, host: str, issuer: Issuer | None, now: datetime) -> x509.Cert
 
 
 def is_for(certificate: x509.Certificate, host: str) -> bool:
-    """Return whether a certificate names *host*, itself or by a wildcard."""
+    """Return whether a certificate is valid for *host*, by an exact name or by a wildcard."""
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:

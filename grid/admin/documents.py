@@ -20,7 +20,10 @@ DOMAIN: Final = "grid.internal"
 
 @dataclass(frozen=True, slots=True)
 class HostOptions:
-    """A machine without Kubernetes. Other sites reach it at `address`, and it binds the IP `listen`."""
+    """The options for a site that runs on a machine without Kubernetes.
+
+    Other sites reach the machine at `address`, and its processes bind the IP address `listen`.
+    """
 
     address: str
     listen: str
@@ -135,7 +138,10 @@ def api_keys(key: bytes) -> bytes:
 
 
 def api_key_names(key: bytes, site: str) -> bytes:
-    """Name the first key after its site. Its tenant is `admin` everywhere, because budgets name that."""
+    """Return the content of `api-keys.json.names`, which names a site's first API key after the site.
+
+    The key's tenant is `admin` at every site, because budgets refer to that tenant.
+    """
     return f"{hashlib.sha256(key).hexdigest()} {site}\n".encode()
 
 
@@ -144,7 +150,10 @@ def dump(document: object) -> bytes:
 
 
 class _Dumper(yaml.SafeDumper):
-    """Also quotes what only Helm reads as a boolean or a number, such as a site named `y` or `1e3`."""
+    """A YAML dumper that also quotes strings that Helm would read as a boolean or a number.
+
+    An example is a site named `y` or `1e3`.
+    """
 
     def represent_str(self, data: str) -> yaml.ScalarNode:
         if "\n" in data:

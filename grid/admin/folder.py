@@ -51,7 +51,7 @@ class GridFolder:
         return path.is_symlink() or path.exists()
 
     def latest(self, pattern: str) -> int:
-        """Return the highest number with which *pattern*, such as `ca-{}.crt`, names a file; or 0."""
+        """Return the highest N for which a file matches *pattern*, such as `ca-{}.crt`, or 0 if none does."""
         found = (path.stem.rpartition("-")[2] for path in self.root.glob(pattern.format("*")))
         return max((int(number) for number in found if number.isdecimal()), default=0)
 
@@ -82,7 +82,7 @@ class GridFolder:
             self.write(name, data)
 
     def create_editable(self, name: str, data: bytes) -> None:
-        """Write a file that is the administrator's from then on, and say if it has other content."""
+        """Create a file that the administrator may edit, or keep it and report if its content differs."""
         self.create(name, data)
         if self.read(name, bytes, "delete it") != data:
             self.report(
@@ -103,7 +103,10 @@ class GridFolder:
         self.report(f"wrote {path}")
 
     def check_secret(self, name: str) -> bool:
-        """Prepare a secret's folder, and refuse if git would commit it. Return False if git cannot say."""
+        """Create the folder for a secret file, and raise AdminError if git would commit the file.
+
+        Returns False if git could not be asked, and True otherwise.
+        """
         path = self.root / name
         ignore = path.with_name(".gitignore")
         try:
@@ -122,6 +125,6 @@ class GridFolder:
 
 
 def _plain_utf8(data: bytes) -> bytes:
-    """Undo the byte order marks and UTF-16 of Windows tools."""
+    """Convert text from Windows tools, in UTF-16 or with a byte order mark, to plain UTF-8."""
     is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     return data.decode("utf-16").encode() if is_utf16 else data.removeprefix(codecs.BOM_UTF8)

@@ -1,4 +1,4 @@
-"""Keep each site's grant where the grid was created, so that later invitations repeat it."""
+"""Record each site's grant (region, zone and labels), so that later invitations repeat it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _OPERATORS_LABELS: Final = (LABEL_AUTO_DISCOVERED, LABEL_MANAGED_BY, LABEL_NETWO
 
 
 def parse_label(text: str) -> tuple[str, str] | None:
-    """Split NAME=VALUE, if it is a Kubernetes label that the operator does not set itself."""
+    """Split NAME=VALUE, or return None if it is no valid Kubernetes label or the operator sets it."""
     found = _LABEL.fullmatch(text)
     if found is None or found[1] in _OPERATORS_LABELS:
         return None
@@ -40,7 +40,7 @@ def record_grant(folder: GridFolder, site: str, grant: Grant) -> None:
 def changed_grant(
     before: Grant, region: str | None, zone: str | None, labels: tuple[tuple[str, str], ...] | None
 ) -> Grant:
-    """Replace the fields of a grant that are not None."""
+    """Return *before* with the given region, zone and labels. A None argument keeps the old value."""
     grant = Grant(
         before.region if region is None else region,
         before.zone if zone is None else zone,
@@ -52,7 +52,7 @@ def changed_grant(
 
 
 def takes_back(before: Grant, after: Grant) -> bool:
-    """Check whether *before* gives a site something that *after* does not."""
+    """Return whether *before* grants a region, zone or label that *after* does not."""
     if before.region not in {"", after.region} or before.zone not in {"", after.zone}:
         return True
     return not set(before.labels) <= set(after.labels)

@@ -44,7 +44,10 @@ def read_trust(folder: GridFolder) -> NetworkTrust:
 
 
 def _refuse_invalid_trust(folder: GridFolder, invalid: ValidationError) -> None:
-    """Name an unknown field or a faulty grant. Dropping either would leave a site trusted."""
+    """Raise AdminError if the validation error is about an unknown field or an invalid grant.
+
+    Ignoring either would leave a site trusted.
+    """
     for error in invalid.errors():
         where = f"{folder.root / GRID_VALUES}: trust.{'.'.join(map(str, error['loc']))}"
         if error["type"] == "extra_forbidden":
@@ -87,7 +90,10 @@ def trusts_older_ca(folder: GridFolder, trust: NetworkTrust, number: int) -> boo
 
 
 def report_rotation(folder: GridFolder, trust: NetworkTrust, number: int) -> None:
-    """Say what is left of a rotation, if one is under way. CA *number* signs invitations."""
+    """Report the remaining steps of a CA rotation, if one is under way.
+
+    *number* is the CA that currently signs invitations.
+    """
     if (newest := folder.latest(_CA)) > number:
         folder.warn(f"CA {newest} signs nothing yet: {how_to_trust(folder, newest)}")
     elif trusts_older_ca(folder, trust, number):
@@ -122,7 +128,10 @@ def check_expiry(folder: GridFolder, ca: x509.Certificate, now: datetime) -> Non
 
 
 def refuse_old_bundle(folder: GridFolder, number: int) -> None:
-    """Refuse to sign with CA *number* once a later one has: the grid's values are then an old copy."""
+    """Raise AdminError if a CA newer than *number* has already signed an invitation.
+
+    That means that `grid.yaml` is an outdated copy, whose bundle lacks the newer CA.
+    """
     for later in range(number + 1, folder.latest(_CA) + 1):
         for invitation in sorted(folder.root.glob(f"*/invitation-{later}.json")):
             raise AdminError(

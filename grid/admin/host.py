@@ -63,7 +63,10 @@ def _prepare_usage(root: Path) -> None:
 
 
 def _prepare_state(root: Path) -> None:
-    """Give the gateways their certificate and the folders that they watch, as they may start first."""
+    """Create the state folder, with the gateways' certificate and the folders that they watch.
+
+    The gateways need these if they start before the operator.
+    """
     try:
         state.prepare(root)
         mount_secrets(root, read_declared(root, NAMESPACE).documents.values(), NAMESPACE)
@@ -107,7 +110,7 @@ def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> list[st
 
 
 def _undone(before: NetworkTrust, after: NetworkTrust) -> Iterator[str]:
-    """Describe each way in which *after* gives back what *before* has taken away."""
+    """Describe each revocation, grant entry or CA removal in *before* that *after* would undo."""
     for revoked in before.revoked_sites:
         if not is_revoked(revoked.lower().removesuffix(f".{before.domain}"), after):
             yield f"does not revoke {revoked} (if that name was misspelt, list it beside the right one)"

@@ -13,7 +13,10 @@ from grid.kube.api import GRID_SITE
 
 
 def check_changes(folder: GridFolder, site: str, changes: Mapping[str, bytes]) -> None:
-    """Raise AdminError unless the operator would apply these files. Other faults must block no revocation."""
+    """Raise AdminError unless the operator would apply these changed files.
+
+    Problems in other files are only warnings, because they must not block a revocation.
+    """
     declared = _with_changes(folder, site, changes)
     for name, content in changes.items():
         if not declared.is_in_force(folder.root / name, content):
@@ -24,7 +27,7 @@ def check_changes(folder: GridFolder, site: str, changes: Mapping[str, bytes]) -
 
 
 def check_folder(folder: GridFolder, site: str) -> None:
-    """Raise AdminError if the operator would refuse anything."""
+    """Raise AdminError if the operator would refuse any resource in the site's folder."""
     problems = _with_changes(folder, site, {}).problems
     if problems:
         raise AdminError("\n".join(problems))

@@ -55,7 +55,7 @@ def site_files(
     *,
     usage_file: str = layout.USAGE_FILE,
 ) -> dict[str, bytes]:
-    """Return the files by their name in the site's folder."""
+    """Return the settings, resources and gateway configurations of a site, by relative file name."""
     files = {
         layout.SETTINGS: _operator_settings(site, host),
         SITE: dump(_site(site, grant, options, host)),
@@ -86,7 +86,10 @@ def stated_place(values: bytes) -> Grant:
 
 
 def _local_address(host: HostOptions, port: int) -> str:
-    """Return an address for this machine alone. Sites on different loopback addresses can share a machine."""
+    """Return a loopback address with *port*, for a listener that only this machine may reach.
+
+    It uses the site's listen address if that is a loopback address, so several sites can share a machine.
+    """
     is_loopback = ipaddress.ip_address(host.listen).is_loopback
     return join(host.listen if is_loopback else "127.0.0.1", port)
 

@@ -44,12 +44,12 @@ class SharedKeys(NamedTuple):
 
     @property
     def id(self) -> str:
-        """A public name for these keys."""
+        """A hash that identifies these keys and is safe to publish."""
         return _derive_key(b"".join(self), "id").hex()
 
 
 class SealedKeyring(msgspec.Struct, frozen=True):
-    """The encrypted affinity keys with which a site joins, and their public name."""
+    """The encrypted affinity keys with which a site joins, and a public hash that identifies them."""
 
     id: str
     encrypted: bytes
@@ -93,7 +93,10 @@ class Invitation(msgspec.Struct, frozen=True):
             raise AdminError(f"the invitation of {self.site} was altered; get it again") from None
 
     def has_keyring(self, keyring: tuple[bytes, ...]) -> bool:
-        """Return whether it was written with this keyring, which the CA cannot decrypt again."""
+        """Return whether the invitation was written with *keyring*.
+
+        It compares hashes, because the CA cannot decrypt the invitation's keyring again.
+        """
         if self.keyring is msgspec.UNSET:
             return len(keyring) <= 1
         return self.keyring.id == _keyring_id(keyring)

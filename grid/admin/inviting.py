@@ -34,7 +34,7 @@ from grid.seal.grant import NO_GRANT, Grant
 
 @dataclass(frozen=True, slots=True)
 class InviteOptions:
-    """The flags of `invite`. What is empty or None stays as in the site's last invitation."""
+    """The flags of `invite`. An empty or None field keeps its value from the site's last invitation."""
 
     seeds: tuple[str, ...] = ()
     region: str | None = None
@@ -112,7 +112,7 @@ def _report_grant(folder: GridFolder, site: str, before: Grant, grant: Grant) ->
 def _warn_of_earlier_grant(
     folder: GridFolder, site: str, trust: NetworkTrust, before: Grant, grant: Grant
 ) -> None:
-    """Warn if other sites may go on using another grant than the new one."""
+    """Warn if other sites may keep using an earlier grant of this site instead of the new one."""
     listed = listed_grants(trust).get(site)
     if listed is None and grants.takes_back(before, grant):
         problem = f"{site} can still present its earlier grant ({grants.describe(before)})"

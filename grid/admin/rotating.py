@@ -1,4 +1,4 @@
-"""Replace what a running grid has: its trust, a site's certificate, the shared keys and the CA."""
+"""Update a running grid's trust, a site's certificate, the shared keys or the CA."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def renew(folder: GridFolder, site: str, now: datetime) -> None:
 
 
 def _warn_of_replaced_key(folder: GridFolder, chain: bytes, site_ca: x509.Certificate) -> None:
-    """Say that a renewal ends nothing, unless it is part of the CA's rotation, which does."""
+    """Warn that the replaced key stays valid, unless the renewal is part of a CA rotation."""
     with suppress(ValueError):
         replaced = x509.load_pem_x509_certificates(chain)
         if replaced[-1].issuer == site_ca.issuer:
@@ -107,7 +107,7 @@ def rotate_gossip(folder: GridFolder, site: str, step: str) -> None:
 
 
 def _gossip_after(held: dict[str, bytes], new: bytes, step: str) -> dict[str, bytes] | None:
-    """Return the gossip Secret's data after a step, or None if the step is not about it."""
+    """Return the gossip Secret's data after a rotation step, or None if there is nothing to rotate."""
     old = next((key for key in held.values() if key != new), None)
     if old is None:
         return {"key": new} if step == "finish" else None

@@ -25,7 +25,10 @@ def read_keys(folder: GridFolder) -> SharedKeys:
 
 
 def record_keys(folder: GridFolder, keys: SharedKeys) -> None:
-    """Make *keys* the current ones. Keys that were replaced never return, as a revoked site may have them."""
+    """Record *keys* as the grid's current shared keys, and the previous ones as retired.
+
+    Raises AdminError for retired keys, because a revoked site may still have them.
+    """
     retired = _retired_keys(folder)
     if keys.id in retired:
         raise AdminError(

@@ -40,7 +40,10 @@ def replace_data(folder: GridFolder, site: str, secrets: Mapping[str, Mapping[st
 
 
 def how_to_apply(folder: GridFolder, site: str, secret: str) -> str:
-    """Name one file, because the folder also has the first API key and public certificate."""
+    """Return a message that tells the administrator how a changed Secret takes effect.
+
+    The command applies only that file, because the folder also has the first API key and public certificate.
+    """
     if is_host(folder, site):
         return f"the operator of {site} reads {secret}.yaml by itself"
     return f"next: `kubectl apply --server-side -f {folder.root / secret_file(site, secret)}`"

@@ -75,7 +75,7 @@ def counting(owner: Json, field: str, reason: RejectReason, least: int) -> int:
 
 
 def bounded(owner: Json, field: str, default: int, most: int) -> int:
-    """Read an optional integer field between 1 and *most*."""
+    """Read an integer field between 1 and *most*, or return *default* if it is missing."""
     value = owner.get(field)
     if value is None:
         return default

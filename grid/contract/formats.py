@@ -130,7 +130,7 @@ def _payload_digest(payload: fields.Json) -> str:
 
 
 def _refuse_selection_policy(payload: fields.Json, stated_digest: str) -> None:
-    """Name the fields that we lack, if the envelope is intact and its digest covers a policy.
+    """Reject an intact envelope that uses `selection_policy`, with an error that names that field.
 
     To ignore a policy would send all traffic to the first candidate.
     """

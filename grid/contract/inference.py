@@ -1,4 +1,4 @@
-"""What a gateway serves by default, in the short form, on a machine and in the chart.
+"""The default paths, timeouts and limits of a gateway, shared by all ways of configuring one.
 
 `make docs` copies these values to the chart's inference.yaml.
 """
@@ -33,6 +33,9 @@ INFERENCE_PATHS = (
 
 
 def without_endpoint(url: str) -> str:
-    """Return the base URL for one such as `http://host/v1/chat/completions`, and any other as it is."""
+    """Strip an API endpoint from a URL such as `http://host/v1/chat/completions`, leaving `/v1`.
+
+    Any other URL is returned unchanged.
+    """
     base = PASTED_ENDPOINT.sub("", url.rstrip("/"))
     return base if base.endswith("/v1") else url

@@ -132,7 +132,10 @@ class Candidate:
 
     @property
     def may_be_external(self) -> bool:
-        """Apply the default of `external`: operators of 0.2.0 give an API no tier, and 0.1.0 no region."""
+        """Whether the candidate may lead outside the grid, guessed if the overlay omits `external`.
+
+        Operators of 0.2.0 give an external API no tier, and those of 0.1.0 give it no region.
+        """
         if self.external is None:
             return not self.region or self.tier is Tier.UNKNOWN
         return self.external
@@ -140,7 +143,10 @@ class Candidate:
 
 @dataclass(frozen=True, slots=True)
 class PackedCandidates:
-    """The candidates beyond a document's list, with their packed text, and its digest and size unpacked."""
+    """The candidates that do not fit in an overlay's list, together with their compressed form.
+
+    `text` is the compressed form. `digest` and `unpacked_bytes` describe the data before compression.
+    """
 
     candidates: tuple[Candidate, ...]
     text: str
@@ -184,7 +190,7 @@ class Overlay:
 
     @property
     def listed(self) -> tuple[Candidate, ...]:
-        """The candidates that readers of every release get."""
+        """The candidates in the document's plain list, without the packed ones that old readers ignore."""
         return self.candidates[: len(self.candidates) - len(self.packed.candidates if self.packed else ())]
 
     @property

@@ -13,7 +13,10 @@ def pack(data: bytes) -> str:
 
 
 def unpack(text: str) -> bytes:
-    """Reverse `pack`. Raises ValueError, having expanded no more than the limit."""
+    """Decode and decompress the output of `pack`. Raises ValueError if it is invalid or too large.
+
+    It never expands much more than `MAX_UNPACKED_BYTES`.
+    """
     inflater = zlib.decompressobj()
     try:
         data = inflater.decompress(base64.b64decode(text, validate=True), MAX_UNPACKED_BYTES + 1)

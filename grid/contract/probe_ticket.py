@@ -21,13 +21,16 @@ _LIFETIME_S: Final = 300  # allows for clocks that differ
 
 
 def write_ticket(key: bytes, stable_id: str, now: float) -> bytes:
-    """Return the header's value. *now* is in Unix seconds."""
+    """Return a signed ticket that asks for the candidate *stable_id*. *now* is in Unix seconds."""
     claim = f"{int(now) + _LIFETIME_S} {stable_id}".encode()
     return hmac.digest(key, _PURPOSE + claim, "sha256").hex().encode() + b" " + claim
 
 
 def read_ticket(ticket: bytes, sign: Callable[[bytes], bytes], now: float) -> str | None:
-    """Return the stable ID, or None if the ticket is not valid. *sign* is HMAC-SHA-256 with the key."""
+    """Return the stable ID in a ticket, or None if the ticket is forged or has expired.
+
+    *sign* computes HMAC-SHA-256 with the affinity key.
+    """
     signature, _, claim = ticket.partition(b" ")
     if not hmac.compare_digest(signature, sign(_PURPOSE + claim).hex().encode()):
         return None

@@ -109,14 +109,16 @@ class SpendReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
-    """What the latest requests met at one candidate.
+    """The outcome of the latest requests that a gateway sent to one candidate.
 
-    candidate: its stable ID.
-    at: when the latest one ended, in Unix seconds on the gateway's clock.
-    answered: one got a whole answer, and none has failed since.
-    failures: how many have failed in a row; 0 again once they say nothing about the present.
-    cause: why the latest one got no answer, such as `status 401`. Without `failures`, the request was blamed.
-    by_gateway: the gateway itself refused the requests for its model, which any later answer ends.
+    Attributes:
+        candidate: The candidate's stable ID.
+        at: When the latest request ended, in Unix seconds on the gateway's clock.
+        answered: A request got a whole answer, and none has failed since.
+        failures: How many requests have failed in a row. Reset to 0 once those failures are out of date.
+        cause: Why the latest request got no answer, such as `status 401`. If `failures` is 0, the request
+            itself was at fault.
+        by_gateway: The gateway itself refused the requests for this model. Any later answer clears this.
     """
 
     candidate: Annotated[str, msgspec.Meta(max_length=256)]
@@ -137,7 +139,7 @@ def latest_outcomes(outcomes: Iterable[Outcome]) -> tuple[Outcome, ...]:
 
 
 class LimitReport(msgspec.Struct, frozen=True, kw_only=True):
-    """What keeps a gateway's money limits from applying. Each list has its first 20 entries.
+    """The reasons why a gateway's spending limits may not apply. Each list has at most 20 entries.
 
     Attributes:
         unpriced: The models that tenants can use without a price.

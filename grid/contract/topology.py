@@ -22,7 +22,7 @@ MAX_BYTES: Final = 1 << 20  # the size limit of a ConfigMap
 _MAX_WRITTEN_BYTES = MAX_BYTES - 1024  # leaves room for the key
 
 SHARED_ROUTE: Final = "shared:"
-"""Precedes the candidate id of a route for edges that take a site's server and its paid API for one."""
+"""The prefix of a route's candidate id for edges that treat a site's server and paid API as one."""
 
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 _HOST = rf"{_LABEL}(?:\.{_LABEL})*"
@@ -175,14 +175,20 @@ def write_topology(topology: Topology) -> str:
 
 
 def fit_topology(topology: Topology) -> tuple[str, int, int]:
-    """Write a topology for a ConfigMap. Return its text, and the numbers of packed and of dropped routes."""
+    """Serialise a topology to fit in a ConfigMap, compressing or dropping routes if it is too large.
+
+    Returns the text, the number of packed routes and the number of dropped routes.
+    """
     text = write_topology(topology)
     return (text, 0, 0) if len(text.encode()) <= _MAX_WRITTEN_BYTES else _write_packed(topology)
 
 
 @functools.lru_cache(maxsize=16)  # every reconcile writes it again
 def _write_packed(topology: Topology) -> tuple[str, int, int]:
-    """List as many routes as leave room to pack the others."""
+    """Serialise an oversized topology, listing as many routes as possible and compressing the rest.
+
+    Routes that do not fit even when compressed are dropped. Returns the same tuple as `fit_topology`.
+    """
     stored = _Stored(**{**msgspec.structs.asdict(topology), "routes": ()}, packed_routes="")
     room, routes = max(0, _MAX_WRITTEN_BYTES - len(write_topology(stored).encode())), topology.routes
     while routes:

@@ -18,11 +18,11 @@ STORES_REACHABLE = "StoresReachable"
 _SET_PRICES = 'set prices in its quota filter, where "*" covers all other models and 0 is free'
 
 Statuses = Mapping[tuple[str, str], GatewayStatus | None]
-"""By the gateway's namespace and name; None if it does not answer."""
+"""Gateway statuses by the gateway's namespace and name. None means that it does not answer."""
 
 
 def gateway_conditions(network: GridNetwork, statuses: Statuses) -> Iterator[ConditionUpdate]:
-    """Yield `LimitsApplied` and `StoresReachable`."""
+    """Yield the conditions `LimitsApplied` and `StoresReachable`, where they apply to the network."""
     yield from _limits_applied(network, statuses)
     yield from _stores_reachable(network, statuses)
 

@@ -12,7 +12,10 @@ from grid.contract.status import GatewayStatus, NotReady, Outcome
 from grid.crd.base import Count, ResourceModel
 
 MAX_FAILURES = 10
-"""Counting further would cause a status write for each read of a failing gateway."""
+"""The most consecutive failures that the status records for one candidate.
+
+Counting further would cause a status write for each read of a failing gateway.
+"""
 
 
 class CandidateOutcome(ResourceModel):
@@ -73,7 +76,10 @@ def gateway_report(status: GatewayStatus | None, offered: Sequence[Candidate]) -
 
 
 def _unrefuted(outcomes: Sequence[Outcome], offered: Iterable[Candidate]) -> Iterator[Outcome]:
-    """Leave out one worker's or replica's own refusals of a model that another has served since."""
+    """Yield the outcomes, except a gateway's own refusals of a model that has been served since.
+
+    One worker or replica may have refused the model before another one served it.
+    """
     names = {each.stable_id: each.name for each in offered}
     answered_at: dict[str | None, float] = {}
     for outcome in sorted(outcomes, key=lambda each: each.at):

@@ -52,7 +52,7 @@ class OwnedMetadata(Metadata):
 
 @lru_cache(maxsize=256)
 def _shared(paths: frozenset[FieldPath]) -> frozenset[FieldPath]:
-    """Return an equal set seen before, since most sites have the same owners."""
+    """Intern a set of field paths to save memory, since most sites have the same field owners."""
     return paths
 
 

@@ -145,7 +145,7 @@ class GridSite(ResourceModel):
 
     @property
     def endpoint(self) -> GatewayEndpoint | None:
-        """The gateway's endpoint, once it has an address."""
+        """The gateway's endpoint, or None until it has an address."""
         endpoint = self.spec.gateway_endpoint or self.spec.egress
         return endpoint if endpoint and endpoint.address else None
 

@@ -1,4 +1,7 @@
-"""The KubeApi of a site's folder. It serves objects from memory, and stores each change before it shows."""
+"""The KubeApi of a site's folder, which serves objects from memory.
+
+Each change is written to disk before readers can see it.
+"""
 
 from __future__ import annotations
 
@@ -53,7 +56,10 @@ class _Query(NamedTuple):
 
 
 class FolderApi:
-    """A KubeApi with two writers: `declare` for the administrator's files, the rest for the operator."""
+    """A KubeApi backed by a site's folder, in place of a Kubernetes API server.
+
+    The administrator's files are loaded with `declare`. The operator writes with the usual KubeApi methods.
+    """
 
     def __init__(self, root: Path) -> None:
         """Claim the folder and load its state. Blocks; raises OSError, FolderError."""
@@ -83,7 +89,10 @@ class FolderApi:
         self._lock_file.close()
 
     async def declare(self, documents: Mapping[ObjectKey, Document]) -> None:
-        """Make *documents* the declared objects, and delete those that were before. Raises KubeError."""
+        """Store *documents* as the objects declared in files, and delete those no longer declared.
+
+        Raises KubeError.
+        """
         async with self._writing:
             for key, document in documents.items():
                 await self._put(key, replace(self._current(key), declared=document))
@@ -92,7 +101,10 @@ class FolderApi:
                     await self._remove(key)
 
     async def declare_secrets(self, documents: Mapping[ObjectKey, Document]) -> None:
-        """Serve the Secrets among *documents*. That needs no disk, so gossip gets its key on a full one."""
+        """Store only the Secrets among *documents*, which are kept in memory.
+
+        That needs no disk write, so gossip gets its key even if the disk is full.
+        """
         async with self._writing:
             for key, document in documents.items():
                 if key.plural == SECRET.plural:

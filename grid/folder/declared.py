@@ -1,4 +1,4 @@
-"""The one validation of a site's folder: which resources its files put in force, and what is refused."""
+"""Validate a site's folder, and decide which of its resources are applied and which are refused."""
 
 from __future__ import annotations
 
@@ -25,10 +25,13 @@ Contents = Mapping[Path, bytes | str]
 
 @dataclass(slots=True)
 class DeclaredResources:
-    """The resources in force. While a file has a fault, the others can add and change, but not delete.
+    """The resources from a site's files that are currently applied, and the problems in those files.
 
-    needed: what the site cannot work without.
-    has_faulty_file: some of the `problems` are more than unmet references.
+    While one file is invalid, the other files can add and change resources, but nothing is deleted.
+
+    Attributes:
+        needed: The resources that the site cannot work without.
+        has_faulty_file: Some of the `problems` are invalid files, and not only unmet references.
     """
 
     namespace: str
@@ -63,14 +66,14 @@ class DeclaredResources:
         self.problems = tuple(problems)
 
     def _place_of(self, key: ObjectKey | None) -> str:
-        """Return the start of a message about a resource: its file, if it has one."""
+        """Return `PATH: ` for the file that declares a resource, as a message prefix, or "" if none does."""
         for path, documents in self._files.items():
             if any(_key(document) == key for document in documents):
                 return f"{path}: "
         return ""
 
     def is_in_force(self, path: Path, content: bytes) -> bool:
-        """Return whether all that a file declares is in force."""
+        """Return whether every resource in this file content is applied exactly as declared."""
         try:
             documents = parse_manifests(str(path), content, self.namespace)
         except FolderError:
@@ -80,7 +83,10 @@ class DeclaredResources:
     def _index(
         self, files: Mapping[Path, tuple[Document, ...]], problems: list[str]
     ) -> dict[ObjectKey, Document]:
-        """Return the resources by key. One that is declared twice stays as it was, and adds a problem."""
+        """Return the files' resources by key, and add a problem for each one that is declared twice.
+
+        A resource that is declared twice keeps its previously applied version.
+        """
         found = {}
         first_file: dict[ObjectKey, Path] = {}
         for path, documents in files.items():
@@ -104,7 +110,10 @@ def _key(document: Document) -> ObjectKey:
 
 
 def _named_in(content: bytes | str, in_force: Documents) -> tuple[Document, ...]:
-    """Guess what a file that was never read as valid declares, so that a stale copy does not take over."""
+    """Guess which applied resources an invalid file declares, from the kinds and names in its text.
+
+    This keeps a stale copy in another file from taking over while this file has never been read as valid.
+    """
     if isinstance(content, str):
         return ()
     text = content.replace(b"\0", b"").decode(errors="replace")  # UTF-16 too
@@ -113,7 +122,10 @@ def _named_in(content: bytes | str, in_force: Documents) -> tuple[Document, ...]
 
 
 def last_in_force(root: Path, namespace: str) -> dict[ObjectKey, Document]:
-    """Return what an operator last applied, without the gossip key. Blocks; raises StateError."""
+    """Return the resources that an operator last applied here, except the gossip key's Secret.
+
+    Blocks, and raises StateError if the state cannot be read.
+    """
     try:
         stored = state.load(root)
         documents = {key: each.declared for key, each in stored.items() if each.declared is not None}
@@ -125,7 +137,10 @@ def last_in_force(root: Path, namespace: str) -> dict[ObjectKey, Document]:
 
 
 def read_declared(root: Path, namespace: str, needed: tuple[Reference, ...] = ()) -> DeclaredResources:
-    """Read a folder on top of its last valid resources. Raises FolderError for a fault if it has none."""
+    """Read a folder's resources, falling back to the last applied ones where a file is invalid.
+
+    Raises FolderError if a file is invalid and nothing was applied before.
+    """
     before = last_in_force(root, namespace)
     declared = DeclaredResources(namespace, before, needed=needed)
     declared.update(read_contents(root))

@@ -20,7 +20,10 @@ POLL_S: Final = 0.5
 
 @dataclass(slots=True)
 class FolderFollower:
-    """Polls the files, which also works on network file systems. `problems` says what is not in force."""
+    """Applies edits of a site's files to a FolderApi. `problems` lists the edits that were refused.
+
+    It polls the files, which also works on network file systems.
+    """
 
     root: Path
     api: FolderApi
@@ -64,13 +67,13 @@ class FolderFollower:
         self.problems = problems
 
     def not_ready(self) -> tuple[str, ...]:
-        """Return `problems`, and why the operator's own writes fail."""
+        """Return the reasons for failing readiness: `problems`, and any error in writing the state."""
         if self.api.write_error in ("", *self.problems):
             return self.problems
         return (*self.problems, self.api.write_error)
 
     async def publish(self) -> None:
-        """Put the declared resources in force. Raises FolderError."""
+        """Load the declared resources into the API, and write the Secrets' files. Raises FolderError."""
         documents = self.declared.documents
         try:
             await self.api.declare_secrets(documents)

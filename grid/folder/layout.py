@@ -41,4 +41,4 @@ class FolderError(Exception):
 
 
 class StateError(FolderError):
-    """What the operator wrote cannot be read."""
+    """The state that the operator wrote in the folder cannot be read."""

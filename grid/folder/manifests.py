@@ -91,7 +91,10 @@ def parse_manifests(file: str, content: bytes, namespace: str) -> tuple[Document
 
 
 def _count_values(node: yaml.Node, counted: dict[int, int]) -> int:
-    """Count without expanding anything, since nested aliases can multiply a small file without bound."""
+    """Count the values that a YAML node has once its aliases are expanded, without expanding them.
+
+    Nested aliases can multiply a small file without bound.
+    """
     if id(node) not in counted:
         total = 1
         if isinstance(node, yaml.MappingNode):
@@ -113,7 +116,10 @@ def _problems(node: yaml.Node, document: Any) -> Iterator[tuple[int, str]]:
 
 
 def _ambiguities(node: yaml.Node) -> Iterator[tuple[int, str]]:
-    """Find what a YAML parser would change in silence: a repeated key, or text that looks like a date."""
+    """Yield the line and message for each thing that a YAML parser would silently change.
+
+    Examples are a repeated key, and text that looks like a date.
+    """
     if isinstance(node, yaml.MappingNode):
         seen = set()
         for key, value in node.value:
@@ -151,7 +157,7 @@ def _invalid_fields(document: Any) -> Iterator[tuple[Location, str]]:
 
 
 def _dropped_fields(given: Any, read: Any, location: Location) -> Iterator[tuple[Location, str]]:
-    """Find fields that are spelt like a model's attribute, in snake case. pydantic skips those in JSON."""
+    """Yield an error for each field that pydantic dropped silently, such as one spelt in snake case."""
     if isinstance(given, dict) and isinstance(read, dict):
         for name, value in given.items():
             if name in read:
@@ -164,7 +170,7 @@ def _dropped_fields(given: Any, read: Any, location: Location) -> Iterator[tuple
 
 
 def _broken_rules(manifest: _Manifest) -> Iterator[tuple[Location, str]]:
-    """Check what an API server would: base64, and the CRDs' CEL rules, which it alone can evaluate."""
+    """Yield violations of rules that only an API server would check: base64 and the CRDs' CEL rules."""
     match manifest:
         case _Secret(data=data):
             for key, value in data.items():
@@ -209,7 +215,10 @@ def _line(node: yaml.Node, location: Location) -> int:
 
 
 def _as_stored(document: Document, namespace: str) -> Document:
-    """Give only Secrets a namespace, and move their stringData to data."""
+    """Return a normalised copy of a manifest: only Secrets have a namespace, and no `stringData`.
+
+    A Secret's `stringData` is encoded and moved to `data`.
+    """
     stored: Document = json.loads(json.dumps(document))  # YAML anchors share objects
     given = stored["metadata"].pop("namespace", None)
     if stored["kind"] == SECRET.name:

@@ -29,12 +29,12 @@ class StoredObject(msgspec.Struct, frozen=True):
     status: Document | None = None
 
     def content(self) -> Document:
-        """Merge both writers' fields. A file has the last word."""
+        """Return the object's fields, merged from the operator and the file. The file wins a conflict."""
         merged: Document = _merge(self.applied or {}, self.declared or {})
         return merged
 
     def served(self, version: int) -> Document:
-        """Return the object as an API server would. It shares parts with this one."""
+        """Return the object as an API server would. The result shares nested values with this object."""
         content = self.content()
         writers = {FIELD_MANAGER: self.applied, _FILE_MANAGER: self.declared}
         managers = []

@@ -1,4 +1,4 @@
-"""The rules that span a folder's resources: what the site cannot work without, and what each refers to."""
+"""Check the references between a folder's resources, and that the site's essential ones exist."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ Documents = Mapping[ObjectKey, Document]
 
 
 class Reference(NamedTuple):
-    """A resource that must be declared.
+    """A reference to a resource that one of the folder's files must declare.
 
     source: the field that names it, or why the site needs it.
     data_key: the entry that a Secret must have.
@@ -36,7 +36,10 @@ class Reference(NamedTuple):
         return found is not None and (not self.data_key or bool(found["data"].get(self.data_key)))
 
     def problem(self) -> str:
-        """Describe it as unmet. A token's Secret is not named, in case the token was pasted as its name."""
+        """Return the message for when this reference is unmet.
+
+        It leaves out the name of a token's Secret, in case the token itself was pasted as the name.
+        """
         if self.is_token:
             return f"{self.source} names a Secret or a key that no file declares; add it to secrets/"
         entry = f" with the key {self.data_key}" if self.data_key else ""
@@ -44,7 +47,10 @@ class Reference(NamedTuple):
 
 
 def essentials(site: str, namespace: str, *, needs_certificate: bool = True) -> tuple[Reference, ...]:
-    """Return what a site needs. Its GridSite then needs a GridNetwork, and that its gossip key."""
+    """Return references to the resources that every site needs: its GridSite and its certificate.
+
+    The GridSite in turn refers to a GridNetwork, which refers to the gossip key.
+    """
     needed = [Reference("this site", GRID_SITE, site)]
     if needs_certificate:
         needed += [
@@ -54,7 +60,7 @@ def essentials(site: str, namespace: str, *, needs_certificate: bool = True) -> 
 
 
 def references(document: Document) -> Iterator[Reference]:
-    """Yield what a valid resource refers to."""
+    """Yield a valid resource's references to GridNetworks and Secrets."""
     spec = document.get("spec", {})
     owner = f"{document['kind']} {document['metadata']['name']}"
     if "gridNetworkRef" in spec:

@@ -17,7 +17,7 @@ _VARIABLES = (
 
 
 def read_variables(root: Path) -> dict[str, str]:
-    """Blocks; raises OSError, FolderError."""
+    """Return the variables in a site's `operator.env`. Blocks; raises OSError or FolderError."""
     path = root / SETTINGS
     variables = {}
     for number, line in enumerate(path.read_text("utf-8-sig", "replace").splitlines(), 1):

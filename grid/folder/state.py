@@ -72,7 +72,7 @@ def load(root: Path) -> dict[ObjectKey, StoredObject]:
 
 
 def is_storable(key: ObjectKey, stored: StoredObject) -> bool:
-    """Check the names that become paths."""
+    """Return whether an object's namespace, name and data keys are safe to use as file names."""
     names = filter(None, (key.namespace, key.name))
     keys = stored.content().get("data") or ()
     has_valid_names = all(re.fullmatch(NAME_PATTERN, name) for name in names)
@@ -80,7 +80,7 @@ def is_storable(key: ObjectKey, stored: StoredObject) -> bool:
 
 
 def save(root: Path, key: ObjectKey, stored: StoredObject) -> None:
-    """Store an object, and then show a ConfigMap to the gateways. Raises OSError.
+    """Write an object to disk, and then write a ConfigMap's files for the gateways. Raises OSError.
 
     In this order, no gateway has seen an overlay revision that a restarted operator does not know.
     """

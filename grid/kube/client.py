@@ -203,7 +203,10 @@ class KubeClient:
 
 
 async def _send(api: Any, method: str, url: str, **options: Any) -> aiohttp.ClientResponse:
-    """Return the response unread. Version 36 of the library must be asked for that, and 37 wraps it."""
+    """Send a request through the `kubernetes` library, and return the response with its body unread.
+
+    Version 36 of the library must be asked not to read the body, and version 37 wraps the response.
+    """
     if client.__version__.startswith("36."):
         response = await api.rest_client.request(method, url, _preload_content=False, **options)
     else:
@@ -288,7 +291,10 @@ def _parse_event(line: bytes) -> WatchEvent:
 
 
 def _object(document: Document) -> Document:
-    """Check that *document* is a Kubernetes object, since a proxy may return 200 with other JSON."""
+    """Return *document*, or raise KubeError if it is no Kubernetes object.
+
+    A proxy may return 200 with other JSON.
+    """
     if not _is_object(document):
         raise KubeError(0, "the response is not a Kubernetes object")
     return document

@@ -156,7 +156,10 @@ def _name(document: Document) -> Name:
 
 
 def _is_newer(one: Document, other: Document) -> bool:
-    """Compare objects by resourceVersion. A different uid means a recreated object and counts as newer."""
+    """Return whether *one* has a higher resourceVersion than *other*.
+
+    A different uid means a recreated object, which counts as newer.
+    """
     mine: Document = one["metadata"]
     theirs: Document = other["metadata"]
     if mine.get("uid") != theirs.get("uid"):

@@ -12,7 +12,10 @@ from grid.mesh.networks import POLL_S
 
 @dataclass(slots=True)
 class AdvertisedAddress:
-    """A Service's last known `host:port`, or "". It outlasts API errors and the Service itself."""
+    """Tracks a Service's load balancer address, as `host:port`, or "" until it has one.
+
+    The last known address is kept after an API error, and after the Service is deleted.
+    """
 
     kube: KubeApi
     namespace: str

@@ -21,7 +21,9 @@ def update_capabilities(
     revision: int,
     max_bytes: int,
 ) -> OrSet[Capability]:
-    """Add what *site* offers and remove the rest. Models are left out first if the set grows too large.
+    """Return the capability set updated to the models, tools and agents that *site* offers now.
+
+    Models are left out first if the set would exceed *max_bytes*.
 
     Dots are numbered from the state's *revision*, which survives restarts, so that none is reused.
     """
@@ -47,7 +49,10 @@ def update_capabilities(
 
 
 def restrict_to(capacity: ProviderCapacity, announced: OrSet[Capability]) -> ProviderCapacity:
-    """Drop the tools and agents that the site's set lacks. Models stay: older operators announce none."""
+    """Return *capacity* without the tools and agents that are not in *announced*.
+
+    Models are always kept, because older operators announce none.
+    """
     if not capacity.tools and not capacity.agents:
         return capacity
     return replace(

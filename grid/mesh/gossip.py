@@ -76,7 +76,7 @@ class GossipReceiver:
     refused: the number of invalid provider records.
     taken: the address of a node that uses our site name, and when it was seen.
     policy: returns a site's current signature policy.
-    spend: each site's latest, and when it was published.
+    spend: each site's latest gossiped spend, and when it was published.
     """
 
     network: str
@@ -180,7 +180,10 @@ class GossipReceiver:
         return self.verify(fact.origin, now)
 
     def _handle_state(self, fact: FactReceived, age_s: float, now: float) -> bool:
-        """Store a state, and return whether it has news. A mere refresh can wait for the next tick."""
+        """Store a site's gossiped state, and return whether it calls for a reconcile now.
+
+        A state that only refreshes timestamps can wait for the next tick.
+        """
         site = fact.origin
         before = self._offered.get(site)
         is_stored = self.heard.handle(fact)

@@ -26,7 +26,10 @@ class GossipMesh(Protocol):
         ...
 
     def set_trust(self, sites: tuple[GridSite, ...], networks: tuple[GridNetwork, ...]) -> None:
-        """Verify gossiped state, including state already received, against the pins and CAs of these."""
+        """Verify gossiped state against the pins of *sites* and the CAs of *networks*.
+
+        This also applies to state that was already received.
+        """
         ...
 
     def stop(self) -> None:

@@ -40,7 +40,10 @@ async def _serve_all(listener: socket.socket, handler: Handler) -> None:
 
 
 async def _accept(listener: socket.socket) -> socket.socket:
-    """Wait for a connection. `loop.sock_accept` would leak one that arrives as it is cancelled."""
+    """Wait for a connection and return its socket.
+
+    This replaces `loop.sock_accept`, which would leak a connection that arrives as it is cancelled.
+    """
     loop = asyncio.get_running_loop()
     while True:
         readable = asyncio.Event()

@@ -33,7 +33,10 @@ def service_address(service: dict[str, Any], port: int) -> str:
 
 @dataclass(slots=True)
 class CertificateFile:
-    """The `tls.crt` in `folder`, reloaded on change. `pem` sets `server_name` to its DNS name."""
+    """Reads `tls.crt` in `folder`, and reloads it when it changes.
+
+    Calling `pem` also sets `server_name` to the certificate's DNS name.
+    """
 
     folder: Path
     server_name: str = ""

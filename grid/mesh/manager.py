@@ -42,7 +42,10 @@ from grid.swim.messages import Event, FactReceived, Lane
 log = logging.getLogger("grid.reconcile.meshing")  # the released value of the `log` field
 PASS_S: Final = 1.0
 ISOLATED_S: Final = 10.0
-"""Report NobodyAnswers after this long without a live peer. The usual cause is a key mismatch."""
+"""How long a network may have no live peer before NobodyAnswers is reported.
+
+The usual cause is a key mismatch.
+"""
 _ISOLATED = (
     "no other site responds: check that the seeds are reachable, that keys and gridIds match, and that this "
     "site's gossip port takes inbound UDP and TCP, which behind NAT may need port forwards"

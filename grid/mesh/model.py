@@ -72,7 +72,7 @@ class ProviderCapacity:
 
     @property
     def external(self) -> bool:
-        """Whether it may run outside the grid, as one with a misspelt backendKind may."""
+        """Whether the provider may run outside the grid, which includes an unknown `backendKind`."""
         return self.category not in (BackendKind.LOCAL, BackendKind.REMOTE)
 
 

@@ -83,7 +83,7 @@ def network_config(network: GridNetwork) -> NetworkConfig:
 
 
 def running_status(config: NetworkConfig) -> MeshStatus:
-    """Return the status of a running mesh, naming any malformed seeds."""
+    """Return the status of a running mesh, with a message that lists any malformed seeds."""
     malformed = [seed for seed in config.seeds if split(seed) is None]
     if not malformed:
         return MeshStatus(running=True, reason="Running")

@@ -73,7 +73,10 @@ class PeerStore:
         self._stored, self._saved = await write(CONFIG_MAP, self._document(memory)), memory
 
     def _document(self, memory: NodeCheckpoint) -> Document:
-        """Return the stored ConfigMap with a new checkpoint. One that a user made gets no owner."""
+        """Return the stored ConfigMap, updated with a new checkpoint.
+
+        The GridNetwork becomes its owner, unless a user created the ConfigMap.
+        """
         name, uid = self.owner
         owner = {"apiVersion": GRID_NETWORK.api_version, "kind": GRID_NETWORK.name, "name": name, "uid": uid}
         new = {"name": self.name, "namespace": self.namespace, "labels": {LABEL_NETWORK: label_value(name)}}

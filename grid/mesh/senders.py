@@ -17,10 +17,11 @@ from grid.mesh.addresses import HostPort
 
 
 class Senders:
-    """The sockets that send datagrams.
+    """Sends each gossip datagram from the listening socket or from an unbound one.
 
     Args:
-        listener: The listening socket, which stays its owner's; None to send from unbound sockets only.
+        listener: The listening socket, which the caller must close, or None to send from unbound sockets
+            only.
     """
 
     def __init__(self, listener: socket.socket | None) -> None:

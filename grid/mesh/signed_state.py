@@ -1,4 +1,4 @@
-"""Sign a site's gossiped state, and select the facts of other sites that their trust allows. No I/O.
+"""Sign this site's gossiped state, and verify the state that other sites gossip. No I/O.
 
 The state payload's seventh field is `[gateway, metadata, signature]`, which older operators ignore and relay.
 It repeats those two lanes, so one signature covers everything that affects routing. The signature also covers
@@ -62,7 +62,10 @@ def verify_state(
 
 @dataclass(frozen=True, slots=True)
 class SignaturePolicy:
-    """A site's pins or CA identity, and whether it must sign. If `required` is None, once it has signed."""
+    """How a site's gossip is verified: by its pins or CA identity, and whether it must be signed.
+
+    If `required` is None, signatures become mandatory once the site has signed.
+    """
 
     pins: tuple[str, ...] = ()
     required: bool | None = False
@@ -102,11 +105,13 @@ def signature_policy(site: GridSite, networks: tuple[GridNetwork, ...] = ()) -> 
 
 @dataclass(slots=True)
 class OriginVerifier:
-    """Holds one site's latest facts, because its state, certificate and pins arrive in any order.
+    """Verifies one site's gossiped facts, and decides which of them to accept.
+
+    It keeps the latest facts, because the site's state, certificate and pins arrive in any order.
 
     received: the latest fact on each lane, whoever sent it.
     accepted: the facts in use. They outlast a rejected state.
-    result: that of the latest state; None before the first.
+    result: the result of verifying the latest state; None before the first.
     received_at, accepted_at: when the state in `received` and in `accepted` was published.
     """
 

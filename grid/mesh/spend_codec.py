@@ -52,7 +52,7 @@ class SpendGossip:
     """What one site says about spend, in cents.
 
     cents: what was spent at the site.
-    held: what it knows was spent at other sites, where someone may have lost or missed that.
+    held: its copy of other sites' spend, for peers that may have lost or missed it.
     is_recovering: it has a new ledger, and withholds `cents` until a peer answers in `held`.
     extended: False for an operator that knows only all-time `cents`, or tracks no spend.
     stamp: the version of `cents`. None for an operator of 0.3.0 or earlier.

@@ -100,7 +100,10 @@ def encode_record(capacity: ProviderCapacity, now: float) -> bytes | None:
 
 
 def split_provider(capacity: ProviderCapacity) -> list[ProviderCapacity]:
-    """Divide a provider that exceeds one record. Peers of every release take the parts as providers."""
+    """Split a provider with too many models, tools or agents for one gossip record into parts.
+
+    Peers of every release treat each part as a provider.
+    """
     groups = (capacity.models, capacity.tools, capacity.agents)
     if sum(map(len, groups)) <= _NAMES_PER_PART or (
         max(map(len, groups)) <= _MAX_NAMES and encode_record(capacity, capacity.at) is not None
@@ -124,7 +127,10 @@ def split_provider(capacity: ProviderCapacity) -> list[ProviderCapacity]:
 
 
 def is_publishable(capacity: ProviderCapacity) -> bool:
-    """Check that peers accept a provider's records. Its last part has the longest name."""
+    """Return whether peers would accept a provider's gossip records.
+
+    Only the last part is checked, because it has the longest name.
+    """
     return encode_record(split_provider(capacity)[-1], capacity.at) is not None
 
 

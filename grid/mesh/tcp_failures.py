@@ -14,7 +14,10 @@ from grid.swim.members import Member, MemberState
 
 RETRIES_AT_ONCE: Final = 4
 RETRIES_TO_REPORT: Final = 2
-"""One failure is usual while a peer changes its leader."""
+"""How many retry intervals TCP exchanges must keep failing before a member is reported.
+
+A single failure is normal while a peer changes its leader.
+"""
 
 
 @dataclass(slots=True)
@@ -25,7 +28,7 @@ class _Failure:
 
 @dataclass(slots=True)
 class TcpFailures:
-    """The addresses whose last exchange failed."""
+    """Tracks the addresses whose last TCP exchange failed, and schedules their retries."""
 
     retry_s: float = 5.0
     _failures: dict[str, _Failure] = field(default_factory=dict)

@@ -27,15 +27,21 @@ from grid.swim.node import SwimNode
 from grid.swim.tuning import MAX_INLINE
 
 MAX_NETWORKS: Final = 16
-"""Each extra network adds a decryption attempt per datagram."""
+"""The most networks that one transport hosts. Each adds a decryption attempt per datagram."""
 MAX_TASKS: Final = 64
 """Maximum concurrent DNS lookups and exchanges. Excess work is dropped, and the protocol retries it."""
 MAX_COPIES: Final = 8
-"""Addresses of a name that get a datagram: enough for a dual-stack load balancer in four zones."""
+"""The most addresses of one host name that a datagram is sent to.
+
+It is enough for a dual-stack load balancer in four zones.
+"""
 RECENT_DATAGRAMS: Final = 64
 BIND_TRIES: Final = 20
 RECEIVE_BUFFER: Final = 4 * 1024 * 1024
-"""Holds the datagrams that arrive during a large decision. The kernel caps it at `net.core.rmem_max`."""
+"""The UDP receive buffer size in bytes. The kernel caps it at `net.core.rmem_max`.
+
+It holds the datagrams that arrive during a long reconcile.
+"""
 READS_AT_ONCE: Final = 64
 
 Report = Callable[[str, Event], None]
@@ -297,7 +303,10 @@ class MeshTransport(asyncio.DatagramProtocol):
 
 
 class _BatchReader(asyncio.DatagramProtocol):
-    """asyncio reads one datagram in each turn of the loop, which starves gossip beside many probes."""
+    """Reads several datagrams in each turn of the event loop, and passes them to the transport.
+
+    asyncio reads only one per turn, which starves gossip while many probes run.
+    """
 
     def __init__(self, mesh: MeshTransport, udp: socket.socket) -> None:
         self._mesh, self._udp = mesh, udp

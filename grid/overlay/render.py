@@ -169,7 +169,7 @@ def _result(overlay: Overlay, content: OverlayContent, *, due: bool) -> Rendered
 
 
 def _can_wait(previous: Overlay, target: OverlayTarget, content: OverlayContent, now: float) -> bool:
-    """Check that a recent overlay lacks no more than new ranks and estimates."""
+    """Return whether an update can be delayed: *previous* is recent and only metrics have changed."""
     if not 0 <= now - (previous.generated_at or 0.0) < PACE_S or previous.grid_id != target.grid_id:
         return False
     old, new = ({each.stable_id: each for each in one.candidates} for one in (previous, content))
@@ -179,7 +179,10 @@ def _can_wait(previous: Overlay, target: OverlayTarget, content: OverlayContent,
 
 
 def _urgent(candidate: Candidate) -> tuple[object, bool]:
-    """Return what a gateway must learn at once, which includes that a provider is swamped."""
+    """Return the candidate's values whose change a gateway must learn at once.
+
+    They leave out ranks and load estimates, but include whether the provider is heavily overloaded.
+    """
     return _UNPACED(candidate), candidate.load_percent == STEPS[0]
 
 
@@ -231,9 +234,12 @@ def _unavailable_models(rankings: Sequence[CachedRanking], cut: Offers) -> Itera
 def _unavailable_routes(
     rankings: Sequence[CachedRanking], unavailable_models: frozenset[str]
 ) -> Iterator[tuple[str, str, bool]]:
-    """Yield the served models' routes that are down, in the room that *unavailable_models* leave.
+    """Yield (model, cluster, is external) for each route that is down while its model is served.
 
-    They let a gateway tell a cap on a provider that is down from a misspelt one, so paid APIs come first.
+    The list is limited to the space that *unavailable_models* leave.
+
+    It lets a gateway distinguish a spending cap on a provider that is down from a misspelt cap, so paid APIs
+    come first.
     """
     down = set()
     for cached in rankings:

@@ -18,11 +18,11 @@ from grid.reconcile.observed_state import ObservedState
 
 @dataclass(slots=True)
 class Findings:
-    """What a check of a site's resources has found.
+    """The errors and warnings from a check of a site's resources.
 
     Attributes:
-        errors: What the operator would refuse to serve.
-        warnings: The settings that it would ignore.
+        errors: The problems for which the operator would refuse to serve something.
+        warnings: The settings that the operator would ignore.
     """
 
     errors: list[str] = field(default_factory=list)
@@ -30,7 +30,7 @@ class Findings:
 
 
 def check_resources(documents: Collection[Document], site: str, namespace: str) -> Findings:
-    """Judge resources that have passed the folder's own validation."""
+    """Return the operator's errors and warnings for resources that passed the folder's validation."""
     networks = [read_network(each) for each in documents if each["kind"] == GRID_NETWORK.name]
     providers = [read_provider(each) for each in documents if each["kind"] == INFERENCE_PROVIDER.name]
     observed = ObservedState(site, namespace, tuple(networks))

@@ -141,7 +141,10 @@ def _read_folder(root: Path, settings: OperatorSettings, env: Mapping[str, str])
 
 
 def _raise_file_limit() -> None:
-    """Use the hard limit. The soft one is often 1,024, and each probe of a silent gateway holds a socket."""
+    """Raise the soft limit on open files to the hard limit.
+
+    The soft limit is often 1,024, and each probe of a silent gateway holds a socket.
+    """
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     with contextlib.suppress(ValueError, OSError):
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))

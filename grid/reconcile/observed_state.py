@@ -36,7 +36,7 @@ class MetricsSample:
     """One scrape's signals, with a per-provider sequence number and the sample time.
 
     waiting, running, learned_concurrency: as in ProviderCapacity.
-    note: says so if it does not cover every replica.
+    note: a remark for the status if the sample does not cover every replica.
     """
 
     number: int
@@ -53,7 +53,7 @@ class DiscoveredModels:
     """The models that a provider's server lists.
 
     Attributes:
-        names: Those of the last good read; None before the first.
+        names: The model names from the last successful read; None before the first.
         error: Why the latest read failed, or "".
     """
 

@@ -52,7 +52,10 @@ def settings_error(provider: InferenceProvider, namespace: str) -> SettingsError
 
 
 def metrics_error(provider: InferenceProvider, namespace: str) -> SettingsError | None:
-    """Return why its metricsConfig cannot be used. The provider then serves as if it had none."""
+    """Return why a provider's `metricsConfig` cannot be used, or None if it can or is not set.
+
+    A provider with such an error serves as if it had no `metricsConfig`.
+    """
     metrics = provider.spec.metrics_config
     if metrics is None:
         return None
@@ -70,7 +73,7 @@ def metrics_error(provider: InferenceProvider, namespace: str) -> SettingsError 
 
 
 def discovery_error(provider: InferenceProvider, namespace: str) -> SettingsError | None:
-    """Return why its modelDiscovery cannot be used."""
+    """Return why a provider's `modelDiscovery` cannot be used, or None if it can or is not set."""
     if provider.spec.model_discovery is None:
         return None
     source = provider.spec.model_discovery.open_ai_models
@@ -162,7 +165,7 @@ def credential_of(auth: Auth | None) -> Credential | None:
 
 
 def without_unusable_metrics(provider: InferenceProvider, namespace: str) -> InferenceProvider:
-    """Return the provider as it is probed and offered."""
+    """Return the provider without its `metricsConfig` if that is unusable, and otherwise unchanged."""
     if metrics_error(provider, namespace) is None:
         return provider
     return provider.model_copy(update={"spec": provider.spec.model_copy(update={"metrics_config": None})})

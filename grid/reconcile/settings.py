@@ -72,7 +72,10 @@ def read_settings(env: Mapping[str, str], instance: str) -> OperatorSettings:
 
 
 def folder_environment(root: Path, env: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables for a site's folder: its operator.env, under *env*. Raises SettingsInvalid."""
+    """Return the environment for running on a site's folder: its `operator.env`, overridden by *env*.
+
+    Raises SettingsInvalid.
+    """
     variables = {
         "GRID_TLS_DIR": str(root / layout.TLS),
         "GRID_PROBE_AUTH_DIR": str(root / layout.CREDENTIALS / PROBE_SECRET),

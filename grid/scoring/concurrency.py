@@ -26,7 +26,7 @@ _SIGNIFICANT_BITS = 4
 
 @dataclass(frozen=True, slots=True)
 class LearnedConcurrency:
-    """An estimate and its evidence.
+    """An estimate of how many requests a server runs at once, with the observations behind it.
 
     value: the estimate, or 0 without recent evidence.
     peak, earlier_peak: the highest running count since `period_at`, and in the period before.
@@ -50,7 +50,10 @@ class LearnedConcurrency:
 
 
 def learn(before: LearnedConcurrency, running: int, *, queued: bool, now: float) -> LearnedConcurrency:
-    """Add one scrape. A queue with nothing running, as while a model loads, is no evidence."""
+    """Return the concurrency estimate updated with one more scrape.
+
+    A queue with nothing running, as while a model loads, does not count as a full server.
+    """
     peak = before.peak
     earlier_peak = before.earlier_peak
     period_at = before.period_at

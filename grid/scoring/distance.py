@@ -23,7 +23,10 @@ class SiteLocation:
     sovereignty_zone: str = ""
 
     def narrowed(self, region: str, sovereignty_zone: str) -> SiteLocation:
-        """Return where a request stays that goes through this site and on to the given place."""
+        """Return this location, keeping its region and sovereignty zone only if they equal the given ones.
+
+        This is where a request is known to stay if it goes through this site and on to the given place.
+        """
         return SiteLocation(
             self.site,
             region if region == self.region else "",

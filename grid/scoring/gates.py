@@ -1,3 +1,3 @@
-"""The released name of `grid.scoring.constraints`."""
+"""A backward-compatible alias of the module `grid.scoring.constraints`."""
 
 from grid.scoring.constraints import *  # noqa: F403

@@ -31,7 +31,7 @@ _KV_WELL_USED = 0.85
 
 @dataclass(frozen=True, slots=True)
 class LoadWeight:
-    """A provider's `load_percent`, its last excess, and since when it has been calm at this step."""
+    """A provider's `load_percent`, with its last excess backlog and the time since which load is low."""
 
     percent: int = FULL_PERCENT
     excess: float = 0.0
@@ -42,9 +42,10 @@ UNLOADED = LoadWeight()
 
 
 def backlog(signals: Signals, waiting: int | None, weights: Weights) -> float:
-    """Return the load that *weights* score, in waiting requests.
+    """Return a provider's load as a number of waiting requests, from the signals that *weights* use.
 
-    A full KV cache shows as a queue, so it counts only in place of one. Gateways see latency themselves.
+    A full KV cache also causes a queue, so it counts only if no queue signal is used. Latency is left out,
+    because gateways measure it themselves.
     """
     if weights.queue_depth and waiting is not None:
         return waiting
@@ -56,7 +57,7 @@ def backlog(signals: Signals, waiting: int | None, weights: Weights) -> float:
 
 
 def weigh(before: LoadWeight, own: float, least: float, running: int, now: float) -> LoadWeight:
-    """Advance by one scrape.
+    """Return a provider's load weight, updated with the backlog from one more scrape.
 
     own, least: the `backlog` of the provider, and of the least loaded one that serves the same model.
     running: its running requests, or 0 if unknown. A larger server has larger bursts.

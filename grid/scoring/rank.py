@@ -148,10 +148,11 @@ def rank(
 
 
 def _last_resorts(passed: Mapping[str, Offer], view: GatewayView) -> dict[str, Offer]:
-    """Return the closed offers that have to open, by stable id.
+    """Return reopened copies of the closed offers that must serve as a last resort, by stable id.
 
-    If no fresh offer is open, those are the overloaded ones and all last resorts. If an offer outside the
-    grid is open, they are the healthy own servers that would otherwise lose their traffic to it.
+    If no fresh offer is open, these are the overloaded offers and all that are marked as last resorts. If an
+    offer outside the grid is open, they are the grid's own healthy servers that would otherwise lose their
+    traffic to it.
     """
     open_offers = [
         each for each in passed.values() if each.freshness is _FRESH and admitted(each, view) is _OPEN

@@ -27,7 +27,10 @@ NONCE_BYTES: Final = 12
 TAG_BYTES: Final = 16
 OVERHEAD: Final = len(MAGIC) + 1 + NONCE_BYTES + TAG_BYTES
 MAX_DATAGRAM: Final = 1400
-"""Fits an Ethernet frame with tunnel headers, as in memberlist and praxis-proxy's Grid."""
+"""The largest encrypted datagram, in bytes.
+
+It fits an Ethernet frame with tunnel headers, as in memberlist and praxis-proxy's Grid.
+"""
 MAX_TEXT: Final = MAX_DATAGRAM - OVERHEAD
 
 

@@ -21,7 +21,7 @@ _MAX_CHAIN: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class CaIdentity:
-    """The holder of any certificate for `dns_name` from a CA in the PEM `bundle`."""
+    """An identity that any certificate for `dns_name` proves, if a CA in the PEM `bundle` issued it."""
 
     bundle: str
     dns_name: str
@@ -41,7 +41,10 @@ def bundle_der(bundle: str) -> bytes:
 
 
 def has_name(certificate: x509.Certificate, dns_name: str) -> bool:
-    """Check for an exact DNS name. A wildcard would let one certificate speak for every site."""
+    """Return whether a certificate has exactly this DNS name.
+
+    Wildcards do not match, because one certificate could then speak for every site.
+    """
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (ValueError, x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):

@@ -17,7 +17,10 @@ _NOTICE_S: Final = {SITE: 30 * _DAY_S, CA: 90 * _DAY_S}
 
 @dataclass(frozen=True, slots=True)
 class Expiry:
-    """When the SITE certificate or its CA expires, and from when that is a concern, in Unix seconds."""
+    """When a certificate expires and when to start warning of it, in Unix seconds.
+
+    `certificate` is SITE or CA.
+    """
 
     certificate: str
     at: float

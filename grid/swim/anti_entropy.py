@@ -22,7 +22,10 @@ SUSPECTS_AT_ONCE = 8
 """Suspects pinged per period. If a whole region fails, other nodes cover the rest."""
 
 PUSHES_AT_ONCE = 3
-"""Members that get a pushed fact, and pass it on. Some of them may be behind NAT too."""
+"""How many members a large fact is pushed to, which then pass it on.
+
+It is more than one because some of them may be behind NAT too.
+"""
 
 
 class AntiEntropy:
@@ -128,7 +131,7 @@ class AntiEntropy:
         self._make_exchange(address, now)
 
     def push(self, now: float) -> None:
-        """Push/pull with a few members at once. Seeds come first, since they take connections."""
+        """Start a push/pull with a few live members. A seed comes first, as seeds accept connections."""
         living = [member.address for member in self._view.table.living]
         seeds = [address for address in living if address in self.rejoin.seeds]
         chosen = dict.fromkeys((*sample(self._rng, seeds, 1), *sample(self._rng, living, PUSHES_AT_ONCE)))

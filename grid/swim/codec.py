@@ -140,7 +140,7 @@ def decode(text: bytes, limit: int = MAX_TEXT) -> Message | DecodeFailure:
 
 
 def is_join(text: bytes) -> bool:
-    """Check the kind of a message that this node encoded."""
+    """Return whether a message that this node encoded is a JOIN."""
     return text[1] == MessageKind.JOIN
 
 

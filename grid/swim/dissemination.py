@@ -15,7 +15,10 @@ from grid.swim.messages import Lane
 LANES = tuple(Lane)
 UPDATES_SHARE = 4
 SMALLEST = 16
-"""Stop filling a message with fewer free bytes than this, or after skipping this many oversized updates."""
+"""The limit at which filling a message stops, both in free bytes left and in updates skipped.
+
+An update is skipped if it is too large for the remaining space.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -150,7 +150,7 @@ class SwimNode:
         return self._take()
 
     def offer(self, now: float, *, whole: bool = False) -> bytes:
-        """Build a push/pull request from the members and fact digests, and if *whole* our payloads."""
+        """Build a push/pull request with all members and fact digests. *whole* adds our large payloads."""
         return self._sender.offer(now, whole=whole)
 
     def answer(self, text: bytes, now: float) -> tuple[bytes, list[Output]]:

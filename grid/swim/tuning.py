@@ -37,7 +37,10 @@ OWN_COPIES: Final = 8
 MIN_PERIOD_S: Final = 0.05
 MAX_FANOUT: Final = 16
 BACKLOG_PER_TARGET: Final = 12_000
-"""Bytes of pending state for each target of a gossip round. Each state then goes out five times in 10 s."""
+"""The bytes of pending state for which a gossip round gets one more target.
+
+Each state then goes out five times in 10 s.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +127,10 @@ def retransmit_budget(members: int, tuning: Tuning) -> int:
 
 
 def fanout(backlog_bytes: int, tuning: Tuning) -> int:
-    """Return the targets of a gossip round. A fixed three would let states go stale from 200 sites on."""
+    """Return how many members a gossip round is sent to, which grows with the pending bytes.
+
+    A fixed three would let states go stale in grids of 200 sites or more.
+    """
     return max(tuning.gossip_fanout, min(math.ceil(backlog_bytes / BACKLOG_PER_TARGET), 2 * MAX_FANOUT))
 
 

@@ -38,7 +38,10 @@ from grid.swim.sampling import RandomSource
 from grid.swim.tuning import Tuning, own_budget, retransmit_budget, suspicion_timeout
 
 STRIKES = 2
-"""Counter-refutations that prove a name conflict. A stopped process can cause one, by a late packet."""
+"""How often another instance must outbid our refutation before a name conflict is reported.
+
+Once is not enough, because a late packet from a stopped process can do that.
+"""
 
 
 class MembershipView:

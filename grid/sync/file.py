@@ -36,7 +36,10 @@ def sweep(path: Path, now: float) -> None:
 
 
 def _must_be_file(path: Path) -> None:
-    """Reject pipes, devices and /dev/stdout, which the rename would replace with a regular file."""
+    """Raise OSError if *path* is a pipe, a device or a file in /dev, such as /dev/stdout.
+
+    The atomic rename would replace it with a regular file.
+    """
     is_special = path.exists() and not path.is_file() and not path.is_dir()
     if is_special or path.parent == Path("/dev"):
         raise OSError(errno.EINVAL, "not a regular file", str(path))

@@ -16,7 +16,7 @@ from io import FileIO
 from typing import Final, Protocol
 
 MAX_LINES: Final = 4096
-"""Queue capacity, a few megabytes. Further lines are dropped."""
+"""The most log writes that can wait in the queue, a few megabytes. Further lines are dropped."""
 FLUSH_TIMEOUT_S: Final = 2.0
 """How long an exit waits for a stuck reader."""
 

@@ -28,7 +28,7 @@ _CLOCK_SKEW_S = 15
 
 
 async def read_cluster(context: str, kubeconfig: str, namespace: str, now: datetime) -> Snapshot:
-    """Find the cluster as kubectl does. Raises AdminError."""
+    """Read a site's snapshot from its cluster, which is found as kubectl does. Raises AdminError."""
     kubeconfig = kubeconfig or os.environ.get("KUBECONFIG", "") or _default_kubeconfig()
     if not (kubeconfig or context or "KUBERNETES_SERVICE_HOST" in os.environ):
         raise AdminError("found neither a machine's site nor a kubeconfig; pass --dir or --kubeconfig")

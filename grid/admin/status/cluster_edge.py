@@ -1,7 +1,7 @@
-"""Read the pods and the public side of a cluster's gateway.
+"""Inspect the pods, public certificates and API key sharing of a gateway on Kubernetes.
 
-As in the chart, a ConfigMap and a workload have the gateway's name. The first names the certificate's
-file, and the second the Secret that is mounted there.
+As in the chart, a ConfigMap and a workload have the gateway's name. The ConfigMap gives the path of the
+certificate, and the workload gives the Secret that is mounted there.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ class _Workloads:
     """A gateway's Deployment and StatefulSet. Both exist during a switch to persistence.
 
     Attributes:
-        by_kind: Those that could be read.
-        refusal: The error for one that the user may not read.
+        by_kind: The workloads that could be read.
+        refusal: The error for a workload that the user may not read.
     """
 
     by_kind: dict[str, Document] = field(default_factory=dict)
     refusal: KubeError | None = None
 
     def first(self) -> Document:
-        """Return one of them. Raises KubeError or LookupError."""
+        """Return the first workload that could be read. Raises KubeError or LookupError if there is none."""
         if not self.by_kind:
             raise self.refusal or LookupError
         return next(iter(self.by_kind.values()))
@@ -41,7 +41,10 @@ class _Workloads:
 async def inspect_gateway(
     snapshot: Snapshot, gateway: GatewayView, kube: KubeApi, now: datetime
 ) -> GatewayView:
-    """Add the gateway's public side to *snapshot*, and return it with its pods' state. Raises KubeError."""
+    """Check a gateway's certificates, keys and pods, and return its updated view.
+
+    The findings about certificates and keys are added to *snapshot*. Raises KubeError.
+    """
     workloads = await _read_workloads(gateway, kube)
     await _add_public_side(snapshot, gateway, workloads, kube, now)
     return _with_pods(gateway, workloads)
@@ -61,7 +64,7 @@ async def _read_workloads(gateway: GatewayView, kube: KubeApi) -> _Workloads:
 
 
 def _with_pods(gateway: GatewayView, workloads: _Workloads) -> GatewayView:
-    """Of a gateway without a status page, the workload can at least show that nothing runs."""
+    """Mark a gateway that has no status report as not running if its workloads have no ready pod."""
     if gateway.report is not None:
         return gateway
     why = ""

@@ -20,12 +20,12 @@ from grid.admin.status.snapshot import Snapshot
 from grid.folder import layout
 
 _RECORD_S = 10.0
-"""How long a cluster's operator may need to record what the probes met."""
+"""How long to wait for a cluster's operator to record the results of the probe requests."""
 
 
 @dataclass(frozen=True, slots=True)
 class StatusOptions:
-    """The command's flags. folders: where a machine's sites may be, in order."""
+    """The flags of `grid-admin status`. `folders` are searched in order for this machine's sites."""
 
     folders: tuple[Path, ...]
     site: str | None
@@ -109,7 +109,10 @@ def _edge_client(snapshot: Snapshot, source: _Source, options: StatusOptions) ->
 
 
 def _site_folders(folder: Path) -> list[Path]:
-    """Return *folder* or its children, where they run here. Other machines' folders arrive without state."""
+    """Return the folders of the sites that run on this machine: *folder* itself or its children.
+
+    The folders of other machines' sites are recognised by having no state folder.
+    """
     settings = [*folder.glob(layout.SETTINGS), *sorted(folder.glob(f"*/{layout.SETTINGS}"))]
     return [path.parent for path in settings if (path.parent / layout.STATE).is_dir()]
 
@@ -139,5 +142,5 @@ def _table(headings: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> Iterat
 
 
 def _printable(line: str) -> str:
-    """Servers and other sites choose some of these words, and must not steer the terminal."""
+    """Replace unprintable characters with `?`, so that text from other sites cannot control the terminal."""
     return "".join(character if character.isprintable() else "?" for character in line)

@@ -94,7 +94,10 @@ def _connection_cause(site: GridSite, conditions: Iterable[Condition]) -> str:
 
 
 def _ca_of(site: GridSite, networks: list[GridNetwork]) -> str:
-    """Name the CA that vouches for the site's certificate, and say if the bundle has a newer one."""
+    """Return the short ID of the CA that signed a site's certificate, with `(old)` if there is a newer CA.
+
+    Returns `untrusted` if no CA of the bundle signed it, and `-` if the certificate or bundle is unknown.
+    """
     identity = ca_identity(site, networks)
     chain = site.status.public_cert_pem if site.status else None
     if identity is None or not chain:

@@ -35,7 +35,7 @@ _DEFAULT_ADMIN_ADDRESS = "127.0.0.1:9090"
 
 
 def read_machine(root: Path, now: datetime) -> Snapshot:
-    """Raises AdminError."""
+    """Read the snapshot of the site whose folder is *root* on this machine. Raises AdminError."""
     try:
         variables = read_variables(root)
         objects = state.load(root)
@@ -73,7 +73,10 @@ def _add_objects(snapshot: Snapshot, objects: Mapping[ObjectKey, StoredObject]) 
 
 
 def _ask_gateway(snapshot: Snapshot, name: str, config: Path, now: datetime) -> None:
-    """Ask at the gateway's admin port, which is more recent than the operator's record."""
+    """Query a gateway's admin port, and add its status and problems to *snapshot*.
+
+    The gateway's own answer is more recent than the operator's record.
+    """
     try:
         settings = yaml.safe_load(config.read_bytes())
         if name == "edge":
@@ -108,7 +111,7 @@ def _ask_gateway(snapshot: Snapshot, name: str, config: Path, now: datetime) -> 
 
 
 def _is_silent(address: str) -> bool:
-    """Return whether *address* is a fixed one of this machine at which nothing answers."""
+    """Return whether nothing answers `/readyz` at *address*. False if the address is not a fixed one."""
     place = None if "${" in address else split(address)
     if place is None or not place[1]:
         return False
@@ -124,7 +127,10 @@ def _add_public_side(snapshot: Snapshot, settings: Mapping[str, Any], folder: Pa
 
 
 def _add_limits(snapshot: Snapshot, gateway: tuple[str, str], status: GatewayStatus | None) -> None:
-    """Add the false conditions that the operator will record after its next read."""
+    """Add a problem for each failing limit or store condition that the gateway's status implies.
+
+    The operator records the same conditions after it next reads that status.
+    """
     for network in snapshot.networks:
         for update in gateway_conditions(network, {gateway: status}):
             if update.holds is False:

@@ -1,4 +1,4 @@
-"""Judge each model by what a request for it meets at the site's gateways."""
+"""Judge each model's health by the outcome of requests for it at the site's gateways."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def second_names(snapshot: Snapshot) -> dict[str, str]:
 
 
 def lacks_answers(snapshot: Snapshot, probes: ProbeResults) -> bool:
-    """Whether gateways that report on requests do not yet show each answer that the probes got."""
+    """Return whether the gateways' reported outcomes still lack a probe request that succeeded."""
     reporting = [each for each in snapshot.gateways if each.report and each.report.outcomes is not None]
     models = {name for name, failure in probes.models.items() if failure is None}
     keys = {key for key, failure in probes.offers.items() if failure is None}
@@ -85,7 +85,7 @@ def _is_untried(verdict: Verdict) -> bool:
 
 
 def _with_probes(verdict: Verdict, offer: Offer, probes: ProbeResults, *, shares_route: bool) -> Verdict:
-    """Add what the probes met at an offer, or that none is known to have reached it."""
+    """Update an offer's verdict with its probe result, or with the reason why it was not probed."""
     name = probes.first_names.get(offer.name, offer.name)
     key = (name, offer.site, offer.cluster)
     failure = probes.offers.get(key, probes.models.get(name))
@@ -138,7 +138,7 @@ def _verdict(offer: Offer, snapshot: Snapshot, site: Verdict | None) -> Verdict:
 
 
 def _precedence(verdict: Verdict) -> tuple[bool, bool, bool, bool]:
-    """Any gateway's failure counts first, and then any gateway's answer."""
+    """Return the sort key for picking among the gateways' verdicts: failures first, then answers."""
     return not verdict.is_wrong, verdict.state == "excluded", verdict.state != "ok", _is_untried(verdict)
 
 

@@ -1,4 +1,4 @@
-"""`grid-admin status --probe`: ask the edge for a model as a client does."""
+"""`grid-admin status --probe`: send the edge a request for a model, as a client does."""
 
 from __future__ import annotations
 
@@ -29,16 +29,22 @@ _REQUESTS: dict[str, dict[str, object]] = {
     "/v1/completions": {"prompt": "hi", "max_tokens": 1},
 }
 _MEDIA_PATHS = ("/v1/audio/speech", "/v1/audio/transcriptions", "/v1/images/generations")
-"""A valid request there needs a voice or a recording, or costs much. So they are only asked without input."""
+"""The paths of the audio and image APIs, which are probed only with a request that has no input.
+
+A valid request to them needs a voice or a recording, or is expensive.
+"""
 _INPUT_MISSED = (400, 415, 422)
 _OTHER_API = (400, 404, 405, 501)
-"""How servers refuse a request for an API that the model does not have."""
+"""The HTTP statuses with which servers refuse a request for an API that the model does not have."""
 _CANNOT_SERVE = re.compile(
     r"model.*(not found|not exist|not loaded|deprecated|decommissioned)|(invalid|unknown|no such) model"
     r"|api.key|budget|credit|billing",
     re.IGNORECASE,
 )
-"""Refusals that hold for every API. A media request would hide them, since its input is checked first."""
+"""Matches error messages that apply to every API, such as an unknown model or a bad API key.
+
+A media request would hide these errors, since its input is checked first.
+"""
 _ABOUT_THE_CALLER = (
     "address_not_allowed",
     "budget_exhausted",
@@ -54,7 +60,7 @@ _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE--
 
 
 class ProbeFailure(NamedTuple):
-    """What a probe got instead of an answer.
+    """The error that a probe request got instead of an answer.
 
     Attributes:
         text: The status and the error's message.
@@ -75,7 +81,7 @@ OfferKey = tuple[str, str, str]
 
 @dataclass(slots=True)
 class ProbeResults:
-    """What the probes met. None stands for an answer.
+    """The results of all probe requests. A result of None means that the request succeeded.
 
     Attributes:
         models: By model, the result of a request that the edge routed as any other.
@@ -105,7 +111,9 @@ class EdgeClient:
     affinity_key: bytes = field(default=b"", repr=False)
 
     def failure(self, model: str, candidate: str = "") -> ProbeFailure | None:
-        """Return what a request got instead of an answer, if so. Raises AdminError if none can be sent.
+        """Probe *model*, and return the failure, or None if it answered.
+
+        Raises AdminError if no request can be sent.
 
         *candidate* is the stable ID of the provider to ask. Without it, the edge chooses.
         """
@@ -131,7 +139,10 @@ class EdgeClient:
             raise AdminError(f"the edge at {self.url} needs a valid API key; pass one with --key-file")
 
     def ticket_obstacle(self) -> str:
-        """Return why a request cannot name its candidate, or "" if it can. Raises AdminError."""
+        """Return why a probe cannot choose its provider with a signed ticket, or "" if it can.
+
+        Raises AdminError if the edge is unreachable.
+        """
         if not self.affinity_key:
             return "no folder under --dir has the site's affinity key"
         status = self._list_models(candidate="none")
@@ -142,7 +153,7 @@ class EdgeClient:
         return f"it answered {status} to a ticket signed with the folder's affinity key"
 
     def _list_models(self, candidate: str = "") -> int:
-        """Return the status of a request that costs nothing."""
+        """Send `GET /v1/models`, which costs nothing, and return the HTTP status."""
         with closing(self._connect()) as connection:
             try:
                 connection.request("GET", self._path("/v1/models"), headers=self._headers(candidate))
@@ -203,7 +214,10 @@ class EdgeClient:
 
 
 def edge_client(url: str, site_folder: Path | None, key_file: Path | None) -> EdgeClient:
-    """Take the keys and the certificate from the site's folder, as far as it has them. Raises AdminError."""
+    """Build a client for the edge at *url*, with the keys and certificate found in the site's folder.
+
+    Raises AdminError if the API key cannot be read.
+    """
     certificate = b""
     if site_folder is not None:
         with suppress(OSError, ValueError):
@@ -226,7 +240,7 @@ def _affinity_key(site_folder: Path | None) -> bytes:
 
 
 def _read_key(path: Path) -> str:
-    """Read a file with a key, or with the header that carries it."""
+    """Read an API key from a file that holds the key or a whole `Authorization` header."""
     try:
         words = path.read_text(encoding="utf-8-sig", errors="replace").split()
     except OSError as error:
@@ -246,7 +260,10 @@ def _opened(connection: HTTPConnection) -> HTTPConnection:
 
 
 def _unverified() -> ssl.SSLContext:
-    """The caller compares the whole certificate before it sends anything."""
+    """Return a TLS context that verifies nothing, for a caller that pins the server's certificate.
+
+    The caller compares the whole certificate before it sends anything.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE

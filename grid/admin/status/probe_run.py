@@ -15,7 +15,10 @@ from grid.contract.overlay import Admission
 
 
 def run_probes(client: EdgeClient, snapshot: Snapshot, models: list[str]) -> ProbeResults:
-    """Probe the sorted *models*, but none under two names. Raises AdminError if nothing can be sent."""
+    """Probe the sorted *models*, skipping a `:latest` alias of a model that was already probed.
+
+    Raises AdminError if no request can be sent.
+    """
     results = ProbeResults()
     first_names = second_names(snapshot)
     candidates = _open_candidates(snapshot)

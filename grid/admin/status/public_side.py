@@ -30,7 +30,10 @@ def certificate_paths(config: Mapping[str, Any]) -> list[str]:
 
 
 def add_certificate(snapshot: Snapshot, where: str, pem: bytes, now: datetime) -> None:
-    """Add a problem if the certificate ends soon, and a remark by which to compare it."""
+    """Check a public certificate, and add a problem to *snapshot* if it is invalid or expires soon.
+
+    If the grid has other edges, also add a remark with its fingerprint, for comparing between sites.
+    """
     try:
         certificate = x509.load_pem_x509_certificate(pem)
         names = _names(certificate)

@@ -21,9 +21,11 @@ from grid.kube.api import GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER, Document
 
 @dataclass(frozen=True)
 class GatewayView:
-    """A gateway that takes clients' requests.
+    """The state of one gateway that takes clients' requests.
 
-    report: None if it has no status page. if_silent: what to say if that page does not answer.
+    Attributes:
+        report: The gateway's reported status, or None if it has no status page.
+        if_silent: The message to show if that page does not answer.
     """
 
     name: str
@@ -34,7 +36,7 @@ class GatewayView:
 
     @cached_property
     def candidates(self) -> dict[tuple[str, str, str], Candidate]:
-        """By name, site and cluster."""
+        """The overlay's candidates, by name, site and cluster."""
         return {(each.name, each.site, each.cluster): each for each in self.overlay.candidates}
 
     @cached_property
@@ -47,20 +49,20 @@ class GatewayView:
 
     @cached_property
     def outcomes(self) -> dict[str, CandidateOutcome]:
-        """By stable ID."""
+        """The reported outcomes of recent requests, by the candidate's stable ID."""
         reported = self.report.outcomes if self.report else None
         return {each.candidate: each for each in reported or ()}
 
 
 @dataclass(slots=True)
 class Snapshot:
-    """One site's view.
+    """The state of the grid as one site sees it.
 
     Attributes:
-        problems: Those that no resource's status shows.
+        problems: The problems that no resource's status shows.
         remarks: Facts that are no fault, such as those to compare with other sites.
         edge_url: Where clients reach its edge, or "".
-        probes: What the requests of `--probe` met; None if there were none.
+        probes: The results of the `--probe` requests; None if there were none.
     """
 
     title: str

@@ -50,7 +50,10 @@ def _without(value: Any, path: Sequence[str]) -> Any:
 
 
 def _reduce(status: Status, error: KubeError) -> tuple[Status, str]:
-    """Return a smaller status to try, and the warning for it. Raises *error* if there is none."""
+    """Return *status* without the fields that caused *error*, and a warning about their omission.
+
+    Raises *error* if no field can be dropped.
+    """
     options: Mapping[str, Sequence[str]] = _OPTIONAL
     if not any(text in error.message for text in _TOO_LARGE):
         options = {_OLD_CRDS: _UNDECLARED.findall(_LIST_KEY.sub("", error.message))}
@@ -70,7 +73,9 @@ class StatusWriter:
     _warned: set[tuple[str, str, str]] = field(default_factory=set)
 
     async def write(self, kube: KubeApi, action: WriteStatus) -> Document:
-        """Return the resource with the whole status, even if only a part of it is stored.
+        """Write a status, dropping the fields that the API server cannot store.
+
+        Returns the resource with the whole status, even if only a part of it was stored.
 
         The caller caches that, so the next reconcile finds nothing left to write. An upgrade of the CRD ends
         its watches. The cache is then filled from the API again, and the missing fields are written.

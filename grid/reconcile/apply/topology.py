@@ -45,7 +45,7 @@ class PodRefresher:
         ]
 
     async def refresh(self, kube: KubeApi, now: float) -> None:
-        """Make the annotations that are due."""
+        """Annotate the pods of each gateway whose scheduled refresh is due."""
         async with asyncio.TaskGroup() as group:
             for key, due in self._due.items():
                 if due[0][0] <= now:

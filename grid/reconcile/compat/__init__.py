@@ -1,1 +1,1 @@
-"""Released module names of `grid.reconcile`, whose code is now in `grid.mesh`."""
+"""Aliases that keep old `grid.reconcile` imports working, for code that is now in `grid.mesh`."""

@@ -1,4 +1,4 @@
-"""Released names for `grid.mesh.gossip`."""
+"""Backward-compatible aliases for names that are now in `grid.mesh.gossip`."""
 
 from grid.mesh import gossip
 

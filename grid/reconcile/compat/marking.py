@@ -1,4 +1,4 @@
-"""Released names for `grid.mesh.leader_label`."""
+"""Backward-compatible aliases for names that are now in `grid.mesh.leader_label`."""
 
 from grid.mesh import leader_label
 

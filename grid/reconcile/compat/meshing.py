@@ -1,4 +1,4 @@
-"""Released names for `grid.mesh.manager`."""
+"""Backward-compatible aliases for names that are now in `grid.mesh.manager`."""
 
 from grid.mesh import manager
 

@@ -1,4 +1,4 @@
-"""Released names for `grid.mesh.local_site`."""
+"""Backward-compatible aliases for names that are now in `grid.mesh.local_site`."""
 
 from grid.mesh import local_site
 

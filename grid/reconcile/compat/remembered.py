@@ -1,4 +1,4 @@
-"""Released names for `grid.mesh.peer_store`."""
+"""Backward-compatible aliases for names that are now in `grid.mesh.peer_store`."""
 
 from grid.mesh import peer_store
 

@@ -1,4 +1,4 @@
-"""Released names for `grid.mesh.swim_keys`."""
+"""Backward-compatible aliases for names that are now in `grid.mesh.swim_keys`."""
 
 from grid.mesh import swim_keys
 

@@ -61,7 +61,7 @@ def admit_providers(
 
 
 def _is_isolated(context: NetworkContext) -> bool:
-    """Check whether there are several peers and none answers, which points at our own address."""
+    """Return whether this site seems cut off: it has several peers, and none of them is alive."""
     name, observed = context.network.metadata.name, context.observed
     peers = 0
     for (network, site), member in observed.members.items():
@@ -75,9 +75,11 @@ def _is_isolated(context: NetworkContext) -> bool:
 def _suspect_if_isolated(
     site: SiteContext, last: ProviderAdmission | None, now: float, *, isolated: bool
 ) -> SiteContext:
-    """Treat a site that an isolated operator declared dead as a suspect, for as long as a report lasts.
+    """Treat a site as suspect, not dead, if it was declared dead while this operator was cut off.
 
-    The doubt outlasts the isolation, because peers return one at a time.
+    This holds for as long as a report stays fresh.
+
+    It continues after the isolation ends, because peers return one at a time.
     """
     member = site.member
     if member is None or member.state is not Membership.DEAD or now > member.since + FRESH_FOR_S or not last:
@@ -123,9 +125,10 @@ def _resume(stored: Admission | None, now: float) -> AdmissionState:
 
 
 def _stored_overloads(context: NetworkContext) -> set[tuple[str, ...]]:
-    """Return each (site, provider) and (site, cluster, name) that only load had closed.
+    """Return the providers that the stored overlays and statuses show as closed only by overload.
 
-    An overlay shows a last provider as open, and one of an older operator gives no reason.
+    Each is a (site, provider) or a (site, cluster, name). Both sources are needed: an overlay shows a model's
+    last provider as open, and an older operator's overlay gives no reason.
     """
     found: set[tuple[str, ...]] = {
         (candidate.site, candidate.cluster, candidate.name)

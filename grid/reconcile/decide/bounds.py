@@ -15,7 +15,10 @@ ROUTES_PACKED = "RoutesPacked"
 def candidates_bounded(
     outcomes: Sequence[OverlayResult], topologies: Sequence[Mapping[str, Any]]
 ) -> ConditionUpdate:
-    """Build the CandidatesBounded condition. Only a gateway's status shows that it is too old."""
+    """Build the CandidatesBounded condition, which says whether gateways get all their candidates.
+
+    A gateway counts as too old for packed candidates only if its status shows that.
+    """
     full, old, unknown = [], [], []
     for outcome in outcomes:
         name, rendered = outcome.gateway.ref.name, outcome.rendered

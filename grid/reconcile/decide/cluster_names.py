@@ -44,7 +44,10 @@ def cluster_claims(
 
 
 def cluster_owner(name: str, claimants: set[str], before: Upstream | None, context: NetworkContext) -> str:
-    """Pick the site that a cluster leads to, or "". No site can take over another's traffic by its name."""
+    """Return the site that a cluster name leads to, or "" if no single site can claim the name.
+
+    A site's reserved name and an existing owner take precedence, so no site can take over another's traffic.
+    """
     site = _site_in_name(name, context.sites)
     if site:
         return site
@@ -106,7 +109,10 @@ def _known_owners(
     stored: Iterable[Candidate],
     context: NetworkContext,
 ) -> dict[str, str]:
-    """Return the site of each contested name that has a known destination; "" if it leads nowhere."""
+    """Return the owning site of each contested cluster name whose destination is known.
+
+    The site is "" if the name leads nowhere.
+    """
     owners = {}
     for name, users in contested.items():
         site = _site_in_name(name, {offer.place.site for offer in users})

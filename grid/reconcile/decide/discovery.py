@@ -101,7 +101,10 @@ def _grant_writes(observed: ObservedState, listed: Mapping[tuple[str, str], Gran
 
 
 def _holds_only_record(site: GridSite, observed: ObservedState) -> bool:
-    """Check whether only its GridSite binds a site that may still return to the region that it joined in."""
+    """Return whether the GridSite is the only record of the region that a still trusted site joined in.
+
+    Deleting such a GridSite would let the site return in another region.
+    """
     identity = ca_identity(site, observed.networks)
     if identity is None or not site.spec.region:
         return False
@@ -145,7 +148,10 @@ def _update_site(
 
 
 def _bound(site: GridSite, grant: Grant, wanted: dict[FieldPath, str]) -> dict[FieldPath, str]:
-    """Let only a grant change a trusted site's place, and remove the labels that its grant no longer has."""
+    """Return *wanted* with a trusted site's region and zone taken from its grant, or else unchanged.
+
+    Labels that the operator set from an earlier grant, and that *wanted* lacks, are cleared.
+    """
     place = {
         fields.REGION: grant.region or site.spec.region or "",
         fields.ZONE: grant.zone or site.spec.zone or "",
@@ -154,7 +160,10 @@ def _bound(site: GridSite, grant: Grant, wanted: dict[FieldPath, str]) -> dict[F
 
 
 def _discovered(network: str, member: SiteMember, *, is_trusted: bool) -> dict[FieldPath, str]:
-    """Return the fields of a discovered site. A trusted one does not choose its sovereignty zone."""
+    """Return the GridSite fields for a site discovered through gossip.
+
+    A trusted site cannot choose its own sovereignty zone.
+    """
     facts, endpoint = member.facts, _endpoint(member)
     grant = member.grant or NO_GRANT
     return {

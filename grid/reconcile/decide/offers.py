@@ -146,7 +146,7 @@ def admit_provider(
 
 
 def _is_healthy(capacity: ProviderCapacity, site_context: SiteContext, now: float) -> bool:
-    """Check that it passes its health check, is not drained, and that its site is up."""
+    """Return whether a provider passes its health check, is not drained, and is at a site that is up."""
     if site_context.remote and _downtime_s(site_context.member, capacity, now) > 0:
         return False
     return capacity.phase is _AVAILABLE and capacity.drain is Drain.NONE

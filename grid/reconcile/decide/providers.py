@@ -65,7 +65,7 @@ class ProviderState:
 
     @property
     def is_usable(self) -> bool:
-        """Whether it is offered, and with valid settings."""
+        """Whether the provider is offered to gateways and its settings are valid."""
         return bool(self.capacities) and not self.capacities[0].has_invalid_settings
 
 
@@ -149,7 +149,10 @@ def _probed_state(
 
 
 def _discovered(provider: InferenceProvider, observed: ObservedState) -> DiscoveredModels | None:
-    """Until its list has been read, as after a restart, a provider keeps the models in its status."""
+    """Return the models that `modelDiscovery` found for a provider, or None if it is not enabled.
+
+    Until the server's list has been read, as after a restart, the models in the provider's status are used.
+    """
     if provider.spec.model_discovery is None:
         return None
     found = observed.discovered.get(provider.metadata.name, DiscoveredModels(None))

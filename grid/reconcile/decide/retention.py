@@ -25,10 +25,12 @@ from grid.scoring.signals import LOCALITY, BackendKind
 
 @dataclass(frozen=True, slots=True)
 class RetainedCandidates:
-    """One gateway's unconfirmed candidates.
+    """One gateway's candidates from before a restart, which gossip has not confirmed yet.
 
-    contact_at: when the first peer was heard, None before. overdue: no peer was heard for as long as a report
-    lasts, so the overlay's validity is no longer renewed.
+    Attributes:
+        contact_at: When the first peer was heard, or None before that.
+        overdue: No peer was heard before a report would have expired, so the overlay's validity is no longer
+            extended.
     """
 
     candidates: tuple[Candidate, ...] = ()
@@ -76,7 +78,7 @@ def routable_sites(retained: RetainedCandidates, site_states: Mapping[str, SiteS
     """Return the retained sites whose gateway probes allow routing to them.
 
     An operator that hears no peer and reaches no gateway may be the one that is cut off, so it keeps the
-    unreachable sites. A wrong certificate always counts.
+    unreachable sites. A site with a wrong certificate is always excluded.
     """
     sites = {candidate.site for candidate in retained.candidates} & site_states.keys()
     verified = {site for site in sites if site_states[site].verified}

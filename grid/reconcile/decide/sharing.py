@@ -1,4 +1,4 @@
-"""Keep providers that yield the same candidate from leading around each other's constraints.
+"""Apply the strictest constraints where several providers share one routing candidate.
 
 A candidate is a kind, name, site and cluster. Its site's gateway picks the provider behind it, and knows
 nothing about the constraints of the gateway that sent the request.
@@ -67,7 +67,11 @@ def _constraints(capacity: ProviderCapacity) -> tuple[object, ...]:
 def routable_capacities(
     heard: Sequence[ProviderCapacity], network: str
 ) -> tuple[list[ProviderCapacity], list[str]]:
-    """Return a network's capacities without what an older site may send to another network, and why."""
+    """Return a network's providers that are safe to route to, and a message for each model left out.
+
+    A model or tool is left out if an older site offers the same candidate in another network, because that
+    site could send the request to the wrong network.
+    """
     own = {(each.site, each.provider): each for each in heard if each.network == network}
     older = [each for each in heard if not each.scopes_routes] if len(own) < len(heard) else []
     problems = []
@@ -95,7 +99,7 @@ def with_shared_constraints(offers: Sequence[Offer]) -> tuple[Offer, ...]:
 
 
 def with_api_clusters(offers: tuple[Offer, ...]) -> tuple[Offer, ...]:
-    """Tell each offer of one capability which paid APIs shared its cluster up to 0.9.0.
+    """Set each offer's `api_clusters` to the paid APIs that shared its cluster name up to 0.9.0.
 
     An edge may have a price under that cluster's name, which was meant for the API. The edge has to know
     this even while the API is down or forbidden to it, or it would charge for the site's own server.
@@ -119,7 +123,7 @@ def as_earlier_releases_see(capacity: ProviderCapacity) -> ProviderCapacity:
 
 
 def serving_order(offer: Offer) -> tuple[int, bool, bool, bool, str]:
-    """Order the providers of one candidate as their site's gateway does."""
+    """Return the sort key by which a site's gateway picks among the providers of one candidate."""
     return (
         ADMISSION_ORDER[offer.admission],
         offer.freshness is not Freshness.FRESH,

@@ -38,7 +38,9 @@ def new_site(name: str, fields: Fields) -> WriteSite:
 
 
 def site_update(site: GridSite, wanted: Fields) -> Iterator[WriteSite]:
-    """Yield a write if a *wanted* spec field differs and is the operator's to set, or has a second owner.
+    """Yield a write that sets the *wanted* GridSite fields that differ and that the operator may set.
+
+    It also yields one if the operator shares a field's ownership with another manager.
 
     A field that both own would make the other's next change a conflict, so the operator gives it up. It
     repeats its remaining fields, or server-side apply would remove them.

@@ -61,12 +61,12 @@ class SiteState:
 
     @property
     def is_distrusted(self) -> bool:
-        """Whether something is known against the site, as opposed to nothing being known yet."""
+        """Whether the site has left or failed verification, as opposed to not being verified yet."""
         return self.phase == "Left" or (self.phase == "Connecting" and self.reason not in _UNDECIDED)
 
 
 def location_of(site: GridSite) -> SiteLocation:
-    """Return a site's location. One whose region is in dispute is in neither region."""
+    """Return a site's location, without a region or zone if it states a region that it was not granted."""
     spec = site.spec
     for condition in site.status.conditions if site.status else ():
         if condition.type == REGION_CONDITION and condition.status == "False":
@@ -180,7 +180,7 @@ def _check_endpoint(site: GridSite, member: SiteMember | None) -> SiteState | No
 
 
 def _check_pins(site: GridSite) -> SiteState | None:
-    """Return the state of a site that no CA vouches for, unless its pins allow a probe."""
+    """Return the state of a site whose pin settings do not allow a probe, or None if they do."""
     trust, endpoint = site.spec.trust, site.endpoint
     if trust is not None and trust.cert_fingerprint is not None:
         return SiteState(
@@ -213,7 +213,10 @@ def _is_local_failure(probe: SiteProbe, identity: IdentityCheck | None) -> bool:
 
 
 def _state_without_probe(site: GridSite, before: str, member: SiteMember | None, own: str) -> SiteState:
-    """Keep a site's earlier verification while the local certificate is unusable."""
+    """Return a site's state while it cannot be probed because the local certificate is unusable.
+
+    A site that was already verified stays Active, unless it is dead or its spec has changed.
+    """
     why = f"cannot probe the site because the local certificate is unusable: see GridSite {own}"
     if before == "Unreachable" or (before == ACTIVE and _is_dead(member)):
         return SiteState("Unreachable", "OwnIdentityUnusable", why)

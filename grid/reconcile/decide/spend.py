@@ -59,7 +59,7 @@ class NetworkSpend:
     recovered_micro_usd: int = 0
 
     def resets(self) -> dict[str, int]:
-        """Return when the exhausted tenants' periods end, as far as their names leave room in an overlay."""
+        """Return when each exhausted tenant's budget period ends, for as many as fit in an overlay."""
         size = sum(len(f'"{tenant}", '.encode()) for tenant in self.exhausted)
         resets = {}
         for tenant in sorted(self.exhausted.intersection(self.periods)):
@@ -91,7 +91,7 @@ class _Budgets:
 
 @dataclass(frozen=True, slots=True)
 class _OpenLedger:
-    """The parts of a ledger, while one reconcile updates them."""
+    """A spend ledger in mutable form, which one reconcile updates."""
 
     table: SlotTable
     sources: SourceTable
@@ -231,7 +231,7 @@ def _merge_peers(
 def _live(
     peers: Mapping[str, SpendGossip], network: GridNetwork, observed: ObservedState
 ) -> dict[str, SpendGossip]:
-    """Leave out the sites that are dead or have left. Their last gossip may not reach every peer."""
+    """Return *peers* without the dead or departed sites, whose last gossip may not reach every peer."""
     live = {}
     for site, gossip in peers.items():
         member = observed.members.get((network.metadata.name, site))
@@ -241,14 +241,17 @@ def _live(
 
 
 def _next_recovering_until(recovering_until: float, now: float, *, is_answered: bool) -> float | None:
-    """Return how long a new ledger goes on asking now that it hears a peer, or None if it stops."""
+    """Return the new deadline for asking peers for lost spend, once a peer is heard, or None to stop."""
     if is_answered or now >= recovering_until:
         return None
     return min(recovering_until, now + LAG_S)
 
 
 def _stamp(previous: SpendGossip, cents: Amounts, history: SpendHistory, unix_now: float) -> Stamp:
-    """Return the stamp for *cents*. It changes only with them, so an idle site has nothing new to gossip."""
+    """Return the version stamp to gossip with the totals *cents*.
+
+    It changes only when the totals do, so an idle site has nothing new to gossip.
+    """
     if previous.stamp is not None and cents == previous.cents:
         return previous.stamp
     # A successor adds the spend of leaders and gateways that started after the stamp. So the stamp must not
@@ -324,7 +327,7 @@ def _reports(network: GridNetwork, observed: ObservedState) -> Iterator[SpendRep
 
 
 def _gossiped(network: GridNetwork, observed: ObservedState) -> Iterator[tuple[str, SpendGossip, float]]:
-    """Yield (site, gossip, when published) for the network's GridSites.
+    """Yield (site, gossiped spend, time of publication) for the network's other GridSites.
 
     Any other site is ignored, because spend is never undone and a false report would stay for good.
     """
@@ -335,7 +338,7 @@ def _gossiped(network: GridNetwork, observed: ObservedState) -> Iterator[tuple[s
 
 
 def _fitting(tenants: set[str]) -> Iterator[str]:
-    """Yield the names that fit beside the largest overlay in a ConfigMap."""
+    """Yield as many tenant names as fit in a ConfigMap beside the largest overlay."""
     size = 0
     for tenant in sorted(tenants):
         size += len(f'"{tenant}", '.encode())

@@ -113,7 +113,8 @@ def probe_targets(
 class GatewayProber:
     """Probes gateways periodically. Results are keyed by site, and statuses by (namespace, gateway).
 
-    gateways: the last read. recent: what the last few reads say together.
+    gateways: each gateway's status from the last read.
+    recent: each gateway's status combined from the last few reads.
     """
 
     identity: SiteIdentity

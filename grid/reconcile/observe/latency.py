@@ -39,7 +39,10 @@ class LatencyWindow:
 
 
 def combined_p99(windows: Sequence[LatencyWindow]) -> float | None:
-    """Return the P99 of the requests in all *windows*, or their highest without requests or equal buckets."""
+    """Return the P99 latency of the requests in all *windows* together.
+
+    If there are no recent requests or the buckets differ, return the highest P99 of any one window.
+    """
     recent = [_recent(window.scrapes) for window in windows]
     if len({tuple(bound for bound, _ in buckets) for buckets in recent}) == 1:
         found = quantile(cumulative(bucket for buckets in recent for bucket in buckets), _SHARE)

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 
 def _vllm(name: str) -> tuple[str, ...]:
-    """Ray prefixes vLLM's names, and newer versions replace the colon."""
+    """Return the names of a vLLM metric: the plain one, and the two forms that it has under Ray.
+
+    Ray adds a prefix, and newer versions of Ray replace the colon.
+    """
     return f"vllm:{name}", f"ray_vllm_{name}", f"ray_vllm:{name}"
 
 

@@ -48,7 +48,10 @@ _CONNECTION_ERRORS = (aiohttp.ClientError, TimeoutError, OSError, ValueError)
 
 
 class _ServerError(ScrapeRejected):
-    """A status from 500 up. Not 501, with which llama.cpp says that it was started without metrics."""
+    """The metrics endpoint returned a 5xx status other than 501.
+
+    llama.cpp uses 501 to say that it was started without metrics.
+    """
 
 
 def session() -> aiohttp.ClientSession:
@@ -114,7 +117,10 @@ class ProviderScraper:
 
     @property
     def prefix_hits(self) -> dict[str, HitRatioWindow]:
-        """The cache hit windows of the same providers. Only programs written for 0.2.0 read them."""
+        """The cache hit windows of the providers that are scraped as one server.
+
+        Only programs written for 0.2.0 read them.
+        """
         return {name: each[""].hits for name, each in self._histories.items() if "" in each}
 
     def sync(self, group: asyncio.TaskGroup, wanted: Mapping[tuple[str, str], ProviderProbe]) -> None:
@@ -232,7 +238,10 @@ class ProviderScraper:
         ready: Iterable[str],
         note: str,
     ) -> None:
-        """Store a scrape's sample. One with an exporter timestamp ages from that time and counts once."""
+        """Store the result of a scrape as the provider's latest sample.
+
+        A result with an exporter timestamp ages from that time, and is stored only once.
+        """
         before, now, known = self.readings.get(name), self.now(), self._histories.get(name, {})
         at = now if found.sampled_at is None else min(now, found.sampled_at - self.clock_offset())
         is_new = before is None or found.sampled_at is None or before.at != at
@@ -284,7 +293,10 @@ class ProviderScraper:
 
     @asynccontextmanager
     async def _get(self, probe: ProviderProbe, address: str = "") -> AsyncIterator[aiohttp.ClientResponse]:
-        """Yield the first response that is not a 404, or else the last."""
+        """GET each candidate URL of a probe in turn, and yield the first response that is not a 404.
+
+        If all are 404, yield the last one.
+        """
         urls = urls_to_try(probe.url)
         for url in urls:
             async with self._request(probe, url, address) as response:

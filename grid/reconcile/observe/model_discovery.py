@@ -28,12 +28,15 @@ EVERY_S = 5.0
 MAX_MODELS = 1024
 _TOKEN = re.compile(rb"[!-~]+")
 _RUNS_AT_VENDOR = re.compile(r":(.+-)?cloud$")
-"""Ollama lists the models of its paid cloud beside the local ones, with such a tag."""
+"""Matches the tag of Ollama's paid cloud models, which it lists beside the local ones."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Source:
-    """Where and how a list is read. refusal: why it must not be, or ""."""
+    """The URL and credentials for reading a provider's model list.
+
+    `refusal` is the reason why the list must not be read, or "".
+    """
 
     url: str
     tls: EndpointTls | None
@@ -42,7 +45,10 @@ class _Source:
 
 
 def offered_names(models: Iterable[ListedModel]) -> tuple[str, ...]:
-    """Return the names to offer for a list. Raises ListUnreadable if they are too many."""
+    """Return the model names to offer from a server's list, without invalid names and cloud models.
+
+    Raises ListUnreadable if there are too many.
+    """
     names = [
         name for name in listed_names(models) if is_identifier(name) and not _RUNS_AT_VENDOR.search(name)
     ]
@@ -53,7 +59,12 @@ def offered_names(models: Iterable[ListedModel]) -> tuple[str, ...]:
 
 @dataclass(slots=True)
 class ModelDiscoverer:
-    """Reads the lists periodically. found: by provider. namespace: the operator's."""
+    """Periodically reads the model lists of the providers that set `modelDiscovery`.
+
+    Attributes:
+        namespace: The operator's namespace.
+        found: The discovered models, by provider name.
+    """
 
     http: aiohttp.ClientSession
     kube: KubeApi
@@ -95,7 +106,10 @@ class ModelDiscoverer:
         self.found.clear()
 
     def _refusal(self, provider: InferenceProvider, own_secrets: set[tuple[str, str]]) -> str:
-        """Whoever creates a provider chooses its endpoint, and must not get the operator's own keys there."""
+        """Return why a provider's model list must not be read, or "" if it may be.
+
+        Whoever creates a provider chooses its endpoint, so the grid's own Secrets must never be sent there.
+        """
         if error := discovery_error(provider, self.namespace):
             return error.message
         token = provider.spec.auth.secret_ref if provider.spec.auth else None
@@ -129,7 +143,7 @@ class ModelDiscoverer:
         raise ListUnreadable("a Secret key that its tls references is missing or invalid")
 
     async def _headers(self, auth: Auth | None) -> dict[str, str]:
-        """Return the header that the provider's gateway would add."""
+        """Return the authentication header that the provider's gateway would send, if there is one."""
         if auth is None or auth.manual or auth.secret_ref is None or auth.strategy == "mtls_only":
             return {}
         token = await self._token(auth.secret_ref)
@@ -138,7 +152,10 @@ class ModelDiscoverer:
         return {"Authorization": f"Bearer {token}"}
 
     async def _token(self, ref: SecretRef) -> str:
-        """The Secret is not named in errors, in case the token was pasted as its name."""
+        """Read a provider's token from the Secret that *ref* refers to. Raises ListUnreadable.
+
+        Errors leave out the Secret's name, in case the token was pasted as the name.
+        """
         if self.credentials is not None and (ref.namespace, ref.name) == (self.namespace, PROBE_SECRET):
             with suppress(OSError):
                 return self.credentials.token(ref)

@@ -1,4 +1,4 @@
-"""Read servers' model lists. Those of the site's own servers show a misspelt name in a status."""
+"""Read servers' model lists, so that a provider's status can report a misspelt model name."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ class _ModelList(msgspec.Struct):
 
 
 class ListUnreadable(Exception):
-    """A server gave no model list. The message says what it did, and quotes nothing from it."""
+    """A server's model list could not be read. The message says why, and never quotes the server."""
 
 
 def list_url(endpoint: str, path: str = "/v1/models") -> str:
-    """Join the two. Like an OpenAI client's base URL, the endpoint may already end in /v1."""
+    """Return the URL of a model list. As in an OpenAI client, *endpoint* may already end in /v1."""
     base = without_endpoint(endpoint).rstrip("/")
     path = "/" + path.lstrip("/")
     return (base.removesuffix("/v1") if path.startswith("/v1/") else base) + path
@@ -46,7 +46,10 @@ def list_url(endpoint: str, path: str = "/v1/models") -> str:
 async def read_list(
     http: aiohttp.ClientSession, url: str, headers: Mapping[str, str], tls: ssl.SSLContext | bool = True
 ) -> list[ListedModel]:
-    """Raises ListUnreadable. A redirect is not followed, because it would take the token along."""
+    """Fetch and parse the OpenAI model list at *url*. Raises ListUnreadable.
+
+    Redirects are not followed, because that would send the token to another URL.
+    """
     body = bytearray()
     try:
         async with (
@@ -67,7 +70,7 @@ async def read_list(
 
 
 def parse_list(body: bytes) -> list[ListedModel]:
-    """Raises ListUnreadable."""
+    """Parse the body of an OpenAI model list. Raises ListUnreadable if it is not one."""
     try:
         return msgspec.json.decode(body, type=_ModelList).data or []
     except (msgspec.DecodeError, ValueError, RecursionError):
@@ -75,21 +78,24 @@ def parse_list(body: bytes) -> list[ListedModel]:
 
 
 def served_names(models: Sequence[ListedModel]) -> frozenset[str] | None:
-    """Return the names that a server with this list takes, or None for any."""
+    """Return the model names that a server with this list accepts, or None if it accepts any name."""
     if len(models) == 1 and models[0].owned_by in ("llamacpp", "sglang"):  # these ignore a request's model
         return None
     return listed_names(models)
 
 
 def listed_names(models: Iterable[ListedModel]) -> frozenset[str]:
-    """Return the listed names. Ollama also takes one without its tag `latest`."""
+    """Return the listed model names, each also without a `:latest` tag, which Ollama accepts too."""
     names = {model.id for model in models}
     without_ollama_tag = {name.removesuffix(":latest") for name in names}
     return frozenset(names | without_ollama_tag)
 
 
 class ModelLister:
-    """Reads the lists periodically. served: by provider; one whose list is unknown is absent."""
+    """Periodically reads the model lists of the healthy local providers.
+
+    `served` maps each provider to the names that its server accepts, and omits those whose list is unknown.
+    """
 
     def __init__(self, http: aiohttp.ClientSession, random: Callable[[], float]) -> None:
         self.served: dict[str, frozenset[str]] = {}
@@ -102,7 +108,10 @@ class ModelLister:
         providers: Iterable[InferenceProvider],
         health: Mapping[str, HealthState],
     ) -> None:
-        """Follow the healthy local servers. Skip those with `auth`, as only the gateway has the token."""
+        """Start and stop polling, so that exactly the healthy local servers' model lists are read.
+
+        Servers with `auth` are skipped, because only the gateway has the token.
+        """
         wanted = {}
         for provider in providers:
             name = provider.metadata.name

@@ -27,12 +27,12 @@ _SLOTS = 8
 _HANDSHAKE_GAP_S = 0.002
 
 Handshake = Callable[[Callable[[bytes], None]], Awaitable[TlsResult]]
-"""Verifies a gateway in full, and passes its DER leaf to the callback."""
+"""A function that does a full TLS handshake with a gateway, and gives its callback the DER leaf."""
 
 
 @dataclass(slots=True)
 class ProbeSchedule:
-    """What the probes of all gateways share. `now` returns Unix seconds."""
+    """The timing and the local TLS context that all gateway probes share. `now` returns Unix seconds."""
 
     identity: SiteIdentity
     now: Callable[[], float]
@@ -41,7 +41,10 @@ class ProbeSchedule:
     _context: tuple[int, ssl.SSLContext | None] = (-1, None)
 
     async def sleep(self, seconds: float) -> None:
-        """Sleep until the last slot within *seconds*. Probes that wake together need half the CPU."""
+        """Sleep for up to *seconds*, ending on a shared time slot so that probes wake together.
+
+        Probes that wake together need half the CPU.
+        """
         now, slot_s = asyncio.get_running_loop().time(), self.every_s / _SLOTS
         await asyncio.sleep(math.floor((now + seconds) / slot_s) * slot_s - now)
 
@@ -51,7 +54,10 @@ class ProbeSchedule:
             await asyncio.sleep(_HANDSHAKE_GAP_S)
 
     def context(self) -> ssl.SSLContext | None:
-        """Return an object that changes with the local certificate and CA. Checks the files once a slot."""
+        """Return the local TLS context, or None if its files are unusable. Checks them once per time slot.
+
+        The object changes when the local certificate or CA does.
+        """
         slot = round(asyncio.get_running_loop().time() * _SLOTS / self.every_s)
         if self._context[0] != slot:
             try:

@@ -38,7 +38,7 @@ class ProviderProbe:
 
     @property
     def source(self) -> tuple[object, ...]:
-        """The settings that determine what is measured. Results survive changes to the others."""
+        """The settings that determine what is measured. Results are kept if only other settings change."""
         series = (self.config.pool_name, self.config.signal_names) if self.config else None
         return self.url, self.tls, series
 
@@ -78,7 +78,7 @@ def _url(base: str, path: str) -> str:
 
 
 def urls_to_try(url: str) -> list[str]:
-    """Return *url*, and then where the usual servers have that page."""
+    """Return *url*, followed by the fallback URLs at which common model servers have that page."""
     base, _, page = url.rpartition("/")
     root = base.removesuffix("/v1") if urlsplit(base).path else base
     urls = [url]

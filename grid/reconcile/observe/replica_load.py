@@ -20,14 +20,14 @@ from grid.scoring.signals import Signals
 
 @dataclass(frozen=True, slots=True)
 class ReplicaHistory:
-    """What one replica's earlier scrapes showed."""
+    """One replica's latency, cache hits and learned concurrency, from its earlier scrapes."""
 
     latency: LatencyWindow = field(default_factory=LatencyWindow)
     hits: HitRatioWindow = field(default_factory=HitRatioWindow)
     learned: LearnedConcurrency = field(default_factory=LearnedConcurrency)
 
     def add(self, page: ScrapeResult, now: float, *, is_new: bool) -> ReplicaHistory:
-        """Add a scrape. One that repeats an exporter's sample is no new evidence of concurrency."""
+        """Return the history with one more scrape. A repeated sample does not update the concurrency."""
         queued = bool(page.signals.queue if page.waiting is None else page.waiting)
         return ReplicaHistory(
             self.latency.add(page.buckets, now) if page.buckets else self.latency,
@@ -68,9 +68,10 @@ def with_counters(
 
 
 def concurrency(pages: Mapping[str, ScrapeResult], histories: Mapping[str, ReplicaHistory]) -> int:
-    """Return the learned concurrency, or 0 unless most replicas have been full.
+    """Return a provider's learned concurrency over all replicas, or 0 unless most have been full.
 
-    One that has not counts like those that have, or as more than it was seen to run.
+    A replica that has not been full counts as the average of the full ones, or as somewhat more than it was
+    seen to run if that is higher.
     """
     replicas = [histories[name].learned for name, page in pages.items() if page.running is not None]
     full = [each.value for each in replicas if each.value]

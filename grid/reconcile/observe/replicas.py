@@ -83,7 +83,10 @@ def service_name(host: str, own_namespace: str) -> tuple[str, str] | None:
 def ready_addresses(
     service: Document, slices: Iterable[Document], port: int, resolved: Collection[str]
 ) -> list[str]:
-    """Return where connections to *port* of the *resolved* addresses can arrive, in one IP family."""
+    """Return the `ip:port` of each ready pod behind a Service's *port*, in one IP family.
+
+    *resolved* are the addresses that the URL's host name resolves to, which must belong to the Service.
+    """
     spec = service.get("spec", {})
     is_headless = spec.get("clusterIP") == "None"
     virtual = [ip for ip in spec.get("clusterIPs") or [spec.get("clusterIP")] if ip in resolved]

@@ -11,7 +11,10 @@ from msgspec.structs import replace
 from grid.contract.status import GatewayStatus, Outcome, latest_outcomes, merge_limits
 
 _READS = 3
-"""A gateway serves while one of this many reads found a ready replica, as during a rollout."""
+"""How many recent reads are kept. A gateway counts as ready if any of them found a ready replica.
+
+This matters during a rollout, when some reads reach a replica that is not ready.
+"""
 _KEEP_OUTCOMES_S = 60.0
 
 
@@ -24,7 +27,7 @@ class StatusHistory:
     _read_at: dict[tuple[str, float], float] = field(default_factory=dict)
 
     def add(self, status: GatewayStatus | None, now: float) -> GatewayStatus | None:
-        """Take a read, and return the status of the gateway as a whole."""
+        """Record one read, and return the gateway's status combined from the recent reads."""
         self._reads.append(status)
         self._merge_outcomes((status.outcomes or ()) if status else (), now)
         answers = [read for read in self._reads if read is not None]

@@ -1,6 +1,7 @@
 """Remember when this site's spend happened, so that it can be added to a total from before then.
 
-Gateways report totals without times. What is known of new spend is the earliest time at which it can have
+Gateways report totals without times. All that is known about new spend is the earliest time at which it can
+have
 happened: after its gateway started, and after the start of the last leader that read that gateway.
 """
 
@@ -27,7 +28,7 @@ class SpendHistory:
 
     spent: millionths of a dollar, by the earliest time at which they can have been spent.
     read_since: for each source, the start of the last leader that read it.
-    latest_start: the latest time that the stored history or a gateway's report has named, or `leader_since`.
+    latest_start: the latest time that the stored history or a gateway's report contains, or `leader_since`.
     """
 
     leader_since: int
@@ -46,12 +47,15 @@ class SpendHistory:
         return cls(leader_since, tenants_hash, spent, read_since, latest_start)
 
     def drop_future(self) -> None:
-        """Forget what a new leader would take for its own, because a predecessor's clock was ahead."""
+        """Drop the history entries that are dated after this leader started.
+
+        They come from a predecessor whose clock was ahead, and this leader would mistake them for its own.
+        """
         self.spent = {at: amounts for at, amounts in self.spent.items() if at <= self.leader_since}
         self.read_since = {source: at for source, at in self.read_since.items() if at <= self.leader_since}
 
     def record(self, report: SpendReport, added: Amounts, unix_now: float) -> None:
-        """Note that this leader has read *report*, and what that added to the site's slots."""
+        """Record that this leader has read *report*, and that it contained the new spend *added*."""
         # A start in the future shows that the two clocks differ, and so says nothing about the spend.
         started_at = report.started_at if report.started_at <= unix_now else 0
         earliest = max(started_at, self.read_since.get(report.source, 0))
@@ -62,7 +66,7 @@ class SpendHistory:
         self.latest_start = max(self.latest_start, report.started_at)
 
     def spent_since(self, start: int) -> Counter[SpendKey]:
-        """Return what was certainly spent at or after *start*."""
+        """Return the amounts that were certainly spent at or after the Unix time *start*."""
         total: Counter[SpendKey] = Counter()
         for since, amounts in self.spent.items():
             if since >= start:
@@ -86,7 +90,7 @@ class SpendHistory:
         return tuple(kept)
 
     def stored_reads(self, running: Container[str]) -> dict[str, int]:
-        """Return the reads that fit in the status: those of *running* sources first, then the latest."""
+        """Return the `read_since` entries that fit in the status, preferring *running* sources."""
 
         def priority(source: str) -> tuple[bool, int, str]:
             return source in running, self.read_since[source], source

@@ -1,4 +1,4 @@
-"""Keep the last totals of each leader of another site, until a successor there has taken them.
+"""Keep the last spend totals of each leader of another site, until its successor takes them back.
 
 A slot keeps only the highest total. When a site loses its ledger and counts up again, its slot therefore
 hides the smaller of its old and new spend. A *receipt* keeps the old total apart, with its time.
@@ -20,7 +20,7 @@ MAX_AMOUNTS: Final = 4_096
 
 
 class ReceiptTable:
-    """The receipts by site and by the start of its leader, while one reconcile updates them."""
+    """Other sites' spend receipts, by site and by leader start time, as one reconcile updates them."""
 
     def __init__(self, stored: Iterable[SpendReceipt], counters: Container[SpendKey]) -> None:
         self._counters = counters
@@ -29,7 +29,7 @@ class ReceiptTable:
             self._keep(each.site, Stamp(each.leader_since, each.counted_at_ms), by_key(each.cents))
 
     def merge(self, site: str, gossip: SpendGossip) -> None:
-        """Keep a peer's current totals as its leader's receipt, and drop the receipts that it has taken."""
+        """Store a peer's current totals as its leader's receipt, and drop the receipts it has taken back."""
         if gossip.stamp is None or gossip.is_recovering:
             return
         receipts = self._receipts[site]

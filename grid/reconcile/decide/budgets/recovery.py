@@ -1,4 +1,4 @@
-"""Take back from peers what this site spent before its ledger was lost, or replaced by an older one.
+"""Recover this site's earlier spend from its peers, after its ledger was lost or rolled back.
 
 Peers return two things. A *receipt* is an earlier leader's total with its time. An *echo* is the peer's slot
 for this site, which has no time; it is all that a peer of 0.3.0 returns. To either, the site adds only spend
@@ -19,7 +19,7 @@ from grid.reconcile.decide.budgets.sources import SourceTable
 
 @dataclass(frozen=True, slots=True)
 class Answers:
-    """What peers have returned to this site."""
+    """The copies of this site's earlier spend that its peers have sent back."""
 
     receipts: list[Receipt]
     echoes: list[Amounts]
@@ -28,7 +28,9 @@ class Answers:
 def usable_answers(
     site: str, peers: Iterable[SpendGossip], leader_since: int, unix_now: float, *, is_recovering: bool
 ) -> Answers:
-    """Collect what *peers* return to *site*, except from those that have just heard a second leader here.
+    """Collect the receipts and echoes of *site*'s spend that *peers* have sent back.
+
+    A peer that has just heard from a second leader of this site is skipped.
 
     A leader that is cut off from the API goes on counting until it notices its successor. Its total may
     include spend that our next read of a gateway will add. We therefore ignore such a peer for LAG_S, by when
@@ -53,7 +55,9 @@ def _is_from_recent_rival(stamp: Stamp, leader_since: int, unix_now: float) -> b
 def take_back(
     table: SlotTable, sources: SourceTable, history: SpendHistory, answers: Answers, *, is_recovering: bool
 ) -> int:
-    """Raise this site's slots to what *answers* prove, and return the micro-dollars that this added.
+    """Raise this site's spend totals to the amounts that *answers* prove.
+
+    Returns the increase in all-time spend, in millionths of a dollar.
 
     is_recovering: this leader has gossiped no spend yet.
     """
@@ -80,7 +84,9 @@ def _all_time_total(slots: Amounts) -> int:
 def _take_echoes(
     table: SlotTable, echoes: list[Amounts], spent_under_leader: Amounts, *, is_recovering: bool
 ) -> None:
-    """Add this leader's spend to each echo that is certainly from an earlier leader.
+    """Raise this site's totals to each peer's copy (echo) of them, plus this leader's own spend.
+
+    Only an echo that is certainly from an earlier leader is used.
 
     That is certain if we have gossiped nothing yet (*is_recovering*), or if the echo exceeds our own slot.
     Any other echo may be our own gossip, and is ignored.

@@ -1,4 +1,4 @@
-"""Every site's slots of the spend counters, and their exchange with peers. A slot only grows."""
+"""Each site's spend totals (slots), and how they are exchanged with peers. A slot only grows."""
 
 from __future__ import annotations
 
@@ -20,10 +20,14 @@ MAX_HELD: Final = 4_096
 
 @dataclass(slots=True)
 class SlotTable:
-    """Millionths of a dollar by site, while one reconcile updates them.
+    """Every site's spend totals in millionths of a dollar, as one reconcile updates them.
 
-    site: the local one. current: the period of each tenant that has one. keys: the counters in use.
-    marks: for a site that gossips no periods, its first all-time total in each.
+    Attributes:
+        site: The local site's name.
+        current: The current budget period of each tenant that has one.
+        keys: The counters in use, as (period, tenant).
+        slots: The totals, by site and counter.
+        marks: For a site that gossips no periods, its first all-time total in each period.
     """
 
     site: str
@@ -43,7 +47,7 @@ class SlotTable:
             self.slots[site][key] = micro_usd
 
     def merge(self, site: str, gossip: SpendGossip, published_at: float) -> None:
-        """Take what a peer says about itself and about third sites."""
+        """Merge the spend that a peer gossips, both its own and its copies of third sites' spend."""
         for origin, cents in (*gossip.held.items(), (site, gossip.cents)):
             if origin != self.site:
                 for key, micro_usd in self.in_use(cents):
@@ -61,10 +65,11 @@ class SlotTable:
         return ((key, amount * MICRO_PER_CENT) for key, amount in cents.items() if key in self.keys)
 
     def held(self, peers: Mapping[str, SpendGossip], turn: int) -> dict[str, Amounts]:
-        """Return the cents that the live *peers* may lack.
+        """Return the other sites' spend totals, in cents, that the live *peers* may be missing.
 
-        Those are a site's own if it gossips less, the periods of a site that gossips none, and the spend of
-        sites that are gone. If not all fit, each *turn* begins with another of the sites that are gone.
+        These are a site's own totals if it gossips lower ones, the per-period totals of a site that gossips
+        no periods, and the totals of sites that are gone. If not all fit, each *turn* begins with a different
+        one of the sites that are gone.
         """
         held: dict[str, Amounts] = {site: {} for site, gossip in peers.items() if gossip.is_recovering}
         is_asked, room = bool(held), MAX_HELD
@@ -85,7 +90,10 @@ class SlotTable:
         return held
 
     def drop_old_periods(self) -> None:
-        """Keep the periods in use, and this site's latest other one for peers whose clocks differ."""
+        """Delete the totals of budget periods that are no longer in use.
+
+        This site keeps each tenant's latest unused period, for peers whose clocks differ.
+        """
         own = self.slots[self.site]
         latest = {key[1]: key for key in sorted(own) if key not in self.keys}
         for site, slot in self.slots.items():
@@ -94,7 +102,10 @@ class SlotTable:
                     del slot[key]
 
     def stored(self) -> tuple[SiteSpend, ...]:
-        """Keep this site's slots, and as many others as fit; the rest still count while gossip has them."""
+        """Return the totals to store in the status: this site's, and as many other sites' as fit.
+
+        The omitted ones still count for as long as gossip carries them.
+        """
         kept, room = [], MAX_ENTRIES
         for site in sorted(self.slots, key=lambda site: (site != self.site, site)):
             marks = {key: mark for key, mark in self.marks[site].items() if key in self.keys}

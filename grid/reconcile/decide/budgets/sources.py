@@ -27,9 +27,13 @@ MAX_ENTRIES: Final = 8_192
 
 @dataclass
 class SourceTable:
-    """The last report of each source, with the longest idle first, while one reconcile updates them.
+    """The last spend report of each gateway process (source), as one reconcile updates them.
 
-    tenants: those to count. periods: the kind of period of those that have one. now: Unix seconds.
+    Attributes:
+        sources: The reports by source ID, with the longest idle first.
+        tenants: The tenants whose spend is counted.
+        periods: The kind of budget period of each tenant that has one.
+        now: The current time in Unix seconds.
     """
 
     sources: dict[str, SpendSource]
@@ -39,7 +43,10 @@ class SourceTable:
     now: float
 
     def collect(self, reports: Sequence[SpendReport]) -> dict[str, Counter[SpendKey]]:
-        """Record the reports, and return what each source adds. One that does not fit is left out."""
+        """Record the gateways' reports, and return the new spend in each, by source ID.
+
+        A report that does not fit in the ledger is left out.
+        """
         added: dict[str, Counter[SpendKey]] = {}
         live = {report.source for report in reports}
         for report in reports:
@@ -86,7 +93,10 @@ class SourceTable:
         }
 
     def _certain_period(self, tenant: str, report: SpendReport, known: SpendSource | None) -> tuple[str, ...]:
-        """Return the tenant's period, unless some of its new spend may be from before that."""
+        """Return the name of the tenant's budget period, if all of its new spend certainly falls in it.
+
+        The result is a tuple with that one name, or an empty tuple.
+        """
         if tenant not in self.periods:
             return ()
         period = period_at(self.periods[tenant], self.now - LAG_S)
@@ -111,6 +121,6 @@ def hash_tenants(tenants: Collection[str]) -> str:
 
 
 def _fits(sources: Collection[SpendSource], more: int = 0) -> bool:
-    """Check the ledger's size limits, with one further source of *more* totals if that is not 0."""
+    """Return whether *sources* fit in the ledger, with one extra source of *more* totals if it is not 0."""
     entries = sum(len(each.micro_usd) for each in sources) + more
     return len(sources) + bool(more) <= MAX_SOURCES and entries <= MAX_ENTRIES

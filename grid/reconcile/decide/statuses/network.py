@@ -46,7 +46,7 @@ class NetworkSummary:
     problems: spec warnings and parse errors.
     mesh: None if the mesh is starting or not configured.
     topologies: the entries of `consumerConfigStatus`.
-    statuses: by (namespace, gateway), of those that have been read; None if one does not answer.
+    statuses: the polled gateways' statuses by (namespace, gateway); None if a gateway does not answer.
     """
 
     site_states: Mapping[str, SiteState] = field(default_factory=dict)
@@ -130,7 +130,10 @@ def network_status(
 
 
 def _has_changed(status: NetworkStatus, stored: NetworkStatus) -> bool:
-    """Compare statuses. A missing `recovery` alone is no change, because the API may have refused it."""
+    """Return whether *status* differs from *stored*.
+
+    A `recovery` field that only *stored* lacks is no difference, because the API may have refused it.
+    """
     if status.spend_ledger and stored.spend_ledger and stored.spend_ledger.recovery is None:
         ledger = status.spend_ledger.model_copy(update={"recovery": None})
         status = status.model_copy(update={"spend_ledger": ledger})

@@ -25,7 +25,10 @@ def provider_statuses(
     warnings: Mapping[str, str],
     now: float,
 ) -> Iterator[WriteStatus | Emit]:
-    """Yield the status actions for local providers. One at several sites shows its first site's admission."""
+    """Yield the status writes and Events for all local providers.
+
+    A provider that runs at several sites shows the admission of its first site.
+    """
     for provider in providers:
         first = admissions.get(key_of(provider.capacities[0])) if provider.is_usable else None
         warning = warnings.get(provider.provider.metadata.name)

@@ -201,7 +201,10 @@ def _membership(site_state: SiteState, gossip: SiteGossip, before: SiteStatus) -
 
 
 def _region(site: GridSite, member: SiteMember | None, before: SiteStatus) -> Iterator[ConditionUpdate]:
-    """Yield a condition while a discovered site states another region. An administrator's word settles it."""
+    """Yield a false RegionAccepted condition while a discovered site states an ungranted region.
+
+    There is no condition if an administrator has set `spec.region`.
+    """
     if not site_fields.is_discovered(site) or site_fields.REGION in site.metadata.declared:
         return
     if member is None or not member.facts.role:

@@ -121,9 +121,10 @@ def render_topologies(
 
 
 def _is_scoped(target: TopologyTarget, observed: ObservedState) -> bool:
-    """Check whether routes serve only their own grid id. A lone network without gossip may use several.
+    """Return whether a provider gateway's routes must be restricted to their network's grid id.
 
-    A scope outlasts the other networks, whose edges may keep their overlays.
+    They need not be for a single network without gossip, which may use several ids. Once restricted, they
+    stay so after the other networks are deleted, because those networks' edges may keep their overlays.
     """
     stored = observed.topologies.get(target.configmap)
     has_others = len(observed.networks) > 1 or any(
@@ -158,7 +159,10 @@ def _targets(observed: ObservedState) -> Iterator[TopologyTarget]:
 
 
 def _unwritable(target: TopologyTarget, observed: ObservedState) -> str:
-    """Return why a gateway cannot have its ConfigMap, or "". A contested one stays with its current user."""
+    """Return why a gateway's topology ConfigMap cannot be written, or "" if it can.
+
+    If several gateways want the same ConfigMap, its current user keeps it.
+    """
     namespace, name = target.configmap
     if not all(map(_OBJECT_NAME.fullmatch, target.configmap)) or name.startswith(OVERLAY_PREFIX):
         return f"namespace and configMapName must be Kubernetes names that do not begin with {OVERLAY_PREFIX}"

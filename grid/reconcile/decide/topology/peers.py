@@ -13,7 +13,10 @@ from grid.seal.chain import authorities
 
 
 def trusted_peers(context: NetworkContext) -> Iterator[Peer]:
-    """Yield the sites of a network with `trust`, in any phase: a caller proves itself in the handshake."""
+    """Yield the certificate identities of all sites of a network that has `trust`.
+
+    A site's phase does not matter, because a caller proves its identity in the TLS handshake.
+    """
     if context.network.spec.trust is not None:
         yield from site_identities(context, context.sites)
 
@@ -31,7 +34,7 @@ def allowed_sites(context: NetworkContext, provider: InferenceProvider) -> tuple
 
 
 def site_identities(context: NetworkContext, names: Iterable[str]) -> Iterator[Peer]:
-    """Yield the certificates by which the named sites prove who they are."""
+    """Yield the identity that each named site must prove: a DNS name, or its pinned certificates."""
     for name in sorted(names):
         site = context.sites[name]
         if not _is_member(site, context):

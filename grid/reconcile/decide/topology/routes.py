@@ -59,7 +59,10 @@ def provider_routes(
 
 
 def _serving_offers(served: Iterable[Offer], offered: Iterable[Offer]) -> dict[str, Offer]:
-    """Pick the offer that gets each candidate's requests, by stable id. *served* are those with a backend."""
+    """Pick the offer that gets each candidate's requests, by stable id.
+
+    *served* are the offers that have a backend cluster, and *offered* are all of the site's offers.
+    """
     unrestricted = {offer.stable_id for offer in offered if not offer.access}
     chosen: dict[str, Offer] = {}
     for offer in sorted(served, key=serving_order):
@@ -100,7 +103,7 @@ def _cluster(provider: str) -> str:
 def add_provider(
     draft: TopologyDraft, provider: InferenceProvider, namespace: str, allowed: tuple[str, ...] | None
 ) -> None:
-    """Add the cluster of a provider with valid settings, or the problem that it has as a backend."""
+    """Add a provider's backend cluster to *draft*, or record why its endpoint cannot be used."""
     name, url, auth = _cluster(provider.metadata.name), urlsplit(provider.spec.endpoint), provider.spec.auth
     if url.username is not None or url.query:
         draft.reject(name, RENDER_FAILED, "endpoint must not contain a user or a query; use auth.secretRef")
