@@ -15,7 +15,7 @@ _updating = threading.Lock()
 
 
 def read(file: Path) -> dict[str, Any]:
-    """A missing or damaged file counts as empty."""
+    """Return the JSON object in a cache file, or an empty dict if the file is missing or damaged."""
     try:
         return dict(json.loads(file.read_bytes()))
     except (OSError, ValueError, TypeError):

@@ -91,7 +91,7 @@ class RunningCommand:
     def line_batches(
         self, cancel: Cancel | None = None, timeout_s: float = math.inf
     ) -> Iterator[list[tuple[str, list[bytes]]]]:
-        """As `lines`, but yield together all that one look at both pipes has found."""
+        """Yield output like `lines`, but in batches: each has the lines from one read of both pipes."""
         rest = {"stdout": b"", "stderr": b""}
         for chunks in self._chunks(cancel, time.monotonic() + timeout_s):
             batch = []

@@ -33,19 +33,22 @@ _TIMEOUT_S = 60.0
 _VARIABLES = "x-forge-variables"
 """An extension that Forge adds to the project, so that Compose also reports the variables' values."""
 _FILES = "x-forge-compose-file"
-"""Another extension, for the value of COMPOSE_FILE, which .env may set too."""
+"""An extension that Forge adds so that Compose reports COMPOSE_FILE, which .env may set too."""
 _UNSET = re.compile(r'The \\?"(\w+)\\?" variable is not set')
 _LOG_LINE = re.compile(r'time="[^"]*" level=(warning|info)|WARN\[')
 _QUOTED_LINE = re.compile(
     r"(in variable name|unterminated quoted value|[Ii]nvalid template:|with another \$\.).*"
 )
-"""After these words, Compose quotes a line that may hold a secret."""
+"""Matches the part of a Compose error that quotes an input line, which may hold a secret."""
 
 
 def read_project(
     request: ComposeRequest, folder: Path, environ: Mapping[str, str], on_read: Callable[[Path], None]
 ) -> Project:
-    """Run Compose for the lab in *folder*. on_read: called with each file first. Raises ComposeFailed."""
+    """Read the Compose project of the lab in *folder*, with `docker compose config`.
+
+    *on_read* is called with each input file before it is read. Raises ComposeFailed.
+    """
     run, inputs, project_folder = _prepare(request, folder, environ, on_read)
     try:
         output, log = run()
@@ -156,7 +159,10 @@ class _Inputs:
 def _config(
     flags: tuple[str, ...], stdin: str, variables: tuple[tuple[str, str], ...], _texts: object
 ) -> tuple[str, str]:
-    """Return Compose's output and log. A command or a test loads its lab often, so equal inputs run once."""
+    """Run `docker compose config`, and return its output and its log.
+
+    The result is cached, because a command or a test loads its lab often.
+    """
     environ = dict(variables)
 
     def run(argv: Sequence[str]) -> subprocess.CompletedProcess[str]:
@@ -193,7 +199,10 @@ _shared_config = SharedCalls(_config)
 
 
 def _any_client() -> str:
-    """python-on-whales builds flags only for a program that exists."""
+    """Return the path of `docker` or `docker-compose`. Raises ComposeFailed if neither is installed.
+
+    python-on-whales builds flags only for a program that exists.
+    """
     program = shutil.which("docker") or shutil.which("docker-compose")
     if program is None:
         raise _not_installed()
@@ -206,7 +215,10 @@ def _not_installed() -> ComposeFailed:
 
 
 def _unescaped(value: Any) -> Any:
-    """Compose doubles each `$`, so that its output is a Compose file again."""
+    """Replace each `$$` with `$` in Compose's output, at any depth.
+
+    Compose doubles each `$`, so that its output is a Compose file again.
+    """
     if isinstance(value, dict):
         return {_unescaped(key): _unescaped(inner) for key, inner in value.items()}
     if isinstance(value, list):

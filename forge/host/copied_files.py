@@ -24,7 +24,10 @@ class CopiedFiles:
         return self._read(service)[1]
 
     def record(self, service: Observed, image_id: str, paths: Iterable[str] = ()) -> None:
-        """Raises OperationFailed FG0756."""
+        """Record that a service's container now matches *image_id*, after *paths* were copied into it.
+
+        Raises OperationFailed FG0756.
+        """
         entry = {"container": service.id, "image": image_id, "paths": sorted({*self.paths(service), *paths})}
         cache_files.update(self._file, {service.key.name: entry})
 

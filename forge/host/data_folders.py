@@ -1,4 +1,4 @@
-"""Tell a mounted folder that holds a server's data from one with source code or settings."""
+"""Guess whether a mounted folder holds a server's data, as opposed to source code or settings."""
 
 from __future__ import annotations
 
@@ -11,12 +11,19 @@ _SETTINGS_PATH = re.compile(r"/(dashboards|provisioning|migrations|conf|conf\.d)
 _DATABASE_FILE = re.compile(r"PG_VERSION|ibdata1|WiredTiger|.*\.(rdb|aof|db|sqlite3?|duckdb)")
 _NO_DATA = re.compile(r"\.git.*|\.keep|\.forge|\.?venv|node_modules|[._].*cache_*")
 _SOURCE_FILE = re.compile(r"(?!.*(dump|backup)).*\.(sql|prisma|sh|py|rb|js|ts|go)|README.*")
-"""Migration tools mount these at paths such as /db."""
+"""Matches the names of source files, which do not count as data.
+
+Migration tools mount such files at paths like /db.
+"""
 _DEPTH = 4
 
 
 def holds_data(path: Path, target: str) -> bool:
-    """Whether a path has a database's files, or more than source code at a *target* such as /data."""
+    """Return whether a mounted *path* seems to hold a server's data.
+
+    It does if it has a database's files, or if it is mounted at a *target* such as /data and has anything
+    other than source code.
+    """
     is_data_path = bool(_DATA_PATH.search(target)) and not _SETTINGS_PATH.search(target)
     return _has_data(path, _DEPTH, is_any_file_data=is_data_path)
 

@@ -18,11 +18,14 @@ from forge import atomic
 FILE = "cache/file-digests.json"
 LARGE = 256 * 1024
 _SETTLED_S = 3.0
-"""A file system's clock is coarse, so a file that has just changed may change again and keep its times."""
+"""How many seconds a file must be unchanged before its digest is cached.
+
+A file system's clock is coarse, so a file that has just changed may change again and keep its times.
+"""
 
 
 class DigestCache:
-    """A missing or damaged file counts as empty."""
+    """A lab's cache of the SHA-256 digests of large files. A missing or damaged cache counts as empty."""
 
     def __init__(self, state_dir: Path) -> None:
         self._file = state_dir / FILE

@@ -35,7 +35,7 @@ class MountedFiles:
         return self._listing_since(service, path, instant) != _listing(entries)
 
     def record(self, service: str, path: Path, instant: float) -> None:
-        """Record a folder's listing, if the folder is as it was at that time."""
+        """Record a folder's listing, unless the folder has changed since the Unix time *instant*."""
         if not path.is_dir() or self._listing_since(service, path, instant):
             return
         listing = _listing(_entries(path))

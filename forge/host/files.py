@@ -110,10 +110,14 @@ class LabFiles:
         self._digests.save()
 
     def tree(self, path: str, ignored: DockerIgnore) -> Iterator[tuple[str, str]]:
-        """Only directories are checked against the root: a file that is no link lies where they do.
+        """Yield (relative name, digest) for each file below *path* that *ignored* does not exclude.
 
-        Sockets, pipes and what this user may not read are left out. A build that needs one says so.
-        Only an attempt shows what may be read: `os.access` ignores capabilities, and errs on network shares.
+        A symbolic link yields its target instead of a digest. Only directories are checked against spec.root,
+        because any file that is not a link lies inside its directory.
+
+        Sockets, pipes and files that this user may not read are left out, and a build that needs one reports
+        that. Reading is simply attempted, because `os.access` ignores capabilities and errs on network
+        shares.
         """
 
         def walk(inner: str) -> Iterator[tuple[str, str]]:

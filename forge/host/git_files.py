@@ -13,7 +13,10 @@ _TIMEOUT_S = 30.0
 _SUBMODULE = "160000"
 _SHA1_DIGITS = 40
 _OF_A_HOOK = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")
-"""git sets these for a hook. In tests that a hook runs, they would select that hook's repository."""
+"""The variables that git sets for a hook, which are removed before Forge runs git.
+
+In tests that a hook runs, they would select that hook's repository.
+"""
 
 
 def repository_of(folder: Path) -> Path | None:

@@ -43,7 +43,10 @@ def follow_move(state_dir: Path, old_root: Path, new_root: Path) -> None:
 
 
 class DiskMaterial:
-    """Observes by index records and file hashes. Only the `read_` methods return secret bytes."""
+    """Stores a lab's certificate authorities, certificates and secrets as files.
+
+    It observes them through index records and file hashes. Only the `read_` methods return secret bytes.
+    """
 
     def __init__(self, state_dir: Path, now: Callable[[], float] = time.time) -> None:
         self._layout = KeyStoreLayout(state_dir, now)

@@ -8,11 +8,17 @@ from pathlib import Path
 
 _NO_DATA = (".forge", ".git", "__pycache__")
 _MAX_ENTRIES = 50_000
-"""A larger folder counts as written, because it is listed again for each round of a sweep."""
+"""The most entries that are listed in a folder.
+
+A larger folder counts as written, because it would be listed again for each round of a sweep.
+"""
 
 
 class MountWatch:
-    """Compares a path with what it was at first. One that cannot be listed wholly counts as written."""
+    """Detects whether a file or folder has changed since the watch was created.
+
+    A path that cannot be listed completely counts as written.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -32,7 +38,7 @@ def changed_files(path: Path, since: float) -> list[Path]:
 
 
 class _Listing:
-    """When each file last changed, and 0 for each folder. The upper folders come first."""
+    """The change time of each file under a path, and 0 for each folder. Upper folders come first."""
 
     def __init__(self, path: Path) -> None:
         self.changed_at: dict[Path, float] = {}

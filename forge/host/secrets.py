@@ -38,7 +38,7 @@ class SecretStore:
         return replace(live, kept=not is_generated)
 
     def would_replace(self, wanted: SecretResource) -> bool:
-        """Whether `ensure` would give up a generated value, which it does when the settings change."""
+        """Return whether `ensure` would discard a generated value, as it does when settings change."""
         record = self._layout.secret_records.read(wanted.name)
         if record is None or not record.made or disk.sha256(Path(wanted.path)) != record.sha256:
             return False
@@ -81,7 +81,10 @@ class SecretStore:
         return existing, made
 
     def _path(self, name: str) -> Path:
-        """The value's file. The one in its record is stale once the state directory has moved."""
+        """Return the path of a secret's value.
+
+        The path in its record is not used, because it is stale once the state directory has moved.
+        """
         return self._layout.secrets / name / "value"
 
     def read(self, name: str) -> bytes | None:
@@ -89,7 +92,7 @@ class SecretStore:
         return None if record is None else disk.read(self._path(name))
 
     def remove(self, name: str) -> None:
-        """Raises OSError."""
+        """Delete the secret's record, and its value if Forge generated it. Raises OSError."""
         record = self._layout.secret_records.read(name)
         if record is not None:
             path = self._path(name)

@@ -13,7 +13,7 @@ from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
 
 
 class ApiUnreachable(Exception):
-    """The API server did not respond. timed_out: it hangs, as opposed to not listening yet."""
+    """The API server did not respond. `timed_out` is true if it hangs, and false if it is not listening."""
 
     def __init__(self, why: str, *, timed_out: bool = False) -> None:
         super().__init__(why)
@@ -25,9 +25,11 @@ class WrongCluster(Exception):
 
 
 class ClusterApi:
-    """Each method returns the status and the JSON body, or None for other bodies.
+    """A minimal client for one cluster's API, which sends each request once.
 
-    They raise ApiUnreachable or WrongCluster.
+    Each method returns the HTTP status and the parsed JSON body, which is None if the body is not JSON.
+
+    The methods raise ApiUnreachable or WrongCluster.
     """
 
     def __init__(self, context: KubeContext) -> None:

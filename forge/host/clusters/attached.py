@@ -25,7 +25,7 @@ _NODES = "kind.nodes"
 
 
 def connect(state_dir: Path, engine: Engine, attachment: Attachment) -> bool:
-    """Store the credentials of the cluster that now has the attachment's name. Return whether it runs.
+    """Store the credentials of the kind cluster with the attachment's name, and return whether it runs.
 
     The user may have deleted the cluster and created it again, so new nodes get new credentials.
     """

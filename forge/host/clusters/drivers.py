@@ -59,7 +59,10 @@ def _identify(access: ClusterAccess) -> str:
 
 
 def _node_addresses(access: ClusterAccess) -> tuple[str, ...]:
-    """Ask the API. A user who may not list nodes can still read the cluster's other values."""
+    """Return each node's internal IP address from the API, or nothing if the nodes cannot be listed.
+
+    A user who may not list nodes can then still read the cluster's other values.
+    """
     kube = open_kube(access)
     try:
         found = sorted(kube.find("nodes", None), key=lambda node: node["metadata"]["name"])
@@ -261,7 +264,11 @@ class ClusterDrivers:
         return ""
 
     def _node_access(self, name: str) -> tuple[Engine, str]:
-        """Return the engine and kind's name of a cluster. For an existing one, prove that first."""
+        """Return the container engine that runs a cluster's nodes, and the cluster's name in kind.
+
+        For an existing cluster, first verify that its nodes are containers of that engine. Raises
+        OperationFailed FG0788 if they are not.
+        """
         target = self._by_name(name)
         if target.driver is not Driver.EXISTING:
             return self._engine, target.full_name

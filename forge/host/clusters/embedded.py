@@ -45,7 +45,7 @@ PORT = 6443
 _GRACE_S = 10.0
 _PROBE_TIMEOUT_S = 2.0
 _RECENT_START_S = 15.0
-"""A daemon that is starting, or started this recently, gets _GRACE_S to respond."""
+"""How many seconds after its start a daemon still gets _GRACE_S to respond."""
 
 _HUNG_GRACE_S = 2.0
 """Grace period for an unresponsive daemon. SQLite tolerates a kill at any time."""
@@ -56,9 +56,12 @@ _MAX_RESTARTS = 3
 
 
 class EmbeddedClusters:
-    """The embedded driver. state_dir: absolute.
+    """The driver that runs each embedded cluster as a supervised daemon.
 
-    owns_supervisor: stop the idle supervisor after a removal. On the embedded runtime the host adapter does.
+    Args:
+        state_dir: The lab's state directory, as an absolute path.
+        owns_supervisor: Stop the idle supervisor after a removal. On the embedded runtime, the host adapter
+            does that instead.
     """
 
     def __init__(self, state_dir: Path, *, owns_supervisor: bool) -> None:
@@ -228,7 +231,10 @@ class EmbeddedClusters:
 
 
 def _wait_for_pods(api: ClusterApi, name: str, since: float, progress: Progress, cancel: Cancel) -> None:
-    """A pod that stays broken only causes a warning: a later step may be its fix."""
+    """Wait for a restarted cluster's pods to come back, after releasing their stale leases.
+
+    A pod that stays broken only causes a warning, because a later step may fix it.
+    """
     started: dict[str, float] = {}
     with suppress(ApiUnreachable, WrongCluster):
         started = {node["metadata"]["name"]: since for node in api.get("/api/v1/nodes")[1]["items"]}
@@ -253,7 +259,10 @@ def _write_images(folder: ClusterDirectory, wanted: ClusterResource) -> None:
 
 
 def _admin_kubeconfig(folder: ClusterDirectory) -> Path:
-    """The daemon writes this file once it listens, so a stale copy must be deleted before a start."""
+    """Return the path of the admin kubeconfig, which the daemon writes once it listens.
+
+    A stale copy must therefore be deleted before a start.
+    """
     return folder.path / "data" / "admin.kubeconfig"
 
 
@@ -340,7 +349,10 @@ def _observe_one(target: ClusterTarget, status: ProcessStatus | None) -> Observe
 
 
 def _answers_after_silence(target: ClusterTarget, progress: Progress, cancel: Cancel) -> bool:
-    """Wait for a daemon that is only busy. One that has stopped refuses the connection at once."""
+    """Return whether the cluster's API answers, waiting for a daemon that is only busy.
+
+    A stopped daemon refuses the connection, which gives False at once.
+    """
 
     def silence() -> str:
         try:

@@ -29,7 +29,10 @@ def suspend_pods(state_dir: Path, cluster: str, uids: Collection[str], *, suspen
 
 
 def set_partitioned(state_dir: Path, cluster: str, *, partitioned: bool) -> None:
-    """Tell every embedded cluster, and wait for the running ones. Raises OperationFailed FG0789."""
+    """Cut a cluster off or reconnect it, by updating the partition file of every embedded cluster.
+
+    Waits until the running clusters have applied the change. Raises OperationFailed FG0789.
+    """
     names = embedded_clusters(state_dir)
     isolated = {path for name in names for path in json.loads(_read(state_dir, name, partition.WANTED))}
     target = {str(data_folder(state_dir, cluster))}
@@ -38,7 +41,11 @@ def set_partitioned(state_dir: Path, cluster: str, *, partitioned: bool) -> None
 
 
 def partition_has_met_traffic(state_dir: Path, since: float) -> bool:
-    """Ask every cluster, because the one that receives a connection blocks it."""
+    """Return whether a partition has blocked any connection since the Unix time *since*.
+
+    Every embedded cluster is checked, because the cluster that receives a connection is the one that blocks
+    it.
+    """
     folders = [data_folder(state_dir, name) for name in embedded_clusters(state_dir)]
     return any(encounters.has_happened(folder, encounters.PARTITION, since) for folder in folders)
 
@@ -70,7 +77,7 @@ def _await_applied(state_dir: Path, name: str, receipt: str, text: str) -> None:
 
 
 def daemon_pid(state_dir: Path, name: str) -> int | None:
-    """Return the PID of a cluster's daemon while it runs."""
+    """Return the PID of a cluster's daemon, or None if it is not running."""
     daemon = SupervisorClient(state_dir / "runtime" / ".supervisor").status(f"cluster.{name}")
     return daemon.pid if daemon is not None and daemon.phase is ProcessPhase.RUNNING else None
 

@@ -13,7 +13,10 @@ from forge.host.clusters.embedded_faults import data_folder
 from forge.host.clusters.state_files import ClusterDirectory
 
 _PAUSED_BEFORE = "paused-pods.json"
-"""The containers that a fault had paused already, and that stay paused afterwards."""
+"""The file that lists the containers which a fault had paused before the freeze.
+
+They stay paused when the cluster is resumed.
+"""
 
 
 def freeze(state_dir: Path, name: str) -> None:
@@ -31,7 +34,10 @@ def freeze(state_dir: Path, name: str) -> None:
 
 
 def thaw(state_dir: Path, name: str, since: float) -> bool:
-    """Return whether the daemon that was frozen at Unix time *since* runs again."""
+    """Resume a frozen cluster's daemon and pods, except the pods that a fault had paused.
+
+    Returns whether the daemon is still the process that was frozen at the Unix time *since*.
+    """
     file = ClusterDirectory(state_dir, name).path / _PAUSED_BEFORE
     try:
         paused = set(json.loads(file.read_bytes()))

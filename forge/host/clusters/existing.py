@@ -24,7 +24,7 @@ from forge.plan.resources import ClusterResource
 from forge.plan.values import Key, Observed, Owner, Phase
 
 Identify = Callable[[ClusterAccess], str]
-"""Returns a cluster's id. Raises ForgeError."""
+"""A function that returns a cluster's ID, or raises ForgeError."""
 
 
 class ExistingClusters:
@@ -60,7 +60,10 @@ class ExistingClusters:
         return _as_external(target.observation(metadata.owner, Phase.RUNNING, identity=identity))
 
     def create(self, key: Key, wanted: ClusterResource, owner: Owner, fingerprint: str) -> str:
-        """Store the context. Raises FG0708 for an unusable context, FG0709 for another cluster."""
+        """Store a copy of the cluster's kubeconfig context, and return the cluster's ID.
+
+        Raises FG0708 for an unusable context, and FG0709 if the context now points to another cluster.
+        """
         folder = ClusterDirectory(self._state_dir, wanted.name)
         before = folder.read_metadata()
         if before is not None and before.owner != owner:

@@ -20,7 +20,10 @@ _DIGEST_FILE = "inputs.json"
 
 
 class InputDigests:
-    """Workload uid -> input id -> digest. Missing or damaged files count as empty. Not thread-safe."""
+    """The stored digests of each workload's inputs, by workload uid and input id.
+
+    Missing or damaged files count as empty. Not thread-safe.
+    """
 
     def __init__(self, state_dir: Path, cluster: str) -> None:
         self._folder = ClusterDirectory(state_dir, cluster)

@@ -73,7 +73,10 @@ class StoredJobHistory:
 
 
 def _summary(job: Object) -> Object:
-    """Leave out the pod template and the annotations, which may hold secrets."""
+    """Return the parts of a Job that are safe to store: its identifying metadata and its status.
+
+    The pod template and the annotations are left out, because they may hold secrets.
+    """
     metadata = {name: job["metadata"][name] for name in _METADATA if name in job["metadata"]}
     return {
         "apiVersion": "batch/v1",

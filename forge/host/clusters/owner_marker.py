@@ -72,8 +72,11 @@ def uid(api: ClusterApi) -> str:
 
 
 def _get(api: ClusterApi, path: str, timeout_s: float = 5.0) -> Any:
-    """Only a 404 means absent. A booting API server answers 403, 429 or 5xx, and a cluster that seems
-    to have no marker is replaced."""
+    """GET an object, or return None for a 404. Raises ApiUnreachable for any other error status.
+
+    A booting API server answers 403, 429 or 5xx. That must not count as absent, because a cluster that seems
+    to have no marker is replaced.
+    """
     status, found = api.get(path, timeout_s)
     if status not in (200, 404):
         raise ApiUnreachable(f"HTTP {status}")

@@ -21,7 +21,10 @@ _MAX_INTERVAL_S = 0.25
 SILENCE_S = 60.0
 """How long the API of a running cluster may be silent, as on an overloaded machine, before a restart."""
 TIMEOUT_S = 300.0
-"""A KIND cluster of several nodes takes one to two minutes on a small machine."""
+"""How long to wait for a cluster to become ready, in seconds.
+
+A KIND cluster of several nodes takes one to two minutes on a small machine.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,7 @@
-"""Help a restarted cluster back, and see through the status that it stored before. For KIND and embedded."""
+"""Help a restarted KIND or embedded cluster recover, and check that its pods are really back.
+
+The status that the cluster stored before the restart cannot be trusted.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,9 @@ LEASES: Final = "/apis/coordination.k8s.io/v1"
 
 
 def release_stale_leases(api: ClusterApi, started: Mapping[str, float]) -> bool:
-    """Free the leases of processes that ended with their node, which successors would wait 15 s or more for.
+    """Release the Leases held by processes that ended when their node restarted.
+
+    Their successors would otherwise wait 15 s or more.
 
     started: node name -> Unix time of its start. A lease that was renewed meanwhile fails to update.
     Returns whether the API answered.
@@ -29,7 +34,7 @@ def release_stale_leases(api: ClusterApi, started: Mapping[str, float]) -> bool:
 
 
 def pending_pods(api: ClusterApi, started: Mapping[str, float]) -> str:
-    """Name a pod that is not back yet, or not in its Service; empty when all are."""
+    """Describe a pod that is not back yet or not in its Service, or return "" if there is none."""
     try:
         pods = list_items(api, "/api/v1/pods")
         slices = list_items(api, "/apis/discovery.k8s.io/v1/endpointslices")

@@ -79,7 +79,10 @@ def collect(
 def _name_and_driver(
     wanted: ClusterResource | None, record: Recorded | None, metadata: ClusterMetadata | None, default: Driver
 ) -> tuple[str, Driver]:
-    """Prefer stored metadata, so that a cluster is still found after its name or driver was edited."""
+    """Return a cluster's full name and driver, from its metadata, forge.yaml or the state, in that order.
+
+    Stored metadata comes first, so that a cluster is still found after its name or driver was edited.
+    """
     if metadata is not None:
         return metadata.full_name, metadata.driver
     if wanted is not None:

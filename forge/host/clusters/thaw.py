@@ -19,7 +19,7 @@ from forge.host.clusters.restart import LEASES, list_items
 from forge.plan.interfaces.progress import Cancel, Progress
 
 IsPending = Callable[[str, int], bool]
-"""Whether a load-balancer address and port refuse connections."""
+"""A function that returns whether a load-balancer address and port still refuse connections."""
 
 _RECOVER_S: Final = 180.0
 _POLL_S: Final = 0.3
@@ -28,7 +28,10 @@ _POLL_S: Final = 0.3
 def wait(
     api: ClusterApi, name: str, since: float, is_pending: IsPending, progress: Progress, cancel: Cancel
 ) -> None:
-    """Wait for a cluster that was frozen at Unix time *since*. Raises Unhealthy FG0703, or Interrupted."""
+    """Wait until a cluster that was frozen at the Unix time *since* has recovered.
+
+    Raises Unhealthy FG0703 on timeout, or Interrupted.
+    """
     was_fine = False
 
     def pending() -> str:

@@ -1,1 +1,1 @@
-"""Volumes with a size, and what a power loss or a full disk does to a volume."""
+"""Volumes of a fixed size, and the simulation of a power loss or a full disk on a volume."""

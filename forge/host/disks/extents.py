@@ -37,7 +37,10 @@ _PUNCH_HOLE: Final = 0x2
 _ZERO_RANGE: Final = 0x10
 
 _PROBES: Final = 3
-"""Another program's `sync` may write a probe back before it is examined."""
+"""How many test files are written to check that the file system delays allocation.
+
+One is not enough, because another program's `sync` may write it back before it is examined.
+"""
 
 
 class Extent(NamedTuple):
@@ -107,7 +110,10 @@ def _discard(file: int) -> bool:
 
 
 def _has_cached_data(descriptor: int, extent: Extent) -> bool:
-    """Preallocated space counts as a hole until the page cache holds some of it."""
+    """Return whether the page cache holds unsynced data within a preallocated extent.
+
+    Preallocated space counts as a hole until the page cache holds some of it.
+    """
     try:
         return os.lseek(descriptor, extent.start, os.SEEK_DATA) < extent.start + extent.length
     except OSError:  # there is no more data
@@ -115,7 +121,7 @@ def _has_cached_data(descriptor: int, extent: Extent) -> bool:
 
 
 def _reopen_for_writing(file: int) -> int:
-    """Also open a read-only file, such as one of Git's objects."""
+    """Open an O_PATH descriptor's file for writing, even if it is read-only like a Git object."""
     path = _path_of(file)
     mode = os.fstat(file).st_mode
     if mode & stat.S_IWUSR:

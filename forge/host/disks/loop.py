@@ -19,7 +19,10 @@ from pathlib import Path
 
 PROGRAMS = ("mkfs.ext4", "losetup", "mount", "umount")
 MOUNT_OPTIONS = "commit=600"
-"""ext4 would commit its journal every 5 s, and so hide most missing syncs of a directory."""
+"""The mount options, which make ext4 commit its journal only every ten minutes.
+
+By default it commits every 5 s, which would hide most missing syncs of a directory.
+"""
 BALLAST = ".forge-disk-full"
 READY = "ready"
 WRITTEN = "written"
@@ -35,7 +38,7 @@ _NOLOGFLUSH = 2
 
 
 class WrongDiskError(OSError):
-    """A folder is not on the expected image."""
+    """A folder is not a mount of the expected disk image."""
 
 
 @contextmanager
@@ -55,7 +58,10 @@ def open_verified(folder: Path, image: Path) -> Iterator[int]:
 
 
 def _backing_file(device: int) -> tuple[int, int] | None:
-    """Return the device and inode of a loop device's file. Its path would depend on the mount namespace."""
+    """Return the device and inode of the file behind a loop device, or None for any other device.
+
+    The file's path would not do, because it depends on the mount namespace.
+    """
     if os.major(device) != _LOOP_MAJOR:
         return None
     name = Path(f"/sys/dev/block/{_LOOP_MAJOR}:{os.minor(device)}").resolve().name
@@ -140,7 +146,10 @@ def attach(image: Path, link: Path) -> None:
 
 
 def require_mountable(folder: Path, device: Path) -> None:
-    """Fail if a new mount would join a file system that was shut down. It is tried at *folder*."""
+    """Raise OSError if mounting *device* would join a file system that was shut down.
+
+    If the device is in use, this is tested with a temporary mount at *folder*.
+    """
     if not _is_in_use(str(device)):
         return
     folder.mkdir()
@@ -162,7 +171,10 @@ def detach(image: Path, link: Path) -> None:
 
 
 def _await_unused(device: str) -> None:
-    """The kernel releases a device a moment after its last container has gone."""
+    """Wait briefly until nothing uses a loop device, or raise OSError with EBUSY.
+
+    The kernel releases a device a moment after its last container has gone.
+    """
     deadline = time.monotonic() + _BUSY_S
     while _is_in_use(device):
         if time.monotonic() > deadline:
@@ -205,7 +217,7 @@ def fill(folder: Path, image: Path) -> None:
 
 
 def free(folder: Path, image: Path) -> None:
-    """Delete the ballast, if there is any."""
+    """Delete the ballast file that `fill` created, if it exists."""
     with open_verified(folder, image) as root:
         if BALLAST in os.listdir(root):  # noqa: PTH208 - only the descriptor is verified
             with _keeping_times(root):
@@ -215,7 +227,10 @@ def free(folder: Path, image: Path) -> None:
 
 @contextmanager
 def _keeping_times(folder: int) -> Iterator[None]:
-    """Hide a change of the ballast from `was_written`, which asks about the service's own writes."""
+    """Restore a folder's access and modification times after the block.
+
+    This hides a change of the ballast file from `was_written`, which is about the service's own writes.
+    """
     before = os.fstat(folder)
     yield
     os.utime(folder, ns=(before.st_atime_ns, before.st_mtime_ns))
@@ -252,7 +267,10 @@ def _run(*argv: str) -> str:
 
 
 def _shut_down_on_request(folder: Path, image: Path) -> None:
-    """Wait for the request on stdin. If Forge dies first, the disk stays as it is."""
+    """Shut the file system down when the request arrives on stdin.
+
+    If Forge dies before it sends the request, the disk stays as it is.
+    """
     verify(folder, image)
     sys.stdout.write(f"{READY}\n")
     sys.stdout.flush()

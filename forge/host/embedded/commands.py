@@ -20,13 +20,19 @@ from forge.plan.resources import ServiceResource
 from forge.probes.result import ProbeResult
 
 _ONE_OFF_OFFSETS = range(8 * 256, 16 * 256)
-"""The upper half of the services' block of addresses. Runs take no lock, so each picks one at random."""
+"""The address offsets that one-off commands use: the upper half of the services' block.
+
+Runs take no lock, so each picks an offset at random.
+"""
 
 
 def joining(
     command: ServiceCommand, supervisor: Path, service: str, *, supervisor_runs_it: bool
 ) -> ServiceCommand:
-    """Make a command part of a service, unless it cannot start, which its caller reports."""
+    """Wrap a command so that it runs as part of *service*, through the lab's supervisor.
+
+    A command whose program is missing or not executable is returned unchanged, and the caller reports that.
+    """
     program = spawn.find_program(command.argv[0], command.env, command.cwd or "/") if command.argv else None
     if program is None or not os.access(program, os.X_OK):
         return command
@@ -58,7 +64,7 @@ def run_interactive(command: ServiceCommand, *, tty: bool) -> int:
 
 
 def probe(command: ServiceCommand, timeout_s: float) -> ProbeResult:
-    """Pass on exit code 0. A timeout kills the command's process group."""
+    """Run an exec health check, which passes on exit code 0. A timeout kills its process group."""
     quiet = subprocess.DEVNULL
     try:
         with subprocess.Popen(

@@ -71,7 +71,10 @@ class EmbeddedDisks:
                 loop.unmount(image.with_suffix(""), image)
 
     def mounted_by(self, service: Observed) -> set[str]:
-        """Mounts are symbolic links in the service's directory, unless they contain another mount."""
+        """Return the host folders that are mounted into a service.
+
+        Mounts are symbolic links in the service's directory, unless they contain another mount.
+        """
         sources = set(nested_mounts.read(self._root(service)).values())
         for parent, folders, _ in os.walk(self._root(service)):
             for name in folders:
@@ -128,7 +131,7 @@ def _image(folder: Path) -> Path:
 
 
 def _may_mount() -> bool:
-    """Root may lack the capability, as in a container."""
+    """Return whether this process has CAP_SYS_ADMIN, which even root may lack, as in a container."""
     words = Path("/proc/self/status").read_text(errors="replace").split()
     capabilities = int(words[words.index("CapEff:") + 1], 16)
     return bool(capabilities & (1 << _CAP_SYS_ADMIN))

@@ -56,7 +56,10 @@ from forge.probes.exemption import mark_as_lab
 from forge.probes.result import ProbeResult
 
 _TRIAL_ADDRESS = "127.200.200.1"
-"""Linux can bind all of 127.0.0.0/8 without setup; other systems only 127.0.0.1."""
+"""An address that is bound to test whether all of 127.0.0.0/8 is usable.
+
+Linux can bind the whole range without setup, and other systems only 127.0.0.1.
+"""
 
 
 class EmbeddedHost:
@@ -336,7 +339,10 @@ class EmbeddedHost:
                     return ProbeResult(ok=False, detail=error.why)
 
     def _port_probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
-        """Dial the socket that the service has for the port, which may be on localhost."""
+        """Run a TCP or HTTP health check against the service's actual socket for the port.
+
+        That socket may be on localhost instead of the service's own address.
+        """
         listeners = self.listeners(observed.key) or ()
         own = [listener.address for listener in listeners if listener.port == check.port]
         address, port = own[0] if own else (processes.address(wanted), check.port)

@@ -15,7 +15,7 @@ _POLL_S = 0.1
 
 
 def prepare(supervisor: SupervisorClient, service: Key, *, is_cut: bool) -> list[str]:
-    """Return warnings about the traffic that the fault will not cover.
+    """Check that a fault can cover this machine's traffic to a service, and return warnings about gaps.
 
     Raises ToolMissing FG0991 if it would miss the service, or UsageError FG0992 for an open connection.
     """

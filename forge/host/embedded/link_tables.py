@@ -155,7 +155,7 @@ def _hint() -> str:
 
 
 def _bypasses(report: Mapping[str, Any], paths: Paths) -> dict[frozenset[Key], str]:
-    """Describe the paths whose services talk by way of localhost."""
+    """Return a message for each pair of services in *paths* that bypass their link through localhost."""
     wanted = set(map(frozenset, paths))
     found = {}
     for sender, receiver, port in report.get("localhost", ()):

@@ -22,7 +22,10 @@ from forge.plan.listeners import Listener
 
 
 def find_listeners(supervisor: SupervisorClient, name: str) -> list[Listener] | None:
-    """Return them by port, IPv4 first. None if the supervisor does not see the service's sockets."""
+    """Return a service's listening sockets, sorted by port with IPv4 first.
+
+    Returns None if the supervisor cannot see the service's sockets.
+    """
     listening = listening_addresses()  # first, so that the supervisor knows each of the lab's among them
     report = supervisor.bindings(name)
     if report is None:
@@ -68,9 +71,9 @@ def displaced_listeners(supervisor: SupervisorClient, name: str) -> list[Listene
 
 
 def last_listeners(supervisor: SupervisorClient, name: str) -> list[Listener] | None:
-    """Return the listeners and remember them, or else return those that were remembered.
+    """Return a service's current listeners, or the last known ones if it has none now.
 
-    They are kept beside the service's logs, so a replacement forgets them.
+    They are saved beside the service's logs, so they are forgotten when the service is replaced.
     """
     found = find_listeners(supervisor, name)
     status = supervisor.status(name)

@@ -9,7 +9,10 @@ from forge.errors import OperationFailed
 
 
 def save_mounted_files(service: Path) -> None:
-    """Do what the supervisor cannot once the lab's folder has moved. Raises OperationFailed FG0507."""
+    """Copy the files that a service wrote beside a nested mount back to the mount's source.
+
+    The supervisor cannot do this once the lab's folder has moved. Raises OperationFailed FG0507.
+    """
     try:
         nested_mounts.write_back(str(service / "root"))
     except OSError as error:

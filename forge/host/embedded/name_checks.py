@@ -1,4 +1,4 @@
-"""Warn where the embedded runtime cannot give a lab its names and listeners on this machine."""
+"""Warn about host names and listeners that the embedded runtime cannot provide on this machine."""
 
 from __future__ import annotations
 

@@ -95,7 +95,10 @@ def _conduct(service: ServiceResource) -> Conduct:
 
 
 def stop_signal(service: ServiceResource) -> int:
-    """Read `stopSignal` as Docker does: SIGINT, int or 2. Raises UsageError FG0501."""
+    """Return the number of a service's `stopSignal`, which may be written like SIGINT, int or 2.
+
+    Raises UsageError FG0501 if it is no signal of this machine.
+    """
     text = service.flag("--stop-signal") or "SIGTERM"
     name, _, offset = text.upper().removeprefix("SIG").partition("+")
     try:
@@ -156,7 +159,7 @@ def no_process_mapping(reference: str) -> OperationFailed:
 def _publish(
     port: PortBinding, service_address: str, expand: Callable[[str], tuple[str, ...]]
 ) -> PortForward:
-    """Relay on each address of the bind, except where the program itself listens.
+    """Build the relay for a published port, on each bind address except where the program itself listens.
 
     Of a wildcard's addresses only loopback is required, since an interface may disappear before a restart.
     """

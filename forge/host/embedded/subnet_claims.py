@@ -30,9 +30,9 @@ class SubnetClaim:
     """A record that one embedded lab uses a loopback subnet.
 
     Attributes:
-        name: The network's, unique per user.
-        key: Its resource key.
-        state_dir: The owner's, absolute.
+        name: The network's name, which is unique per user.
+        key: The network's resource key.
+        state_dir: The absolute path of the lab's state directory.
     """
 
     id: str

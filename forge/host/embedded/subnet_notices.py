@@ -13,11 +13,15 @@ from pathlib import Path
 _SHARED = Path("/var/tmp")  # noqa: S108 - links are only made and removed, never written through
 _NAME = re.compile(r"praxis-forge-(127\.(?:25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])\.0\.0)-.+")
 _MAX_HEEDED = 100
-"""Under half of the ranges, because a notice that leads into a private folder cannot be shown to be stale."""
+"""The most notices that are respected, counting from the newest.
+
+It is under half of the available ranges, because a notice that links into a private folder cannot be shown to
+be stale.
+"""
 
 
 def post(subnet: str, marker: Path, folder: Path = _SHARED) -> None:
-    """Post a notice, and remove this user's stale ones."""
+    """Announce to other users that *subnet* is claimed, and remove this user's stale notices."""
     with suppress(OSError):
         (folder / f"praxis-forge-{subnet.partition('/')[0]}-{marker.name}").symlink_to(marker)
     remove_stale(folder)
@@ -46,7 +50,10 @@ def _notices(folder: Path) -> dict[Path, str]:
 
 
 def _is_stale(notice: Path) -> bool:
-    """Raises OSError if it is no link. The kernel would not follow another user's link in a shared folder."""
+    """Return whether the marker that a notice links to is gone. Raises OSError if the notice is no link.
+
+    The link is read explicitly, because the kernel would not follow another user's link in a shared folder.
+    """
     marker = notice.readlink()
     try:
         marker.lstat()

@@ -62,7 +62,7 @@ class Engine:
 
     @cached_property
     def client(self) -> DockerClient:
-        """Raises ToolMissing FG0309 if the command-line client is not installed."""
+        """The python-on-whales client. Raises ToolMissing FG0309 if the engine's command is missing."""
         with IMPORT_LOCK:  # slow, and the adapters of an embedded cluster never call an engine
             from python_on_whales import DockerClient
 
@@ -171,7 +171,10 @@ class Engine:
         stdin: bytes = b"",
         env: Mapping[str, str | None] | None = None,
     ) -> CommandOutput:
-        """Raises TimeoutExpired once the client has been killed, with any plugin that it started."""
+        """Run the engine's client once, without retries, and return its output.
+
+        On timeout, it kills the client and any plugin that it started, and raises TimeoutExpired.
+        """
         pipe = subprocess.PIPE
         merged = {**self.client_environ(), **(env or {})}
         environ = {name: value for name, value in merged.items() if value is not None}  # None removes one
@@ -200,7 +203,10 @@ class Engine:
             raise errors.needs_local_engine("Forge", self.endpoint, why, hint)
 
     def query(self, what: str, *args: str, skip_missing: bool = False) -> str:
-        """Run a repeatable subcommand, again if the connection drops. Raises only Forge errors."""
+        """Run a subcommand that is safe to repeat, and retry it once if the connection drops.
+
+        Returns its stdout, and raises only Forge errors.
+        """
         try:
             with suppress(OperationFailed):
                 return self.run(*args, timeout_s=_TIMEOUT_S / 2, skip_missing=skip_missing)
@@ -237,7 +243,7 @@ class Engine:
         return self.query("read the engine's settings", "info", "--format", template)
 
     def measure_clock(self) -> float:
-        """Return how many seconds the engine's clock is ahead of this machine's. Podman does not tell."""
+        """Return how many seconds the engine's clock is ahead of this machine's. Always 0 for Podman."""
         if not self.is_podman:
             self._clock_lead_s = clock.lead_s(self.endpoint, partial(self.info, "{{.SystemTime}}"))
         return self._clock_lead_s
@@ -387,7 +393,10 @@ class Engine:
 
 @atexit.register
 def _kill_abandoned_clients() -> None:
-    """End the calls of background threads. With a hung engine, they would otherwise stay for ever."""
+    """Kill the engine clients that background threads are still running when Forge exits.
+
+    With a hung engine, they would otherwise run for ever.
+    """
     for client in _running_clients.copy():
         client.kill()
 

@@ -19,11 +19,14 @@ _VALID_S = 60.0
 _TOLERANCE_S = 0.5
 _lock = threading.Lock()
 _measured: dict[str, tuple[float, float]] = {}
-"""By endpoint, when the lead was measured, and the lead."""
+"""For each engine endpoint, when its clock was last measured and how many seconds it was ahead."""
 
 
 def lead_s(endpoint: str, ask_time: Callable[[], str]) -> float:
-    """Return how far an engine's clock is ahead. It changes only on evidence, so start times stay equal."""
+    """Return how many seconds an engine's clock is ahead of this machine's.
+
+    The value changes only when a measurement contradicts it, so that converted start times stay the same.
+    """
     with _lock:
         measured_at, lead = _measured.get(endpoint, (-math.inf, 0.0))
         asked_at = time.time()

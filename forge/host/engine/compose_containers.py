@@ -63,7 +63,7 @@ def _is_service(container: ContainerInfo) -> bool:
 
 
 def describe(container: ContainerInfo, volumes_in_memory: Collection[str]) -> ProjectContainer:
-    """Convert what the engine reports to a record, which has no name yet."""
+    """Convert an inspected Compose container to a ProjectContainer, whose `name` is left empty."""
     tmpfs = list(container.tmpfs)
     binds = []
     for target, source in sorted(container.mount_sources.items()):
@@ -155,7 +155,7 @@ def read_settings(engine: Engine, container_ids: Collection[str]) -> tuple[list[
 def names_in_settings(
     engine: Engine, container_ids: Collection[str], names: Collection[str]
 ) -> dict[str, set[str]]:
-    """Return for each container's id those of the names that its command or its variables mention."""
+    """Return, by container id, which of *names* appear in the container's command or variables."""
     mentioned = {}
     for container in engine.inspect("container", sorted(container_ids)):
         values = [line.partition("=")[2] for line in container["Config"].get("Env") or ()]

@@ -221,7 +221,7 @@ def graceful_stop(engine: Engine, container_id: str, grace_s: float) -> None:
 
 
 def _terminate(engine: Engine, container: ContainerInfo, grace_s: float | None) -> str:
-    """Stop a container, and return what happened if its grace period was too short."""
+    """Stop a container. Return a message if it had to be killed after its grace period, or else ""."""
     if grace_s is None:
         grace_s = container.stop_timeout_s
     if grace_s <= 0:
@@ -239,7 +239,10 @@ def _terminate(engine: Engine, container: ContainerInfo, grace_s: float | None) 
 
 
 def _set_policy(engine: Engine, container_id: str, policy: str) -> None:
-    """Retry briefly: Docker rejects updates while the process exits, which a crash loop does constantly."""
+    """Change a container's restart policy, retrying for a few seconds.
+
+    Docker rejects updates while the process exits, which a crash loop does constantly.
+    """
     _retry(engine, ["container", "update", "--restart", policy, container_id], _UPDATE_S)
 
 
@@ -260,7 +263,11 @@ def _retry(engine: Engine, args: Sequence[str], within_s: float) -> None:
 
 
 def _prepare_mount(mount: Mount, service: ServiceResource, host_user: HostUser) -> None:
-    """Create a missing source directory for the user and the state group; the engine's would be root's."""
+    """Create a mount's missing source directory, writable by this user and the state directory's group.
+
+    If the engine created it, root would own it. Raises OperationFailed FG0311 if the source cannot or may not
+    be created.
+    """
     source = Path(mount.source)
     if mount.volume or mount.is_foreign or source.exists():  # a foreign path may be in the engine's VM
         return

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from python_on_whales.client_config import Command
 
 _MAX_ENV_LINE = 60_000
-"""Bytes. The clients reject env-file lines over 64 KiB."""
+"""The longest env-file line that Forge writes, in bytes. The clients reject lines over 64 KiB."""
 
 _MTU = "com.docker.network.driver.mtu"
 _CLIENT_SETTING = re.compile(r"PATH|HOME|DOCKER_(HOST|CONTEXT|CONFIG)|CONTAINER_HOST|(LD|DYLD|XDG)_\w+")
@@ -63,7 +63,10 @@ class HostUser:
 
 
 def network_args(network: NetworkResource, labels: Labels, bridge: NetworkInfo | None = None) -> list[str]:
-    """Give the network the options that kind gives its own. bridge: Docker's default one; None on Podman."""
+    """Return the arguments of `network create`, with the options that kind gives its own network.
+
+    *bridge* is Docker's default network, or None on Podman.
+    """
     subnet = ip_network(network.subnet)
     args = _arguments(["--driver", "bridge", "--subnet", str(subnet), "--gateway", str(subnet[1])])
     args.add_simple_arg("--ip-range", network.dynamic)
@@ -87,7 +90,11 @@ def container_args(
     podman: bool = False,
     health_port: int | None = None,
 ) -> list[str]:
-    """Return arguments that go with `split_env`'s results. health_port: published on a free loopback port."""
+    """Return the arguments of `container create` for a service.
+
+    The caller must also pass the env file and variables from `split_env`. *health_port* is published on a
+    free loopback port.
+    """
     restart = restart_policy(service)
     args = _arguments(["--name", service.container, "--pull", "never", "--restart", restart, *service.flags])
     default_hostname = None if service.network is NetworkMode.HOST else service.name
@@ -160,12 +167,19 @@ def _invalid_env(service: ServiceResource, name: str, problem: str) -> Operation
 
 
 def _user(service: ServiceResource, host_user: HostUser) -> str | None:
-    """Under root the image's user is kept, unless the service mounts state files that only root can read."""
+    """Return the `--user` of a service that sets none, or None to keep the image's user.
+
+    When Forge runs as root, the image's user is kept unless the service mounts state files that only root can
+    read.
+    """
     return host_user.user or ("0:0" if mounts_state(service) else None)
 
 
 def _mount(mount: Mount) -> tuple[str, str]:
-    """Only --volume relabels or creates a source, and only --mount takes a path with a colon."""
+    """Return the `--volume` or `--mount` flag for a mount, with its value.
+
+    Only --volume relabels or creates a source, and only --mount accepts a path with a colon.
+    """
     has_colon = ":" in mount.source + mount.target
     if mount.options or (mount.engine_creates and not has_colon):
         options = ",".join(("ro" if mount.read_only else "rw", *mount.options))

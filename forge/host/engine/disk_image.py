@@ -17,7 +17,10 @@ from forge.host.engine.client import Engine
 from forge.host.engine.errors import EngineError
 
 IMAGE: Final = "localhost/praxis-forge-disk:1"
-"""It has only the modules and programs that loop.py uses, so a new one there needs a new tag."""
+"""The tag of the helper image for disks.
+
+The image has only the modules and programs that loop.py uses, so adding one there needs a new tag.
+"""
 
 PYTHON_OPTIONS: Final = ("-I", "-S", "-Xutf8", "-c")
 _ON_ALPINE: Final = ("RUN apk add --no-cache python3 e2fsprogs util-linux", 'ENTRYPOINT ["python3"]')

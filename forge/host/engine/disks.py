@@ -26,7 +26,7 @@ from forge.plan.values import Key, Observed, Owner
 
 _SHUTDOWN_S: Final = 120.0
 _PYTHON_NOISE: Final = re.compile(r"Could not find platform [^>]+>|Consider setting \$PYTHONHOME to \S+")
-"""What the helper's Python says at each start, because its image has only the modules that it needs."""
+"""Matches the warnings that the helper's Python prints at each start, because modules are missing."""
 
 
 class EngineDisks:
@@ -115,7 +115,11 @@ class EngineDisks:
 
     @contextmanager
     def power_switch(self, volume: Observed) -> Iterator[Callable[[], bool]]:
-        """The helper holds the mount. Otherwise the engine would unmount, and so flush, after the kill."""
+        """Start a helper container on the volume, and yield a function that cuts the volume's power.
+
+        The helper keeps the volume mounted. Otherwise the engine would unmount it after the service is
+        killed, which would flush its data.
+        """
         what = f"cannot cut the power of {volume.key}"
         argv = self._engine.argv(*self._helper(volume.id, mounted=True), "shut-down")
         pipe = subprocess.PIPE

@@ -17,11 +17,15 @@ from forge.spec.compose.project import ProjectIdentity
 _PROJECT = "com.docker.compose.project"
 _WORKING_DIR = "com.docker.compose.project.working_dir"
 _DESKTOP_PREFIX = re.compile(r"^/host_mnt(?=/)")
-"""Docker Desktop may report a path as its virtual machine sees it."""
+"""Matches the prefix that Docker Desktop adds when it reports a host path as its VM sees it."""
 
 
 def folder_writers(engine: Engine, projects: Collection[ProjectIdentity]) -> Iterator[FolderWriter]:
-    """A project is known by its name, or by its folder if it was started under another name with `-p`."""
+    """Yield the writable mounts of the running containers of all labs and of the given projects.
+
+    A Compose project is recognised by its name, or by its folder if it was started under another name with
+    `-p`.
+    """
     for container in engine.containers(("label", ENVIRONMENT_ID)):
         yield from _writers(container)
     names = {project.name for project in projects}

@@ -61,7 +61,7 @@ def probe(
     known: ContainerInfo | None = None,
     has_host_fault: Callable[[str], bool] = lambda _: False,
 ) -> ProbeResult:
-    """Run a check once.
+    """Run a service's health check once, and return the result.
 
     Args:
         known: The container, if it was inspected a moment ago.

@@ -60,7 +60,7 @@ if TYPE_CHECKING:
     from forge.spec.compose.project import ProjectIdentity
 
 _FRESH_S = 1.0
-"""How long an inspection tells health checks where a container listens."""
+"""How many seconds health checks reuse a container's inspection to find where it listens."""
 
 
 class ContainerHost:

@@ -1,4 +1,4 @@
-"""Tell a health check whether its container has a fault with this machine, which the check must pass."""
+"""Find out whether a container has a network fault with this machine, which health checks must bypass."""
 
 from __future__ import annotations
 

@@ -22,11 +22,14 @@ if tc qdisc add dev lo clsact; then at=ingress; else echo sch_ingress; at="paren
 tc filter add dev lo $at u32 match u32 0 0 flowid 1: || { echo cls_u32; exit 0; }
 tc filter add dev lo $at u32 match u32 0 0 action mirred egress mirror dev lo || echo act_mirred
 """
-"""Prints the missing modules. It needs a network namespace of its own."""
+"""A shell script that prints the missing modules. It must run in its own network namespace."""
 
 
 def missing_modules(engine: Engine, images: Sequence[str]) -> frozenset[str] | None:
-    """Try them in one of the *images* that is present, or else read this machine's files. None if unknown."""
+    """Return the traffic-control modules that the engine's kernel lacks, or None if that is unknown.
+
+    They are tested in one of the *images* that is present, or else looked up in this machine's files.
+    """
     for image in (image for image in images if engine.image_id(image)):
         with suppress(EngineError):
             return frozenset(run_as_admin(engine, image, "none", PROBE).split())

@@ -20,7 +20,10 @@ _DOCKER_RESOLVER = "0B00007F:"
 
 
 def listening_ports(engine: Engine, container: Observed) -> set[int] | None:
-    """Return None if a running container does not tell, because it is elsewhere and has no `cat`."""
+    """Return the container's listening TCP ports, or None if they cannot be read.
+
+    That happens if a running container is on another machine and has no `cat`.
+    """
     if container.pid and is_in_container(container.pid, container.id):
         ports: set[int] = set()
         for table in _TABLES:

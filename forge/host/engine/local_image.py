@@ -17,7 +17,7 @@ from forge.host.engine.client import Engine
 
 _LDD_S: Final = 30.0
 _BUILD_S: Final = 1800.0
-"""Unlike the engine's other commands, a build waits for downloads."""
+"""The timeout of a build, in seconds. It is long because a build waits for downloads."""
 _ALPINE: Final = "docker.io/library/alpine:3.22"
 
 

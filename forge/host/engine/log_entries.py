@@ -22,7 +22,10 @@ _ZONE = _FRACTION + 9
 _TEXT = _ZONE + len("Z ")
 
 LogEntry = tuple[int, str, str]
-"""Nanoseconds, stream and text. A named tuple would take several times as long to make."""
+"""One log line, as (time in nanoseconds, stream, text).
+
+It is a plain tuple, because a named tuple would take several times as long to make.
+"""
 time_of = itemgetter(0)
 
 

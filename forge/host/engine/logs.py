@@ -23,13 +23,19 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Observed
 
 _OVERLAP_NS = SECOND
-"""stdout and stderr may be written slightly out of time order."""
+"""How far before the last line a follower resumes, as stdout and stderr may be slightly out of order."""
 _SHORTEST_FILE_NS = SECOND // 50
-"""No program fills one of the engine's log files sooner."""
+"""The shortest time in which a program can fill one of the engine's log files.
+
+A smaller gap between timestamps cannot be a skipped file.
+"""
 _POLL_S = 0.3
 _FEW_LINES = 100
 _GATHER_S = 0.002
-"""The client writes line by line. Waking for each line would cost more CPU than parsing it."""
+"""A pause after a small batch, so that more lines gather before the next read.
+
+The client writes line by line, and waking for each line would cost more CPU than parsing it.
+"""
 
 
 class LogCursor:
@@ -85,7 +91,10 @@ class _ContainerLog:
         self._is_behind = False
 
     def stored(self, backlog: Iterable[list[LogEntry]]) -> Iterator[list[LogLine]]:
-        """Yield whole batches, because each generator that a single line passes adds to its cost."""
+        """Yield the container's existing log lines in batches, each line tagged with its run.
+
+        Batches are cheaper, because each generator that a single line passes through adds to its cost.
+        """
         batches = filter(None, backlog)
         if first := next(batches, None):
             yield from self._batches_with_runs(chain([first], batches))
@@ -128,7 +137,7 @@ class _ContainerLog:
         yield from cursor.advance(chain([first], entries))
 
     def _until_gap(self, batches: Iterable[list[LogEntry]]) -> Iterator[LogEntry]:
-        """End at a leap in time that the reader was too slow to see happen.
+        """Yield the entries, but stop at a gap in the timestamps, which log rotation may have caused.
 
         The engine silently skips the files that it rotated while a follower lagged. A new command gets those
         that still exist.
@@ -171,7 +180,7 @@ class _ContainerLog:
             raise errors.operation_failed(f"cannot read the log of {self._observed.key}", error)
 
     def _with_runs(self, entries: Iterable[LogEntry]) -> Iterator[LogLine]:
-        """As `_batches_with_runs`, but hold no line back."""
+        """Tag each entry with its run like `_batches_with_runs`, but yield each line as it arrives."""
         return chain.from_iterable(self._batches_with_runs([entry] for entry in entries))
 
     def _batches_with_runs(self, batches: Iterable[list[LogEntry]]) -> Iterator[list[LogLine]]:

@@ -196,7 +196,10 @@ def _manifest(descriptor: Mapping[str, Any]) -> tuple[str, str] | None:
 
 
 def _unix_time(instant: datetime | None) -> float | None:
-    """Engines report "never" as Go's zero time, in the year 1."""
+    """Convert an engine's timestamp to Unix time, or to None if it means "never".
+
+    Engines report "never" as Go's zero time, in the year 1.
+    """
     return None if instant is None or instant.year == 1 else instant.timestamp()
 
 

@@ -71,7 +71,10 @@ def remove(engine: Engine, observed: Observed) -> None:
 
 
 def missing_ipv6_error(engine: Engine, resource: object) -> UsageError | None:
-    """Refuse a cluster that needs IPv6 on a network that exists without it: kind would take it as it is."""
+    """Return an error if a cluster needs IPv6 but its network already exists without it.
+
+    kind would otherwise use the network as it is.
+    """
     if not (isinstance(resource, ClusterResource) and resource.network and needs_ipv6(resource.kind_config)):
         return None
     if all(any(":" in cidr for cidr in n.subnets) for n in _find_by_name(engine, resource.network)):

@@ -21,7 +21,10 @@ from forge.plan.values import PAUSED, EndedRun, Key, Observed, Owner, Phase
 T = TypeVar("T", ContainerInfo, NetworkInfo)
 
 _PODMAN_RESTART_S = 10.0
-"""Podman restarts a container at once. One that is still down after this long will stay down."""
+"""How many seconds after its exit a Podman container may still count as restarting.
+
+Podman restarts a container at once, so one that is still down after this long will stay down.
+"""
 
 
 def observe_service(
@@ -50,7 +53,10 @@ def observe_service(
 
 
 def ended_runs(container: ContainerInfo, exits: Sequence[ContainerExit]) -> tuple[EndedRun, ...]:
-    """Return the runs that the restart policy has followed with another. A start by hand resets the count."""
+    """Return a container's earlier runs that ended in an automatic restart.
+
+    A manual start resets the engine's restart count, so runs before it are left out.
+    """
     known = [one for one in exits[-container.restarts :] if one.started_ns]
     return tuple(EndedRun(one.started_ns / 1e9, (one.at_ns - one.started_ns) / 1e9) for one in known)
 
@@ -61,7 +67,10 @@ def observe_network(key: Key, network: NetworkInfo) -> Observed:
 
 
 def infer_podman_status(container: ContainerInfo, now: float) -> ContainerInfo:
-    """Podman has no `restarting` status, and may report `created` for a container that has run."""
+    """Return a Podman container with its status corrected to `restarting` or `exited`, as in Docker.
+
+    Podman has no `restarting` status, and may report `created` for a container that has run.
+    """
     if container.status not in ("exited", "created") or container.started_at is None:
         return container
     policy = container.restart_policy.partition(":")[0]

@@ -49,7 +49,10 @@ def binds_overlap(first: str, second: str) -> bool:
 
 
 def _holder(engine: Engine, running: Collection[ContainerInfo], bind: str, port: int) -> PortHolder | None:
-    """Check containers first, since the listening process would only be the engine's proxy."""
+    """Return the container or process that holds a host port, or None if none is found.
+
+    Containers are checked first, since for them the listening process would only be the engine's proxy.
+    """
     for container in running:
         if any(p.host == port and binds_overlap(bind, p.bind) for p in container.ports):
             labels = container.labels

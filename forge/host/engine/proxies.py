@@ -20,7 +20,10 @@ _VARIABLES = {
 
 
 def with_exemptions(engine: Engine, service: ServiceResource) -> ServiceResource:
-    """Add `no_proxy`. It is not in the fingerprint, so a new proxy or peer replaces no service."""
+    """Return the service with `no_proxy` flags that exempt the lab's own hosts from any proxy.
+
+    The flags are not part of the fingerprint, so a new proxy or peer replaces no service.
+    """
     own = {name: value.reveal() for name, value in service.env.items()}
     # The client's variables win over the service's env file, and only --env wins over both.
     client = _client_variables(engine)
@@ -30,7 +33,10 @@ def with_exemptions(engine: Engine, service: ServiceResource) -> ServiceResource
 
 
 def _client_variables(engine: Engine) -> dict[str, str]:
-    """Return what the client adds from `proxies` in its config.json. Forge tells Podman to add nothing."""
+    """Return the proxy variables that Docker's client adds to containers from its config.json.
+
+    There are none for Podman, which Forge tells to add nothing.
+    """
     if engine.is_podman:
         return {}
     variables = {}

@@ -11,7 +11,7 @@ from forge.plan.resources import ServiceResource
 
 
 def changed_user(service: ServiceResource) -> str | None:
-    """Return this user's `uid:gid` if Forge makes it the service's, although forge.yaml names no user."""
+    """Return this user's `uid:gid` if Forge runs the service as that user unasked, or else None."""
     if service.user is not None:
         return None
     is_changed = needs_host_user(service) if os.geteuid() else mounts_state(service)

@@ -90,7 +90,7 @@ def ensure(
     tmpfs: str | None = None,
     compose_name: str = "",
 ) -> str:
-    """Create the volume unless it exists. Returns the name of the volume that has the data."""
+    """Create a labelled volume unless it exists, and return the name of the volume that has its data."""
     flags = ("--opt=type=tmpfs", "--opt=device=tmpfs", f"--opt=o={tmpfs}") if tmpfs else ()
     labels = resource_labels(key, owner, "")
     if compose_name:
@@ -130,7 +130,10 @@ def _part_name(whole: str, path: str) -> str:
 
 
 def for_image(engine: Engine, service: ServiceResource, owner: Owner) -> Iterator[Mount]:
-    """Provide a mount for each anonymous volume, and each of the image that the service does not mount."""
+    """Yield mounts for a service's anonymous volumes, and for its image's volumes that it does not mount.
+
+    The engine's volumes are created as needed.
+    """
     anonymous = set(map(_normal, service.anonymous_volumes))
     in_memory = {_normal(entry.partition(":")[0]) for entry in service.tmpfs}
     of_image = set(map(_normal, engine.image_volumes(service.image))) - in_memory
@@ -159,7 +162,10 @@ def for_image(engine: Engine, service: ServiceResource, owner: Owner) -> Iterato
 
 
 def keep_data(engine: Engine, container: ContainerInfo) -> None:
-    """Point to a container's volumes that only its mounts identify, before it is removed."""
+    """Create labelled volumes that point to a container's unlabelled ones, before it is removed.
+
+    Only the container's mounts identify those volumes, so their data could not be found afterwards.
+    """
     owner = owner_of(container.labels)
     if owner is None:
         return
@@ -170,7 +176,10 @@ def keep_data(engine: Engine, container: ContainerInfo) -> None:
 
 
 def _shadowing(container: ContainerInfo) -> Iterator[tuple[str, str, str]]:
-    """Yield (whole, path in it, volume) for each volume of the image below a named one or a folder."""
+    """Yield each of the image's volumes that is mounted below a named volume or a folder.
+
+    Each item is (name of the outer volume or folder, path within it, volume name).
+    """
     owner, service = owner_of(container.labels), key_of(container.labels)
     if owner is None or service is None:
         return
@@ -191,7 +200,10 @@ def _shadowing(container: ContainerInfo) -> Iterator[tuple[str, str, str]]:
 
 
 def _below_folders(container: ContainerInfo) -> Iterator[tuple[Key, str, str, str]]:
-    """Yield (key, whole, path in it, volume) for each volume of the image below a writable folder."""
+    """Yield each of the image's volumes that is mounted below a writable host folder.
+
+    Each item is (resource key, the folder's name from `_folder_name`, path within it, volume name).
+    """
     owner, service = owner_of(container.labels), key_of(container.labels)
     if owner is None or service is None:
         return
@@ -210,7 +222,10 @@ def _below_folders(container: ContainerInfo) -> Iterator[tuple[Key, str, str, st
 
 
 def _folder_name(owner: Owner, service: str, source: str) -> str:
-    """Return what stands for a folder in the names of its parts. Unlike the lab's id, it outlives `down`."""
+    """Return the name prefix of the volumes that are mounted below a host folder.
+
+    It does not use the lab's id, so it stays the same after `down`.
+    """
     digest = hashlib.sha256(posixpath.normpath(source).encode()).hexdigest()
     return f"{owner.environment}_{service}_{digest[:8]}"
 

@@ -24,7 +24,10 @@ class Endpoint:
 
 
 def find_endpoints(session: ApiSession, target: ServiceTarget) -> list[Endpoint]:
-    """Raises OperationFailed: FG0872 if the Service or its port is missing, or an error of the API."""
+    """Return the ready pods behind the target's Service port.
+
+    Raises OperationFailed: FG0872 if the Service or its port is missing, or an error of the API.
+    """
     namespace = target.namespace or session.namespace
     name = f"{namespace}/{target.service}"
     path = f"/api/v1/namespaces/{namespace}/services/{target.service}"

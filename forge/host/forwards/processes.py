@@ -172,7 +172,10 @@ def _relay(wanted: ForwardResource, access: ClusterAccess) -> closing[ServiceRel
 
 
 def _spawn(folder: Path, listener: socket.socket) -> subprocess.Popen[bytes]:
-    """The process inherits the lock and the listener, so both are held from its first instant."""
+    """Start a forward's detached process, and write its PID to the lock file.
+
+    The process inherits the lock and the listener, so it holds both from the moment it starts.
+    """
     packages = filter(None, (str(Path(forge.__file__).parent.parent), os.environ.get("PYTHONPATH")))
     with (folder / LOCK).open("wb") as lock, (folder / LOG).open("ab") as log:
         fcntl.flock(lock, fcntl.LOCK_EX)

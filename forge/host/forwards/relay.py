@@ -29,7 +29,10 @@ _ATTEMPTS = 3
 """Pods to try for one connection. An EndpointSlice lists a deleted pod for a moment longer."""
 _ACCEPT_AGAIN_S = 1.0
 _SHARE_LOOKUP_S = 1.0
-"""An older lookup may hang on a dead connection, so it must not hold up new clients."""
+"""How many seconds a running lookup of pods is shared with new connections.
+
+An older lookup may hang on a dead connection, so it must not hold up new clients.
+"""
 
 
 @contextmanager
@@ -46,7 +49,7 @@ def forwarding(
 
 
 def listen(bind: str, port: int) -> socket.socket:
-    """Raises OperationFailed FG0871."""
+    """Open a listening socket for a forward. Raises OperationFailed FG0871 if that fails."""
     borrowed_ports.reclaim(port)
     try:
         return socket.create_server((bind, port), family=socket.AF_INET6 if ":" in bind else socket.AF_INET)
@@ -73,7 +76,10 @@ class ServiceRelay:
         self._session.close()
 
     def find_pod(self) -> bool:
-        """Whether the Service has a ready pod. Raises OperationFailed if it can never be reached as named."""
+        """Return whether the Service has a ready pod.
+
+        Raises OperationFailed if the Service or its port is missing, or the API fails.
+        """
         return bool(find_endpoints(self._session, self._target))
 
     def try_connection(self) -> None:
@@ -138,7 +144,10 @@ class ServiceRelay:
         return is_embedded(endpoint, self._session.client().client.configuration.host)
 
     async def _serve_clients(self, listener: socket.socket) -> None:
-        """Accept until cancelled. Closing an `asyncio.Server` would leak the connections just accepted."""
+        """Accept connections and relay each one, until cancelled.
+
+        This avoids `asyncio.Server`, because closing one would leak the connections just accepted.
+        """
         listener.setblocking(False)  # noqa: FBT003 - it takes no keyword
         with listener:
             async with asyncio.TaskGroup() as clients:
@@ -171,7 +180,10 @@ class ServiceRelay:
 
 
 async def _accept(listener: socket.socket) -> socket.socket:
-    """Wait for a connection. `loop.sock_accept` would leak one that arrives as it is cancelled."""
+    """Wait for a connection and return its socket.
+
+    This replaces `loop.sock_accept`, which would leak a connection that arrives as it is cancelled.
+    """
     loop = asyncio.get_running_loop()
     while True:
         readable = asyncio.Event()

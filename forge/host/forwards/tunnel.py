@@ -23,7 +23,10 @@ from forge.host.kube.session import ApiSession
 CHUNK: Final = 64 * 1024
 _CONNECT_S: Final = 10.0
 _LINGER_S: Final = 2.0
-"""The port-forward protocol cannot close one direction. Once the client has, this much silence ends it."""
+"""How many seconds of silence end a connection after the client has finished sending.
+
+The port-forward protocol cannot close only one direction.
+"""
 _DATA, _ERROR = b"\0", b"\1"
 
 
@@ -56,7 +59,10 @@ class TcpStream:
 
 
 class _PortForwardStream:
-    """A message starts with its channel's number. The first one on each channel only repeats the port."""
+    """A stream to a pod over the API server's port-forward WebSocket.
+
+    Each message starts with its channel's number. The first message on each channel only repeats the port.
+    """
 
     def __init__(self, socket: aiohttp.ClientWebSocketResponse[bool]) -> None:
         self._socket = socket
@@ -93,7 +99,7 @@ class _PortForwardStream:
 
 @asynccontextmanager
 async def connect_directly(endpoint: Endpoint) -> AsyncIterator[Stream]:
-    """Raises OSError."""
+    """Open a plain TCP connection to a pod's address. Raises OSError."""
     async with asyncio.timeout(_CONNECT_S):
         reader, writer = await asyncio.open_connection(endpoint.address, endpoint.port)
     try:
@@ -107,7 +113,10 @@ async def connect_directly(endpoint: Endpoint) -> AsyncIterator[Stream]:
 
 @asynccontextmanager
 async def connect_through_api(session: ApiSession, endpoint: Endpoint) -> AsyncIterator[Stream]:
-    """Raises OperationFailed. A pod that refuses the connection fails the first read instead."""
+    """Open a connection to a pod through the API server's port-forward. Raises OperationFailed.
+
+    If the pod refuses the connection, the first read fails instead.
+    """
     server, options = (await asyncio.to_thread(session.client)).client.websocket_options()
     if (options["proxy"] or "").startswith("socks"):
         raise OperationFailed(

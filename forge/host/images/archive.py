@@ -25,7 +25,7 @@ _Files = dict[str, tarfile.TarInfo | bytes]
 
 
 class Descriptor(TypedDict):
-    """A blob, as a manifest names it."""
+    """An OCI descriptor: the media type, digest and size by which a manifest refers to a blob."""
 
     mediaType: str
     digest: str
@@ -41,7 +41,10 @@ class SavedImage:
         self._parts: dict[frozenset[str], IO[bytes]] = {}
 
     def without(self, digests: Collection[str]) -> IO[bytes]:
-        """Return an archive without those blobs; the whole one if it has none or is not understood."""
+        """Return the image's archive without the blobs that have these *digests*.
+
+        The whole archive is returned if it has none of them, or if its format is not understood.
+        """
         self.whole.seek(0)
         try:
             with tarfile.open(fileobj=self.whole, mode="r:") as saved:
@@ -127,7 +130,10 @@ def _open(saved: tarfile.TarFile, member: tarfile.TarInfo | str) -> IO[bytes]:
 
 
 def _json(**fields: object) -> bytes:
-    """Compact, so that a manifest gets the digest that containerd's own conversion gives it."""
+    """Encode a manifest or index with `schemaVersion` 2 as compact JSON.
+
+    Compact JSON gives a manifest the same digest as containerd's own conversion does.
+    """
     return json.dumps({"schemaVersion": 2, **fields}, separators=(",", ":")).encode()
 
 

@@ -12,7 +12,7 @@ from forge.errors import OperationFailed
 from forge.plan.resources import BuildRecipe, Secret
 
 _MAX_SECRET_BYTES = 500 * 1024
-"""BuildKit refuses a larger secret."""
+"""The most bytes that are read from a secret's file, since BuildKit refuses a larger secret."""
 
 
 @dataclass(slots=True)
@@ -30,7 +30,10 @@ class BuildFlags:
 
 
 def build_flags(reference: str, recipe: BuildRecipe) -> BuildFlags:
-    """Raises OperationFailed FG0711 if the file of a secret cannot be read."""
+    """Return the builder's flags and variables for a recipe's contexts, secrets and SSH keys.
+
+    Raises OperationFailed FG0711 if the file of a secret cannot be read.
+    """
     flags = BuildFlags()
     for name, source in recipe.contexts:
         flags.argv += ["--build-context", f"{name}={source}"]
@@ -64,7 +67,10 @@ def _read(reference: str, name: str, path: Path) -> str:
 
 
 def _printable_parts(content: str) -> set[str]:
-    """Return each line of a secret, and the value of a line such as `token=VALUE`. Output comes by lines."""
+    """Return the texts to mask for a secret: each of its lines, and VALUE in a line like `token=VALUE`.
+
+    The build's output is masked line by line.
+    """
     parts: set[str] = set()
     for line in map(str.strip, content.splitlines()):
         value = re.split(r"=|:\s", line, maxsplit=1)[-1].strip(" \"',")
@@ -73,7 +79,7 @@ def _printable_parts(content: str) -> set[str]:
 
 
 def _csv_row(*cells: str) -> str:
-    """The builder reads `--secret` as CSV, so a path with a comma needs quotes."""
+    """Join cells as one CSV row. The builder reads `--secret` as CSV, so a path with a comma needs quotes."""
     row = io.StringIO()
     csv.writer(row, lineterminator="").writerow(cells)
     return row.getvalue()

@@ -19,14 +19,14 @@ from forge.plan.resources import ImageResource
 from forge.plan.values import Owner
 
 Save = Callable[[str, str, Progress, Cancel], SavedImage]
-"""Saves the image with a reference and an id."""
+"""A function that saves an image to an archive, given the image's reference and id."""
 
 
 class ImageBuilder:
     """Builds the lab's images, in full or by appending a layer.
 
     Attributes:
-        appended: By the engine's id, the images that this run made by a live update.
+        appended: The images that this run made by a live update, by their id in the engine.
     """
 
     def __init__(self, engine: Engine, records: ImageRecords, save: Save) -> None:
@@ -38,7 +38,7 @@ class ImageBuilder:
         self.appended: dict[str, AppendedImage] = {}
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
-        """Return the image's new id, after adding it to its history."""
+        """Build an image by a live update or in full, record it in its history, and return its new id."""
         reference = wanted.reference
         recipe = wanted.build
         if recipe is None or recipe.live is None:
@@ -86,7 +86,10 @@ class ImageBuilder:
         return entries
 
     def has_new_parent(self, wanted: ImageResource) -> bool:
-        """A parent that was pruned is not new: a build would only pull it again."""
+        """Return whether a parent image has changed since the image's last full build.
+
+        A parent that was pruned does not count, because a build would only pull it again.
+        """
         recorded = self._records.parent_ids(wanted.reference)
         if not recorded:
             return False
@@ -97,7 +100,10 @@ class ImageBuilder:
             self._records.set_parent_ids(wanted.reference, self._parent_ids(wanted))
 
     def _parent_ids(self, wanted: ImageResource) -> list[str]:
-        """The id is empty for a parent that the engine lacks. BuildKit does not tag those that it pulls."""
+        """Return the id of each parent image, or "" for a parent that the engine lacks.
+
+        BuildKit does not tag the parents that it pulls.
+        """
         parents = wanted.build.parents if wanted.build else ()
         try:
             ids = self._engine.image_ids(parents)

@@ -19,7 +19,7 @@ class StoredCache:
 
     Attributes:
         host: The upstream registry.
-        containers: Those that mount the volume.
+        containers: The containers that mount the volume.
     """
 
     host: str
@@ -33,7 +33,7 @@ class StoredNodeImage:
 
     Attributes:
         name: Its tag, or its id once a newer one has the tag.
-        images: What it holds.
+        images: The references of the preloaded images.
         containers: The nodes that run from it.
     """
 
@@ -77,7 +77,11 @@ def stored_caches(engine: Engine, hosts: Collection[str] = ()) -> list[StoredCac
 def clear(
     engine: Engine, hosts: Collection[str], *, dry_run: bool
 ) -> tuple[list[StoredCache], list[StoredNodeImage]]:
-    """Remove the caches of *hosts*, or all and the node images. Raises FG0854 first if one is in use."""
+    """Remove the caches of *hosts*, or without *hosts* all caches and cached node images.
+
+    Returns what was removed, or with *dry_run* what would be. Raises FG0854, removing nothing, if one is in
+    use.
+    """
     caches = stored_caches(engine, hosts)
     images = [] if hosts else stored_node_images(engine)
     users = {cache.host: cache.containers for cache in caches if cache.containers}

@@ -21,7 +21,7 @@ _CATCH_UP_S = 60.0
 _POLL_S = 0.1
 _CTR = ("ctr", "--namespace=k8s.io")
 _MAX_DEPTH = 2
-"""An index may hold an index, which holds manifests."""
+"""How many nested image indexes are followed. An index may hold an index, which holds manifests."""
 
 
 def settled(
@@ -34,7 +34,7 @@ def settled(
 ) -> dict[str, str]:
     """Return the node's images once they include the import. Raises OperationFailed FG0713.
 
-    *before* and *after* are the lists from just before and just after it.
+    *before* and *after* are the lists from just before and just after the import.
     """
     name = qualify(reference)
     previous = before.get(name)

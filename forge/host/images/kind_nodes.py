@@ -36,12 +36,12 @@ _BLOB = re.compile(r"^sha256:[0-9a-f]{64}$", re.MULTILINE)
 
 @dataclass(frozen=True, slots=True)
 class NodeStore:
-    """What containerd on one KIND node has stored.
+    """The contents of containerd's store on one KIND node.
 
     Attributes:
-        images: Ids by qualified reference.
-        snapshotter: Kind picks it by file system.
-        blobs: Their digests.
+        images: The image ids, by qualified reference.
+        snapshotter: The snapshotter in use, which kind picks by file system.
+        blobs: The digests of the stored blobs.
     """
 
     images: dict[str, str]

@@ -22,7 +22,7 @@ from forge.plan.resources import LiveRule
 from forge.plan.values import Owner
 
 MOST_BYTES = 256 * 2**20
-"""A layer is put together in memory."""
+"""The most changed bytes in one live update, because its layer is put together in memory."""
 
 LayerBlobs = Callable[[Sequence[str]], list[Descriptor]]
 """Returns the blobs of an image's layers, given the digests of their content."""

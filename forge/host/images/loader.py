@@ -70,7 +70,7 @@ class EmbeddedImages:
         return False
 
     def note_parents(self, wanted: ImageResource) -> None:
-        """Do nothing: it builds no images."""
+        """Do nothing, because the embedded runtime builds no images."""
 
     def history(self, reference: str) -> ImageHistory | None:  # noqa: ARG002
         return None
@@ -92,7 +92,7 @@ class EmbeddedImages:
         return reference
 
     def set_mirrors(self, cluster: ClusterResource, hosts: Mapping[str, str], progress: Progress) -> None:
-        """Do nothing: its nodes pull no images."""
+        """Do nothing, because embedded clusters pull no images."""
 
     def cache_node_image(self, cluster: ClusterResource, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002
         raise node_image.cannot_cache("the embedded runtime has no node images")
@@ -299,7 +299,10 @@ class EngineImages:
             return self._archives[reference, image_id]
 
     def _on_each_alone(self, targets: Collection[Node], action: Callable[[Node], T]) -> dict[Node, T]:
-        """Concurrent imports of one image into a node fail with "already exists"."""
+        """Run *action* on all nodes in parallel, but only one such action at a time on each node.
+
+        Concurrent imports of one image into a node fail with "already exists".
+        """
 
         def locked(node: Node) -> T:
             with self._node_locks.setdefault(node.id, threading.Lock()):
@@ -316,7 +319,7 @@ class EngineImages:
 
     @contextmanager
     def _exclusive(self, reference: str, cancel: Cancel) -> Iterator[None]:
-        """The first caller saves or pushes an image while the others wait."""
+        """Hold the lock under which one caller saves or pushes an image while the others wait."""
         while not self._lock.acquire(timeout=0.1):
             if cancel.is_set():
                 raise _interrupted(reference)
@@ -366,7 +369,10 @@ class EngineImages:
         return node_id
 
     def _ids_may_differ(self) -> bool:
-        """Docker's containerd store uses manifest digests as ids, and Podman may convert an image on save."""
+        """Return whether nodes may list an image under a different id than the engine does.
+
+        Docker's containerd store uses manifest digests as ids, and Podman may convert an image on save.
+        """
         return self._engine.is_podman or "io.containerd.snapshotter" in self._engine.info("{{.DriverStatus}}")
 
 

@@ -42,7 +42,10 @@ done
 
 
 def configure(engine: Engine, node: Node, hosts: Mapping[str, str], progress: Progress) -> None:
-    """Make *hosts* the only files of Forge's on the node. Raises OperationFailed FG0853."""
+    """Write a hosts.toml on the node for each registry in *hosts*, and remove Forge's other ones.
+
+    Raises OperationFailed FG0853.
+    """
     config = _run(engine, node, f"cat {_CONFIG}")
     try:
         directory, edited = with_hosts_directory(config)

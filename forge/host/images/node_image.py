@@ -23,12 +23,15 @@ from forge.plan.node_images import STORE, tag_for, why_not_cached
 from forge.plan.resources import ClusterResource
 
 COMMENT: Final = "cached node image with "
-"""Starts the image's comment, before its references. Unlike a label, no image built upon it inherits that."""
+"""The start of a cached node image's comment, which is followed by its images' references.
+
+A comment is used because, unlike a label, images built on top do not inherit it.
+"""
 
 _PROXY_VARIABLES: Final = ("HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "ALL_PROXY", "NO_PROXY")
 _FOLDER: Final = "/praxis-forge"
 _LIFETIME_S: Final = 3600
-"""The builder then removes itself, even if Forge was killed."""
+"""How many seconds the builder container lives. It then removes itself, even if Forge was killed."""
 
 _START_CONTAINERD: Final = f"""
 set -e
@@ -86,7 +89,7 @@ def build(
     progress: Progress,
     cancel: Cancel,
 ) -> str:
-    """Make the cached node image with some saved images, by reference, and return its tag.
+    """Build a cached node image that has the saved *archives* preloaded, and return its tag.
 
     *records* becomes the label that tells a lab what the nodes have. Raises OperationFailed FG0858.
     """
@@ -133,7 +136,11 @@ def _builder(engine: Engine, base_id: str, config: Mapping[str, Any]) -> Iterato
 
 
 def _own_proxy_settings(config: Mapping[str, Any]) -> dict[str, str]:
-    """Keep out the client's proxies and their passwords, which Docker would add and the image would keep."""
+    """Return the image's own proxy variables, with "" for each one that it does not set.
+
+    Passing these keeps out the client's proxies and their passwords, which Docker would add and the image
+    would keep.
+    """
     own = dict(entry.partition("=")[::2] for entry in config.get("Env") or ())
     names = [*_PROXY_VARIABLES, *map(str.lower, _PROXY_VARIABLES)]
     return {name: own.get(name, "") for name in names}

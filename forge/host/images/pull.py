@@ -20,7 +20,10 @@ from forge.spec.images import DEFAULT_PLATFORM_VARIABLE, qualify
 from forge.threads import IMPORT_LOCK
 
 _REGISTRY_S = 600.0
-"""The engine stays silent until the registry responds or the engine gives up on it."""
+"""The timeout of a pull request to the engine's API, in seconds.
+
+The engine stays silent until the registry responds or the engine gives up on it.
+"""
 
 _POLL_S = 0.1
 _TRANSIENT = ("timeout", "TLS handshake", "connection reset", "EOF")
@@ -105,7 +108,7 @@ class PullProgress:
 
 
 def _pull(engine: Engine, image: ImageResource, progress: Progress, cancel: Cancel) -> str:
-    """Return the engine's error message, or an empty string."""
+    """Pull an image, and return the engine's error message, or "" if there is none."""
     if not engine.is_podman and engine.endpoint.startswith("unix://"):
         with IMPORT_LOCK:
             import asyncio
@@ -125,7 +128,10 @@ def _pull(engine: Engine, image: ImageResource, progress: Progress, cancel: Canc
 async def _pull_until_cancelled(
     endpoint: str, image: ImageResource, progress: Progress, cancel: Cancel
 ) -> str:
-    """On return, asyncio.run cancels the request, and the closed connection ends the engine's pull."""
+    """Pull through Docker's API, and return the error message, or "" on success or cancellation.
+
+    On return, asyncio.run cancels the request, and the closed connection ends the engine's pull.
+    """
     with IMPORT_LOCK:  # these are slow, and most commands download nothing
         import asyncio
 

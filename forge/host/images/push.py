@@ -15,7 +15,7 @@ _LOOPBACK = re.compile(r"(localhost|127\.0\.0\.1)(:\d+)?/")
 
 
 def push_image(engine: Engine, reference: str, destination: str, progress: Progress, cancel: Cancel) -> None:
-    """Raises OperationFailed FG0852, or Interrupted."""
+    """Push an image to a registry as *destination*. Raises OperationFailed FG0852, or Interrupted."""
     progress(f"pushing to {destination}")
     name = qualify(destination)
     # Docker allows HTTP on loopback by itself.

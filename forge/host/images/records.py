@@ -23,7 +23,10 @@ _PARENTS = "image-parents.json"
 
 
 class ImageRecords:
-    """Thread-safe. Methods that write raise OperationFailed FG0756."""
+    """A lab's cached records of its images' ids, layers, histories, inputs and parents.
+
+    Thread-safe. Methods that write raise OperationFailed FG0756.
+    """
 
     def __init__(self, cache: Path) -> None:
         self._cache = cache
@@ -43,13 +46,19 @@ class ImageRecords:
         self._update(_LAYERS, layers)
 
     def as_label(self, image_ids: Collection[str], layers: Mapping[str, Descriptor]) -> str:
-        """Write down what a later lab must know about some images to use them without saving them again."""
+        """Encode the images' node ids and layers as a label for a cached node image.
+
+        A later lab reads the label, so that it can use the images without saving them again.
+        """
         known = self._read(_NODE_IDS)
         node_ids = {image_id: known[image_id] for image_id in image_ids if image_id in known}
         return json.dumps({"nodeIds": node_ids, "layers": layers}, separators=(",", ":"))
 
     def add_label(self, label: str) -> None:
-        """Learn what `as_label` wrote. It holds for any lab, since the ids are digests of content."""
+        """Add the records from a label that `as_label` wrote, and ignore an invalid label.
+
+        They are valid for any lab, since the ids are digests of content.
+        """
         try:
             stored = json.loads(label)
             node_ids = dict(stored["nodeIds"])

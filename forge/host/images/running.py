@@ -22,9 +22,12 @@ _WORKERS = 8
 _TASKS = "/run/containerd/io.containerd.runtime.v2.task/k8s.io"
 _CTR_KILL = "ctr --namespace=k8s.io tasks kill"
 _UNTAR = ("tar", "-x", "--overwrite", "--numeric-owner")
-"""It writes in place, unlike `docker cp`: `node --watch` loses sight of a file that is replaced."""
+"""The command that unpacks a live update, overwriting each file in place.
+
+`docker cp` would replace the files, and `node --watch` loses sight of a file that is replaced.
+"""
 _MAX_SCRIPT = 100_000
-"""Bytes. Linux limits one argument to 128 KiB."""
+"""The longest copy script, in bytes. Linux limits one argument to 128 KiB."""
 
 # Bit 14 of SigCgt is SIGTERM. Node.js drops its handler at the first signal, hence the repeated look.
 # An init such as tini has no handler, but waits for signals.
@@ -81,7 +84,10 @@ class RunningContainers:
         parallel_map(kill_on, list(by_node), _WORKERS)
 
     def _mtime(self, containers: Collection[Container]) -> int:
-        """Python's bytecode cache takes two versions of a file from the same second to be equal."""
+        """Return a modification time that is later than that of the last copy into these containers.
+
+        Python's bytecode cache treats two versions of a file from the same second as equal.
+        """
         last = max((self._last_mtimes.get(container, 0) for container in containers), default=0)
         mtime = max(int(time.time()), last + 1)
         self._last_mtimes |= dict.fromkeys(containers, mtime)
@@ -104,9 +110,9 @@ class RunningContainers:
 
 
 def _copy_script(layer: Sequence[LayerEntry], signals: Collection[str]) -> str:
-    """Write the script that unpacks its input in each container whose id is an argument.
+    """Return the script that unpacks its input in each container whose id is an argument.
 
-    On the node, a container's symbolic link would lead out of the container.
+    It refuses to write through a symbolic link, which on the node would lead out of the container.
     """
     written = shlex.join(f".{entry.path}" for entry in layer if not entry.deletes)
     deleted = shlex.join(f".{entry.deletes}" for entry in layer if entry.deletes)

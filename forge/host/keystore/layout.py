@@ -12,7 +12,7 @@ from forge.plan.values import Key, Observed, Owner, Phase
 
 SECRETS = "secrets"
 INDEX_DIR = "_forge"
-"""Cannot collide with a secret's name, which is a DNS label."""
+"""The folder of index records. Its name cannot collide with a secret's, which is a DNS label."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +20,7 @@ class KeyStoreLayout:
     """The folders of a lab's keys, certificates and secrets.
 
     Attributes:
-        state_dir: Absolute.
+        state_dir: The lab's state directory, as an absolute path.
         now: Returns Unix seconds.
         folder_lock: Guards directory creation.
     """

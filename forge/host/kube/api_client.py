@@ -26,14 +26,14 @@ from forge.host.kube.transport import CONNECT_TIMEOUT_S, KubectlTransport, proxy
 __all__ = ["CONNECT_TIMEOUT_S", "ContextApiClient", "connection_failure"]
 
 _LOADER_LOCK = threading.Lock()
-"""The loader shares its temporary key files between all clients of a process."""
+"""Serialises the kubeconfig loader, which shares temporary key files between a process's clients."""
 
 
 class ContextApiClient(ApiClient):
     """An ApiClient that never retries. Resolve an `exec` user first, with exec_plugin.py."""
 
     def __init__(self, context: KubeContext) -> None:
-        """Raises InvalidKubeconfig."""
+        """Build the client from a kubeconfig context. Raises InvalidKubeconfig."""
         try:
             configuration, tls = _load(context)
             super().__init__(configuration)

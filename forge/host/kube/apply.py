@@ -31,7 +31,7 @@ from forge.plan.values import Owner
 from forge.threads import parallel_map
 
 _WORKERS = 8
-"""Enough to hide the round trips, and few enough for a small API server."""
+"""How many requests run in parallel: enough to hide round trips, and few for a small API server."""
 _APPLY_TIMEOUT_S = 60.0
 _CRD_TIMEOUT_S = 60.0
 _CRD_PROPAGATION_S = 10.0

@@ -29,7 +29,7 @@ from forge.threads import parallel_map
 
 _ENDPOINT_ID = "endpoint-"
 _IDENTITY_BUDGET_S = 0.5
-"""Short, because `status` waits for it."""
+"""How long the lookup of a cluster's identity retries. It is short because `status` waits for it."""
 
 
 def open_kube(access: ClusterAccess, name: str = "") -> KubernetesClient:
@@ -59,7 +59,11 @@ class KubernetesClient:
         return self._session.namespace
 
     def identity(self) -> str:
-        """A lab keeps the kind of id that it began with, so a change of rights is not a change of cluster."""
+        """Return the cluster's id: the uid of kube-system, or else a hash of the API endpoint.
+
+        The hash is for users who may not read that namespace. A lab keeps the kind of id that it began with,
+        so a change of permissions does not look like another cluster.
+        """
         path, budget = "/api/v1/namespaces/kube-system", RetryBudget(_IDENTITY_BUDGET_S)
         by_endpoint = self._known_identity.startswith(_ENDPOINT_ID)
         ignore = (403,) if by_endpoint or not self._known_identity else ()
@@ -257,7 +261,7 @@ class KubernetesClient:
 
 _MAX_EVENTS = 10
 _MIN_TOKEN_LIFETIME_S = 600
-"""Kubernetes rejects shorter TokenRequests."""
+"""The shortest token lifetime that Kubernetes accepts in a TokenRequest."""
 
 
 def _no_account(namespace: str, service_account: str) -> OperationFailed:

@@ -19,7 +19,10 @@ from forge.threads import parallel_map
 
 _WORKERS = 8
 _TIMEOUT_S = 300.0
-"""A namespace first terminates its pods, whose default grace period is 30 s."""
+"""How long to wait for a deleted object to disappear, in seconds.
+
+A namespace first terminates its pods, whose default grace period is 30 s.
+"""
 
 
 class DeleteOperation:
@@ -40,7 +43,10 @@ class DeleteOperation:
         self._budget = RetryBudget(WRITE_BUDGET_S, cancel)
 
     def run(self, refs: Collection[ObjectRef]) -> tuple[ObjectRef, ...]:
-        """Return the objects that were deleted. Raises FG0750 for one that stays terminating."""
+        """Delete the objects, wait until they are gone, and return the ones that were deleted.
+
+        Raises FG0750 for an object that stays terminating.
+        """
         ranks: dict[int, list[ObjectRef]] = {}
         for ref in refs:
             ranks.setdefault(rank(ref.api_version, ref.kind), []).append(ref)
@@ -55,7 +61,10 @@ class DeleteOperation:
         return [ref for ref, result in zip(refs, results, strict=True) if result]
 
     def _request_deletion(self, ref: ObjectRef) -> tuple[ApiResource, ObjectRef] | None:
-        """Return the resource and the ref with its uid; None if the object is absent, foreign or replaced."""
+        """Request an object's deletion, and return its API resource and its ref with the uid.
+
+        Returns None, deleting nothing, if the object is absent, has another owner or was replaced.
+        """
         resource = self._discovery.kind(ref.api_version, ref.kind)
         if resource is None:
             return None

@@ -20,7 +20,10 @@ _API_VERSION = re.compile(r"v1|[a-z0-9][a-z0-9.-]*/[a-z0-9-]+")
 
 
 class ResourceDiscovery:
-    """Successful lookups are cached per client, because a new client may lead to a recreated cluster."""
+    """Looks up the API resources that a cluster serves.
+
+    Successful lookups are cached per client, because a new client may lead to a recreated cluster.
+    """
 
     def __init__(self, session: ApiSession) -> None:
         self._session = session

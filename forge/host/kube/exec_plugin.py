@@ -26,7 +26,10 @@ from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
 from forge.threads import CallAbandoned, call_until
 
 TIMEOUT_S = 60.0
-"""Applies without a terminal, where a plugin that waits for a login would never return."""
+"""How long a credential plugin may run without a terminal, in seconds.
+
+There, a plugin that waits for a login would never return.
+"""
 _EXPIRY_MARGIN_S = 10.0
 _VERSIONS = ("client.authentication.k8s.io/v1", "client.authentication.k8s.io/v1beta1")
 _MIN_SECRET_LENGTH = 4

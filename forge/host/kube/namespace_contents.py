@@ -30,7 +30,7 @@ _ACCOUNT_ANNOTATION: Final = "kubernetes.io/service-account.name"
 def list_user_objects(
     session: ApiSession, discovery: ResourceDiscovery, namespace: str, selector: str
 ) -> tuple[ObjectRef, ...]:
-    """List every served kind once, in its preferred version."""
+    """List a namespace's objects of every served kind, except default, terminating and telemetry ones."""
     kinds: dict[tuple[str, str], ApiResource] = {}
     for resource in discovery.fetch().resources:
         if resource.namespaced and resource.listable:

@@ -14,16 +14,19 @@ from kubernetes.client import ApiException
 from forge.plan.interfaces.progress import Cancel
 
 WRITE_BUDGET_S = 120.0
-"""An admission webhook can take a minute to start."""
+"""How long failed writes are retried, in seconds. An admission webhook can take a minute to start."""
 _SCHEMA_ERRORS = ("typed patch object", "field not declared in schema", "failed to create manager")
 _ADMIN_REFUSED = 'User "kubernetes-admin" cannot'
-"""kubeadm's admin may do anything, but a restarted API server refuses it until it has read the roles."""
+"""Part of a transient 403: a restarted API server refuses even the admin until it has read the roles."""
 _NO_DEFAULT_ACCOUNT = 'serviceaccount "default" not found'
-"""A controller makes this account a moment after its namespace."""
+"""Part of a transient 403: a controller creates the default account a moment after its namespace."""
 _FIRST_DELAY_S = 0.1
 _MAX_DELAY_S = 5.0
 MIN_ATTEMPTS = 4
-"""For a server that is up but overloaded, where one timeout can use up a whole budget."""
+"""The fewest attempts for a request to a server that is up but overloaded.
+
+There, one timeout can use up a whole retry budget.
+"""
 
 
 @dataclass(frozen=True, slots=True)

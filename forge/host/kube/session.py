@@ -44,7 +44,10 @@ class ApiSession:
     """A thread-safe connection to one cluster. *cluster* is its name in error messages."""
 
     def __init__(self, cluster: str, path: Path, context: str) -> None:
-        """Raises FG0751 for an unusable kubeconfig, and FG0741 or FG0753 for its credential plugin."""
+        """Load the kubeconfig context and build the client.
+
+        Raises FG0751 for an unusable kubeconfig, and FG0741 or FG0753 for its credential plugin.
+        """
         self.cluster = cluster
         self._path = path
         self._context = context

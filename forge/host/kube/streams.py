@@ -21,7 +21,10 @@ from forge.plan.objects import Object
 _FOLLOW_IDLE_S = 300
 _READ_IDLE_S = 30
 _JOB_WATCH_S = 5
-"""Short, because a cancel is noticed only between two requests."""
+"""The length of one watch request for Jobs, in seconds.
+
+It is short because cancellation is noticed only between two requests.
+"""
 
 
 def pod_changes(session: ApiSession, namespace: str) -> Iterator[tuple[Object, bool]]:
@@ -31,7 +34,10 @@ def pod_changes(session: ApiSession, namespace: str) -> Iterator[tuple[Object, b
 
 
 def job_changes(session: ApiSession, namespace: str, cancel: Cancel) -> Iterator[Object]:
-    """Each request goes on at the version where the last one ended, so no change is missed."""
+    """Yield the existing Jobs, and then each Job that changes.
+
+    Each request resumes at the version where the last one ended, so no change is missed.
+    """
     path = f"/apis/batch/v1/namespaces/{namespace}/jobs" if namespace else "/apis/batch/v1/jobs"
     listed = session.request("GET", path, "list jobs", ignore=()) or {}
     for item in listed.get("items") or ():

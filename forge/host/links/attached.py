@@ -15,7 +15,10 @@ from forge.plan.links import Paths, Topology
 from forge.plan.values import Key
 
 _OTHERS = Key("service", "*")
-"""Stands for the containers that a fault does not list: those of `compose run`, and of other projects."""
+"""The peer that stands for the containers a fault does not list, such as those of `compose run`.
+
+It also covers the containers of other projects.
+"""
 
 
 class AttachedLinks(ContainerLinks):
@@ -59,7 +62,10 @@ def _shared_interfaces(peer: ContainerInfo, own: ContainerInfo) -> Iterator[tc.I
 
 
 def _class_of_others(container: ContainerInfo, how: Impairment) -> tc.TrafficClass:
-    """Cover every address of the container's networks but the gateways, through which this machine calls."""
+    """Return a class for every address in the container's networks except the gateways.
+
+    The gateways are left out because this machine's requests come from them.
+    """
     ranges: list[str] = []
     for _, network in sorted(container.networks.items()):
         for address, prefix, gateway in (

@@ -33,8 +33,8 @@ class Applied:
     """The traffic classes that were last set in one container.
 
     Attributes:
-        run: The container's run that has these classes; empty while they change.
-        shown: A hash, for nodes.
+        run: The container's id and start time when they were set; empty while they change.
+        shown: A hash of the rules that `tc` printed afterwards. It reveals drift on nodes.
     """
 
     run: str = ""
@@ -60,7 +60,10 @@ _FILE = TypeAdapter(dict[str, Applied])
 
 
 class ContainerLinks:
-    """The links of one lab. *images* returns those that have tc, for containers that may not."""
+    """Applies one lab's links to its containers.
+
+    *images* returns images that contain tc, which a service's own image may lack.
+    """
 
     def __init__(self, state_dir: Path, engine: Engine, images: Callable[[], Sequence[str]]) -> None:
         self._path = applied_rules_file(state_dir)
@@ -121,7 +124,10 @@ class ContainerLinks:
         return False
 
     def _members(self, wanted: Topology) -> list[Member]:
-        """Only containers on the lab's network count: another lab's cluster may have the same name."""
+        """Return the lab's running nodes and services, with their applied and wanted classes.
+
+        Only containers on the lab's network count, because another lab's cluster may have the same name.
+        """
         network = wanted.names.get(Key("network", "lab"))
         ends = {(key.kind, name): key for key, name in wanted.names.items()}
         found: list[tuple[Key, ContainerInfo]] = []
@@ -143,7 +149,10 @@ class ContainerLinks:
         ]
 
     def _is_intact(self, member: Member) -> bool:
-        """A service is judged by its run alone: reading its rules would start a container."""
+        """Return whether the container still has the rules that were last applied.
+
+        A service counts as intact unless it has restarted, because reading its rules would start a container.
+        """
         if member.run != member.applied.run:
             return False
         return member.end.kind == "service" or self._execute(member, "") == member.applied.shown
@@ -225,6 +234,9 @@ def _interface(container: ContainerInfo, network: str) -> tc.Interface:
 
 
 def _covers(old: tc.TrafficClass, tc_class: tc.TrafficClass) -> bool:
-    """Selectors for a peer's containers that have stopped since are no drift."""
+    """Return whether the applied class *old* does everything that *tc_class* asks for.
+
+    Extra selectors, left from a peer's containers that have since stopped, do not count as drift.
+    """
     has_selectors = {*old.ipv4} >= {*tc_class.ipv4} and {*old.ipv6} >= {*tc_class.ipv6}
     return has_selectors and replace(old, ipv4=tc_class.ipv4, ipv6=tc_class.ipv6) == tc_class

@@ -32,7 +32,7 @@ IN: Final = "forge-in"
 _ROOT: Final = "70:"
 _REDIRECT: Final = f"dev {OUT} ingress prio 7000"
 _LAST_NUMBER: Final = 30_000
-"""Filters are tried in the order of their classes' numbers."""
+"""The number of the catch-all class. Filters are tried in the order of their classes' numbers."""
 _ETHERNET: Final = 1
 _UNLIMITED: Final = "100gbit"
 _CLASS: Final = f"htb rate {_UNLIMITED} burst 16m cburst 16m quantum 65536"
@@ -52,7 +52,7 @@ COUNTERS: Final = f"tc -s qdisc show dev {OUT}; tc -s qdisc show dev {IN} 2>/dev
 
 @dataclass(frozen=True, slots=True)
 class Interface:
-    """A container's place on the lab network. A stopped one has at most its static address."""
+    """A container's addresses on the lab network. A stopped container has at most its static address."""
 
     mac: str = ""
     ipv4: str = ""
@@ -128,7 +128,11 @@ def _by_address(device: str, peer: Key, found: Sequence[Interface], how: Impairm
 
 
 def _queue(how: Impairment) -> str:
-    """A rate keeps netem from reordering. Its limit counts the packets that are being delayed, too."""
+    """Return the qdisc, with its options, that applies an impairment.
+
+    A rate is always set, because it keeps netem from reordering packets. netem's limit also counts the
+    packets that are being delayed.
+    """
     if how.is_cut:
         return "blackhole"
     limit = 100 + round(how.rate * (how.delay_s + how.jitter_s) / 4000) if how.rate else 100_000
@@ -139,8 +143,9 @@ def _queue(how: Impairment) -> str:
 
 
 def script(before: Sequence[TrafficClass] | None, after: Sequence[TrafficClass]) -> str:
-    """Change the rules, and leave unchanged classes alone: they keep their packets, and a cut never opens.
+    """Return the commands that change a container's rules from *before* to *after*.
 
+    Unchanged classes are left alone, so that they keep their queued packets and a cut link stays cut.
     *before* is None if the present rules are unknown.
     """
     lines = []
@@ -162,7 +167,11 @@ def _remove_device(device: str) -> list[str]:
 
 
 def _add_device(device: str) -> list[str]:
-    """Neighbour discovery passes, as ARP does: without it, a one-way cut would stop both directions."""
+    """Return the commands that set up a device for traffic classes.
+
+    IPv6 neighbour discovery bypasses the classes, as ARP does. Otherwise a one-way cut would stop both
+    directions.
+    """
     lines = [f"tc qdisc replace dev {device} root handle {_ROOT} htb direct_qlen 1000"]
     lines += [
         f"tc filter add dev {device} parent {_ROOT} prio 1 protocol ipv6 u32 "

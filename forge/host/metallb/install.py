@@ -30,19 +30,23 @@ POOL = "forge-pool"
 _VERSION = metallb.VERSION
 _ACCEPT_S = 180.0
 _AVAILABLE_S = 300.0
-"""Allows for pulling a 60 MB image over a slow link."""
+"""How long to wait for a workload, in seconds. It allows for pulling 60 MB over a slow link."""
 
 _KUBE_PROXY_S = 30.0
-"""After this the pods start anyway, and restart until they reach the API server."""
+"""How long to wait for kube-proxy, in seconds.
+
+After that the pods start anyway, and restart until they reach the API server.
+"""
 
 _PULL_S = 30.0
 """How long pulls may keep failing. The kubelet tries twice in that time."""
 _PULL_FAILURES = ("ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull", "InvalidImageName")
 
 _PROXY_SYNC_S = 1.0
-"""kube-proxy's time to route to a new webhook. Until then the node refuses calls, but only six at once.
+"""How long to give kube-proxy to route to a new webhook, in seconds.
 
-A further call gets no answer, and the API server waits 10 s for it.
+Until the route exists, the node refuses calls, but only six at once. A further call gets no answer, and the
+API server waits 10 s for it.
 """
 
 _PODS_S = 5.0

@@ -15,7 +15,7 @@ from forge.plan.interfaces.progress import Progress
 from forge.plan.resources import PinnedFile
 
 _MAX_BYTES = 16 * 1024 * 1024
-"""MetalLB's manifest is about 80 KB."""
+"""The size limit of a download. MetalLB's manifest is about 80 KB."""
 
 _TIMEOUT_S = 30.0
 

@@ -24,7 +24,7 @@ def workload(objects: Sequence[Object], component: str) -> Object | None:
 
 
 def empty_certificate_secret(objects: Sequence[Object], controller: Object) -> str | None:
-    """Name the webhook's Secret, if the manifest leaves it for the controller to fill."""
+    """Return the name of the webhook's Secret, if the manifest leaves it for the controller to fill."""
     mounts = _entries(_container(controller, "controller"), "volumeMounts")
     mounted = [mount.get("name") for mount in mounts if mount.get("mountPath") == _CERTIFICATE_DIRECTORY]
     volumes = _entries(controller, "spec", "template", "spec", "volumes")
@@ -43,7 +43,7 @@ def webhook_host(objects: Sequence[Object], namespace: str) -> str | None:
 
 
 def memberlist_secret(objects: Sequence[Object], controller: Object) -> str | None:
-    """Name the speakers' Secret, if the manifest leaves it for the controller to create."""
+    """Return the name of the speakers' Secret, if the manifest leaves the controller to create it."""
     variables = _entries(_container(controller, "controller"), "env")
     name = next((v.get("value") for v in variables if v.get("name") == "METALLB_ML_SECRET_NAME"), None)
     is_included = any(o["kind"] == "Secret" and o["metadata"]["name"] == name for o in objects)
@@ -71,7 +71,7 @@ def with_startup_probes(objects: Sequence[Object]) -> list[Object]:
 
 
 def with_cpu_requests(objects: Sequence[Object]) -> list[Object]:
-    """Give a request to containers without resources, which get almost no CPU on a busy node."""
+    """Add a CPU request to containers without resources, which get almost no CPU on a busy node."""
     changed = deepcopy(list(objects))
     for component in _WORKLOADS:
         if (container := _container(workload(changed, component), component)) and not container.get(
@@ -136,7 +136,7 @@ def _entries(value: Any, *path: str) -> Iterator[Object]:
 
 
 def _at(value: Any, *path: str) -> Any:
-    """Follow the keys, or return None: it is for the API server to report a malformed object."""
+    """Return the value at a path of keys, or None. The API server reports malformed objects."""
     for key in path:
         value = value.get(key) if isinstance(value, dict) else None
     return value

@@ -72,7 +72,7 @@ class AuthorityStore:
             raise invalid_names_error(f"authority {wanted.name}", error) from error
 
     def would_replace(self, wanted: AuthorityResource) -> bool:
-        """Whether `ensure` would give up a key, which it does when the subject changes."""
+        """Return whether `ensure` would discard the existing key, as it does when the subject changes."""
         record = self._layout.authorities.read(wanted.name)
         if record is None or not self._key_path(wanted.name).exists():
             return False
@@ -197,7 +197,7 @@ class AuthorityStore:
         return {name: pem.decode(errors="replace") for name, pem in found.items() if pem}
 
     def remove(self, name: str) -> None:
-        """Raises OSError."""
+        """Delete the authority's key, certificates and index record. Raises OSError."""
         record = self._layout.authorities.read(name)
         default = self._layout.state_dir / "runtime" / "certs" / name
         _unpublish(default if record is None else Path(record.directory))

@@ -173,7 +173,7 @@ class CertificateStore:
         return (certificate, key, ca) if found == dict(record.files) else None
 
     def remove(self, name: str) -> None:
-        """Raises OSError."""
+        """Delete the certificate's files and index record. Raises OSError."""
         record = self._layout.leaves.read(name)
         with self._layout.folder_lock:
             if record is not None:

@@ -66,7 +66,7 @@ class Authority:
 
     @property
     def intermediates(self) -> bytes:
-        """What a TLS peer sends after a leaf of this authority."""
+        """The certificates that a TLS peer sends after a leaf of this authority."""
         return b"".join(self.chain[:-1])
 
     @property
@@ -164,7 +164,7 @@ def certify(
 
 
 def expiry(made_at: float, lifetime_s: float, signer: Authority | None) -> float:
-    """No certificate outlives its signer."""
+    """Return when a certificate expires, which is never later than its signer does."""
     return min(made_at + lifetime_s, signer.certificate.not_after) if signer else made_at + lifetime_s
 
 

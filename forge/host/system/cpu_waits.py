@@ -10,7 +10,7 @@ from pathlib import Path
 
 
 def cpu_wait_s(pid: int, proc: Path = Path("/proc")) -> float:
-    """Return the wait of a process plus the longest among its children, or 0 if the system does not tell."""
+    """Return a process's CPU wait in seconds plus the longest among its children, or 0 if unknown."""
     try:
         own_ns = int((proc / f"{pid}/schedstat").read_text().split()[1])
         children = (proc / f"{pid}/task/{pid}/children").read_text().split()
@@ -20,7 +20,7 @@ def cpu_wait_s(pid: int, proc: Path = Path("/proc")) -> float:
 
 
 def is_in_container(pid: int, container_id: str) -> bool:
-    """Whether a PID that an engine reports is one of this machine, and not of the engine's VM."""
+    """Return whether a local PID is in the container. An engine in a VM reports the VM's PIDs."""
     try:
         return container_id in Path(f"/proc/{pid}/cgroup").read_text()
     except OSError:

@@ -16,7 +16,7 @@ KEPT_LINES = 40
 """The length of the output tail, enough for a traceback."""
 MAX_LINE = 2000
 MAX_OUTPUT = 64 * 1024 * 1024
-"""The limit in bytes for the full stdout, which `kubectl kustomize` needs."""
+"""The most bytes of stdout that are kept. The output of `kubectl kustomize` is needed in full."""
 _GRACE_S = 5.0
 
 

@@ -14,7 +14,10 @@ _CONNECT = ("timeout", "2", "bash", "-c", ': <"/dev/tcp/$0/$1"')
 
 
 class AddressProbe:
-    """Connect from the host if it has a route to the nodes, and otherwise from a node container."""
+    """Tests TCP connections to a KIND cluster's load-balancer addresses.
+
+    It connects from the host if that has a route to the nodes, and otherwise from a node container.
+    """
 
     def __init__(self, engine: Engine, cluster_nodes: Sequence[nodes.Node]) -> None:
         self._engine = engine
@@ -37,7 +40,10 @@ class AddressProbe:
         return False
 
     def _client_node(self) -> nodes.Node:
-        """Prefer another cluster's node: a cluster reaches its own addresses before they are announced."""
+        """Return the node to connect from: another cluster's on the same network, or else our own.
+
+        Another cluster is preferred, because a cluster reaches its own addresses before they are announced.
+        """
         peers = (
             node
             for cluster in nodes.find(self._engine).values()
@@ -48,8 +54,11 @@ class AddressProbe:
 
 
 def _host_connects(gateway: str, address: str, port: int) -> bool:
-    """Bind to the network's gateway address first. That fails if the engine is in a VM, remote or rootless,
-    so nothing takes the default route."""
+    """Return whether this machine can connect to *address* from the network's gateway address.
+
+    Binding to that address fails if the engine is in a VM, remote or rootless, so nothing takes the default
+    route.
+    """
     try:
         with socket.create_connection((address, port), 1.0, source_address=(gateway, 0)):
             return True

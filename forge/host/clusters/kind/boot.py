@@ -26,7 +26,7 @@ _LEASE: Final = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube
 
 @dataclass(frozen=True, slots=True)
 class NodeBoot:
-    """One boot of a cluster. started: node name -> Unix time of its last start."""
+    """One boot of a KIND cluster. `started` maps each node's name to the Unix time of its last start."""
 
     started: Mapping[str, float]
 
@@ -57,12 +57,12 @@ class NodeBoot:
     def wait_for_api(
         self, cluster: str, pending: Callable[[], str], progress: Progress, cancel: Cancel
     ) -> str:
-        """As `wait`, but nodes that booted long ago get time too."""
+        """Poll *pending* like `wait`, but allow at least SILENCE_S even if the nodes booted long ago."""
         timeout_s = max(self.seconds_left, readiness.SILENCE_S)
         return readiness.await_cluster(cluster, pending, timeout_s, progress, cancel, pause_s=1.0)
 
     def pending_workloads(self, api: ClusterApi, probe: AddressProbe) -> str:
-        """Name a pod, controller or load-balancer address that is not back yet; empty when all are."""
+        """Describe a pod, controller or load-balancer address that is not back yet, or return ""."""
         try:
             pods, services, lease = (api.get(path) for path in ("/api/v1/pods", "/api/v1/services", _LEASE))
         except (ApiUnreachable, WrongCluster) as error:

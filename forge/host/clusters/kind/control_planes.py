@@ -37,7 +37,10 @@ def open_to_pods(api: ClusterApi, cluster: str) -> None:
 
 
 def opened(nodes: list[Object]) -> list[Object]:
-    """Return the nodes that must change, as they should be. A cluster with a worker needs no change."""
+    """Return copies of the control-plane nodes without the taint and label that keep workloads away.
+
+    Only nodes that need the change are returned, and none if the cluster has a worker.
+    """
     if any(_ROLE not in node["metadata"].get("labels", {}) for node in nodes):
         return []
     changed = []

@@ -38,7 +38,10 @@ _NODES_KEPT: Final = (
     "`praxis-forge export logs DIR` saves the logs of its nodes, which the next `up` or `down` removes"
 )
 MAX_PARALLEL_CREATIONS: Final = 3
-"""A creation is idle a third of the time, so three fill two cores. More would risk timeouts."""
+"""How many KIND clusters are created at the same time.
+
+A creation is idle a third of the time, so three fill two cores. More would risk timeouts.
+"""
 
 
 class KindClusters:
@@ -130,7 +133,10 @@ class KindClusters:
         )
 
     def _clear(self, full_name: str) -> bool:
-        """Remove the nodes of a failed creation. On False, keep the directory so the next run finds them."""
+        """Remove the nodes of a failed creation, and return whether that succeeded.
+
+        If it did not, the caller must keep the cluster's directory so that the next run finds the nodes.
+        """
         try:
             nodes.remove_all(self._engine, full_name)
         except (EngineError, ForgeError):
@@ -177,7 +183,10 @@ class KindClusters:
     def _create_nodes(
         self, program: str, wanted: ClusterResource, progress: Progress, cancel: Cancel
     ) -> kubeconfig.KubeContext:
-        """Start from the cached node image if there is one, and from the cluster's own if that fails."""
+        """Run kind to create the nodes, and return the new cluster's kubeconfig.
+
+        It tries the cached node image first if there is one, and falls back to the cluster's own image.
+        """
         cached = node_image.find(self._engine, wanted)
         if cached is not None:
             progress(f"using the cached node image {cached}")
@@ -315,7 +324,10 @@ class KindClusters:
     def _check_owner(
         self, target: ClusterTarget, present: Sequence[Node], owner: Owner | None, what: str
     ) -> None:
-        """Check ownership again: another cluster may have taken the name since it was observed."""
+        """Raise NotOurs unless the nodes still belong to *owner*.
+
+        Another cluster may have taken the name since it was observed.
+        """
         if not present:
             return
         now = self._observe_one(owner, target, present)

@@ -46,7 +46,10 @@ def creation_error(cluster: str, ended: CommandResult, why: str = "") -> Operati
 
 
 def _cause(lines: Sequence[str]) -> str:
-    """Join kind's own error to the failed checks that follow it, or else to the last error or message."""
+    """Return a one-line cause from kind's output: its own error, and the failed checks after it.
+
+    If no check failed, the last error or message after kind's error is used instead.
+    """
     start = max((index for index, line in enumerate(lines) if line.startswith("ERROR: ")), default=None)
     if start is None:
         return lines[-1] if lines else ""

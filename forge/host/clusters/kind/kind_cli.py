@@ -26,7 +26,9 @@ kind: ClusterConfiguration
 controllerManager:
   extraArgs: {kube-api-qps: "200", kube-api-burst: "400"}
 """
-"""At the default 20 requests a second, the controller manager spends seconds creating its service accounts.
+"""A kubeadm patch that raises the controller manager's API rate limit.
+
+At the default 20 requests a second, the controller manager spends seconds creating its service accounts.
 
 Without an apiVersion, kind converts the patch for each version of kubeadm. Leader election stays on: without
 it, the controller manager goes into a restart loop when the API server is slow to start.
@@ -36,7 +38,10 @@ _ECDSA_PATCHES = (
     "apiVersion: kubeadm.k8s.io/v1beta3\nkind: ClusterConfiguration\nfeatureGates: {PublicKeysECDSA: true}\n",
     "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nencryptionAlgorithm: ECDSA-P256\n",
 )
-"""kubeadm spends seconds on RSA keys. kind applies only the patch for the API version that it uses."""
+"""kubeadm patches that select ECDSA keys, because generating RSA keys takes seconds.
+
+kind applies only the patch for the API version that it uses.
+"""
 
 
 def program(environ: Mapping[str, str]) -> str:

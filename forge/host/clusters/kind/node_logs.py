@@ -11,11 +11,17 @@ from forge.host.engine import Engine
 
 _TIMEOUT_S = 30.0
 _STATIC_PODS = ("kube-apiserver", "etcd", "kube-controller-manager", "kube-scheduler")
-"""Their logs are read from the node's disk, because they matter most when the API does not answer."""
+"""The control-plane pods whose logs are read from the node's disk instead of through the API.
+
+These logs matter most when the API does not answer.
+"""
 
 
 def read_logs(engine: Engine, node: Node, tail: int) -> dict[str, str]:
-    """Return the last lines of each log, or the error in its place. A halted node has only its console."""
+    """Return the last *tail* lines of each of a node's logs by file name, or the error from reading it.
+
+    For a node that is not running, only the console log is available.
+    """
     with command.start(engine.argv("logs", f"--tail={tail}", node.id)) as running:
         outputs = {"serial.log": running.output(None, _TIMEOUT_S)}
     if node.running and node.role != "external-load-balancer":

@@ -22,7 +22,12 @@ _MARKER_TIMEOUT_S = 10.0  # a busy API server must not look stopped; a stopped o
 
 @dataclass(frozen=True, slots=True)
 class KindObserver:
-    """Observe one cluster. present: its node containers. networks: calls `nodes.owners`."""
+    """Determines the owner and phase of one KIND cluster.
+
+    Attributes:
+        present: The cluster's node containers.
+        networks: Returns the owner of each Forge network, as `nodes.owners` does.
+    """
 
     environment: Owner | None
     target: ClusterTarget
@@ -78,6 +83,9 @@ class KindObserver:
         return self.target.as_broken(owner, "its creation was interrupted")
 
     def _network_owner(self) -> Owner | None:
-        """Return the owner of the nodes' network; this environment only if it has recorded the cluster."""
+        """Return the environment that owns the nodes' network, or None.
+
+        This environment counts as the owner only if it has also recorded the cluster.
+        """
         owner = nodes.owner_of(self.present, self.networks())
         return owner if owner != self.environment or self.target.is_recorded else None

@@ -59,7 +59,7 @@ _HAS_DROPPED = re.compile(r"^\s*[1-9]\d*\s+\d+\s+DROP\b", re.MULTILINE)
 
 
 def has_dropped_packets(engine: Engine, cluster: str) -> bool:
-    """Read the counters of the rules, which begin at 0 with each partition."""
+    """Return whether the current partition's firewall rules have dropped a packet on any node."""
     for node in nodes.find(engine, cluster).get(cluster, ()):
         if node.running and _HAS_DROPPED.search(engine.exec(node.id, ("sh", "-c", _COUNTERS)).out):
             return True

@@ -122,7 +122,10 @@ def _programs(node: str, traffic: PodTraffic) -> list[str]:
 
 
 def _apply_script(tables: str, traffic: PodTraffic, lines: list[str]) -> str:
-    """Return a script that fills both chains and links them in one transaction. Naming a chain empties it."""
+    """Return a script that fills a fault's two iptables chains and links them, in one transaction.
+
+    Declaring a chain to iptables-restore empties it first.
+    """
     missing_jumps = "".join(
         f"  {tables} -w -t mangle -C {hook} -j {chain} 2>/dev/null || echo '-I {hook} -j {chain}'\n"
         for hook, chain in traffic.jumps

@@ -19,7 +19,10 @@ from forge.host.engine import Engine, EngineError
 
 _FILE: Final = "node-addresses.json"
 _KIND_POLICY: Final = "on-failure:1"
-"""Under it, Docker's own start revives a stopped node whose init exited with an error code."""
+"""The restart policy that kind gives its node containers.
+
+Under it, a start of Docker revives a stopped node whose init exited with an error code.
+"""
 
 
 def record_addresses(engine: Engine, present: Sequence[Node], folder: ClusterDirectory) -> None:
@@ -42,7 +45,7 @@ def stop(engine: Engine, present: Sequence[Node], folder: ClusterDirectory) -> N
 
 
 def start(engine: Engine, present: Sequence[Node], folder: ClusterDirectory) -> None:
-    """Start the stopped nodes. One whose address was taken meanwhile gets another."""
+    """Start the stopped nodes at their recorded addresses. A node whose address is taken gets another."""
     if engine.is_podman:
         nodes.start(engine, present)
         return
@@ -67,7 +70,7 @@ def freeze(engine: Engine, present: Sequence[Node]) -> None:
 
 
 def thaw(engine: Engine, present: Sequence[Node], since: float) -> bool:
-    """Unpause the nodes, and return whether they all run on from Unix time *since*."""
+    """Unpause the nodes, and return whether none has stopped or restarted since the Unix time *since*."""
     if paused := [node.id for node in present if node.state == "paused"]:
         engine.run("container", "unpause", *paused)
     outlasted = [node.state == "paused" or (node.running and node.started_at <= since) for node in present]

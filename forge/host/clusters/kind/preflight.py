@@ -23,7 +23,10 @@ _PROGRESS_INTERVAL_S = 2.0
 
 
 def default_node_image(kind: str) -> str | None:
-    """The image compiled into a kind binary, which has no command to print it. None for a wrapper script."""
+    """Return the default node image compiled into a kind binary, or None for a wrapper script.
+
+    The binary is searched, because kind has no command to print the image.
+    """
     try:
         with Path(kind).open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
             found = _DEFAULT_IMAGE.search(data)

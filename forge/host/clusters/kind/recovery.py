@@ -1,4 +1,4 @@
-"""Decide whether a KIND cluster has recovered from a node restart, or from a break in memory.
+"""Decide whether a KIND cluster has recovered from a node restart, or from being frozen.
 
 After a restart the API serves the status that etcd stored before it: nodes Ready, pods Running, Deployments
 available. Only timestamps later than the node's start show what runs now.
@@ -13,9 +13,11 @@ from forge.plan.objects import Object
 
 
 def pending(started: Mapping[str, float], pods: Sequence[Object], lease: Object | None) -> str:
-    """Name what has not come back yet; empty when everything has.
+    """Describe a pod or controller that has not come back after a node restart, or return "".
 
-    started: node name -> Unix time of its start. lease: the controller manager's, if it has one.
+    Args:
+        started: The Unix time of each node's start, by node name.
+        lease: The controller manager's Lease, if it has one.
     """
     for pod in pods:
         boot = started.get(pod["spec"].get("nodeName"), 0.0)
@@ -29,7 +31,7 @@ def pending(started: Mapping[str, float], pods: Sequence[Object], lease: Object 
 
 
 def pending_endpoints(pods: Sequence[Object], slices: Sequence[Object]) -> str:
-    """Name a ready pod that a Service still lists as unready or at an old address."""
+    """Describe a ready pod that its Service still lists as unready or at an old address, or return ""."""
     ready = {pod["metadata"].get("uid"): pod for pod in ready_pods(pods)}
     for endpoint in (endpoint for one in slices for endpoint in one.get("endpoints") or ()):
         if pod := ready.get((endpoint.get("targetRef") or {}).get("uid", "")):
@@ -42,7 +44,7 @@ def pending_endpoints(pods: Sequence[Object], slices: Sequence[Object]) -> str:
 
 
 def lapsed_lease(leases: Sequence[Object], now: float) -> str:
-    """Name a kubelet or the controller manager, if half of its lease has passed without a renewal."""
+    """Describe a kubelet or controller manager whose lease is half expired, or return "" if none is."""
     for lease in leases:
         name = lease["metadata"]["name"]
         is_kubelet = lease["metadata"]["namespace"] == "kube-node-lease"
@@ -55,7 +57,7 @@ def lapsed_lease(leases: Sequence[Object], now: float) -> str:
 
 
 def unready_since(objects: Sequence[Object], since: float) -> str:
-    """Name a node or a running pod that has stopped being ready since a Unix time."""
+    """Describe a node or running pod that has become unready since a Unix time, or return ""."""
     for one in objects:
         metadata = one["metadata"]
         is_pod = "namespace" in metadata
@@ -113,7 +115,9 @@ def _running(pods: Sequence[Object]) -> Iterator[Object]:
 
 
 def _is_expected(pod: Object, node_started: float) -> bool:
-    """Whether to wait for a pod. Not for one that was unready before the restart and is still stuck.
+    """Return whether a pod is expected to become ready again after its node has restarted.
+
+    A pod that was unready before the restart and is still stuck is not.
 
     A pod is Pending again while its init containers run.
     """

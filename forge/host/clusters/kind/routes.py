@@ -21,7 +21,7 @@ from forge.host.engine import Engine
 from forge.plan.resources import RoutesResource
 
 _PROTOCOL = "70"
-"""Marks Forge's routes. No routing daemon has this number."""
+"""The routing protocol number that marks Forge's routes. No routing daemon uses this number."""
 _JUMP = "-A POSTROUTING -j FORGE-FLAT"
 _READ = f"""
 set -e
@@ -47,7 +47,10 @@ class _NodeRoutes:
 
 
 def set_routes(engine: Engine, names: Mapping[str, str], cluster: str, wanted: RoutesResource | None) -> None:
-    """Make every running node match, or remove everything. names: cluster -> its name in kind."""
+    """Set a cluster's flat-network routes and rules on its running nodes, or remove them if None.
+
+    *names* maps each cluster to its name in kind.
+    """
     for node, target in _targets(engine, names, cluster, wanted).items():
         found = _read(engine, node)
         if found != target:
@@ -88,7 +91,10 @@ def _targets(
 def next_hops(
     address: str, gateways: Mapping[str, str | None], wanted: RoutesResource
 ) -> dict[str, str | None]:
-    """Return the routes of the node with this address, by range. gateways: by cluster."""
+    """Return the next hop to each of the peers' ranges, for the node with this address.
+
+    *gateways* has the address of each cluster's gateway node.
+    """
     own_gateway = gateways[wanted.own.name]
     hops = {}
     for peer in wanted.peers:
@@ -98,7 +104,9 @@ def next_hops(
 
 
 def _rules(wanted: RoutesResource) -> list[str]:
-    """Nodes answer each other directly, so what they send through a gateway must be masqueraded.
+    """Return the iptables rules that each node of a flat network needs.
+
+    Nodes answer each other directly, so what they send through a gateway must be masqueraded.
 
     Nothing jumps to FORGE-PEERS until the cluster is partitioned.
     """
@@ -131,7 +139,10 @@ def _read(engine: Engine, node: Node) -> _NodeRoutes:
 
 
 def _script(found: _NodeRoutes, target: _NodeRoutes) -> str:
-    """Replace each table's rules at once, so that no new connection sees half of them."""
+    """Return the shell script that changes a node's rules and routes from *found* to *target*.
+
+    Each table's rules are replaced at once, so that no new connection sees half of them.
+    """
     lines = ["set -e", "iptables-restore -w --noflush <<END"]
     for table, chains in (("nat", ["FORGE-FLAT"]), ("mangle", ["FORGE-FLAT", "FORGE-PEERS"])):
         lines += [f"*{table}", *(f":{chain} - [0:0]" for chain in chains)]
