@@ -28,7 +28,10 @@ def main() -> None:
 
 
 def _ignore_signals() -> None:
-    """Keep the exit code: Python restores default handlers at shutdown, so a late signal would replace it."""
+    """Ignore SIGINT, SIGTERM and SIGHUP, so that a late signal cannot replace the exit code.
+
+    Python restores the default handlers at shutdown.
+    """
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
 

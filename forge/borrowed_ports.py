@@ -18,7 +18,10 @@ if TYPE_CHECKING:
 
 _GIVE_BACK_S = 5.0
 _own_claims: dict[str, Callable[[], None]] = {}
-"""An event loop cannot wait for itself, so it calls these directly."""
+"""The `give_back` functions of this process's own claims, by socket name.
+
+`reclaim` calls them directly, because an event loop cannot wait for itself.
+"""
 
 
 class Claim:
@@ -54,7 +57,10 @@ def is_borrowed(port: int, protocol: str = "tcp") -> bool:
 
 
 def reclaim(port: int, protocol: str = "tcp") -> None:
-    """Free a port if it is borrowed. If that fails, so does the caller's `bind`."""
+    """Ask the borrower of a port to free it, if there is one, and wait up to five seconds.
+
+    A failure is ignored, because the caller's `bind` then fails.
+    """
     name = _name(port, protocol)
     if name in _own_claims:
         _own_claims[name]()

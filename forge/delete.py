@@ -45,7 +45,7 @@ def service_at_once(live: Observed, context: ApplyContext) -> None:
 
 
 def one_off(live: Observed, owner: Owner, host: Host, deletions: DeletionPolicy) -> None:
-    """Remove what `run` has left, with whatever it wrote."""
+    """Remove the container or process that `run` has left, with whatever it wrote."""
     deletions.check(Deletion(str(live.key), live.owner == owner, holds_data=True))
     host.remove_one_off(live)
 
@@ -79,7 +79,7 @@ def network(live: Observed, context: ApplyContext) -> None:
 
 
 def cluster(live: Observed, full_name: str, context: ApplyContext) -> None:
-    """Delete a cluster. Of an `existing` one, only Forge's access files go."""
+    """Delete a cluster. For an `existing` one, only Forge's access files are deleted."""
     context.deletions.check(_of_resource(live, context))
     context.clusters.remove(live, full_name, context.cancel)
 
@@ -95,7 +95,7 @@ def key_material(live: Observed, context: ApplyContext) -> None:
 
 
 def before_new_key(key: Key, wanted: AuthorityResource | SecretResource, context: ApplyContext) -> None:
-    """Ask the policy if applying *wanted* would replace a CA's key or a generated value."""
+    """Check the deletion policy if applying *wanted* would replace a CA's key or a secret."""
     if context.material.would_replace(wanted):
         context.deletions.check(Deletion(str(key), is_ours=True, holds_data=True))
 
@@ -176,7 +176,10 @@ def with_data(refs: Collection[ObjectRef], kube: Kube) -> list[ObjectRef]:
 
 
 def _stores_in(namespace: str, kube: Kube) -> list[Object]:
-    """List the objects with data that something in *namespace* can own. "" stands for cluster scope."""
+    """List the volume claims in *namespace*, which other objects there may own.
+
+    An empty *namespace* stands for cluster scope, and adds PersistentVolumes and namespaces.
+    """
     resources = ["persistentvolumeclaims"]
     if not namespace:
         resources += ["persistentvolumes", "namespaces"]
@@ -233,17 +236,17 @@ def step_file(step: Key, output: StepOutput, context: ApplyContext) -> None:
 
 
 def before_overwrite(path: str, cluster: str, context: ApplyContext) -> None:
-    """Ask the policy before a step writes over a file that this lab did not write."""
+    """Check the deletion policy before a step overwrites a file that this lab did not write."""
     context.deletions.check(_requested(losses.file_name(path), cluster))
 
 
 def before_undo(output: StepOutput, cluster: str, context: ApplyContext) -> None:
-    """Ask the policy before an undo command runs."""
+    """Check the deletion policy before an undo command runs."""
     context.deletions.check(
         Deletion(losses.undo_name(output), is_ours=True, holds_data=True, cluster=cluster)
     )
 
 
 def saved_undo(output: StepOutput, context: ApplyContext) -> None:
-    """Forget an undo command."""
+    """Delete the file that holds a saved undo command."""
     context.files.remove(output.name)

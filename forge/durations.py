@@ -18,7 +18,10 @@ def seconds(duration: str) -> float:
 
 
 def duration_in(unit: str, duration: str | float) -> float:
-    """Convert a duration to *unit*, such as `ms`, which a bare number has already. Raises ValueError."""
+    """Convert a duration to *unit*, such as `ms`.
+
+    A bare number is taken to be in that unit. Raises ValueError.
+    """
     try:
         number = float(duration)
     except ValueError:

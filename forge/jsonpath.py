@@ -18,7 +18,7 @@ from jsonpath import UNDEFINED, CompoundJSONPath, JSONPath, JSONPathEnvironment,
 
 MAX_LENGTH = 4096
 MAX_FILTERS = 16
-"""Filters may nest, and each level recurses."""
+"""The most filters in a path. Filters may nest, and each level recurses."""
 
 _QUOTED = r"""(?:'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")"""
 _NAME = r"""(?!\*)(?:[^.\[\]{}()\s'"\\=!<>|]|\\.)+"""

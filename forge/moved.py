@@ -38,7 +38,10 @@ MOVED = {
 
 
 class MovedModules:
-    """An import hook, which Python asks only about a module that it has not found."""
+    """An import hook that resolves the old names in MOVED to the new modules.
+
+    Python asks it only about a module that it has not found.
+    """
 
     def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
         return ModuleSpec(name, self) if name in MOVED else None  # type: ignore[arg-type]

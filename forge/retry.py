@@ -62,7 +62,9 @@ def retry(
     is_retriable: Callable[[ForgeError], bool],
     on_retry: Callable[[str, int], None],
 ) -> T:
-    """Call up to `retries` more times, with doubling pauses. `on_retry` gets the reason and a count from 1.
+    """Call *call*, and retry it up to *retries* times after a retriable error, with doubling pauses.
+
+    `on_retry` gets the reason and a count from 1.
 
     A cancellation makes a failure final. One during a pause ends the pause, and the next call sees it.
     """
@@ -87,7 +89,7 @@ def poll_until(
 ) -> str:
     """Call *pending* until it returns no reason to wait, or until *cancel*. Return its last reason.
 
-    The pauses grow, each new reason is reported, and an error that may pass counts as a reason.
+    The pauses grow, each new reason is reported, and a transient error counts as a reason.
     """
     pause_s, reported = min(first_s, slowest_s), ""
     while True:

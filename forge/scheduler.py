@@ -249,7 +249,10 @@ class _Scheduler:
 def _gates(
     action: Action, actions: tuple[Action, ...], desired: Mapping[Key, Desired]
 ) -> frozenset[Condition]:
-    """Return the conditions to await after an action: its dependents' and its own readiness."""
+    """Return the conditions to await after an action.
+
+    They are those that its dependents need, and its own readiness.
+    """
     key = action.change.key
     wanted = desired.get(key)
     if wanted is None and action.change.verb is Verb.WAIT:  # a wait that is an action of its own

@@ -25,7 +25,10 @@ class CallAbandoned(Exception):
 
 
 def parallel_map(function: Callable[[T], R], items: Sequence[T], workers: int) -> list[R]:
-    """Map in order. An exception skips the items not yet started and is raised when the others finish."""
+    """Map a function over *items* in a thread pool, and return the results in order.
+
+    An exception skips the items not yet started, and is raised when the others finish.
+    """
     if len(items) <= 1:
         return [function(item) for item in items]
     failures: list[Exception] = []
@@ -78,7 +81,7 @@ def repeating(function: Callable[[], None], interval_s: float) -> Iterator[None]
 
 
 def call_until(function: Callable[[], R], should_stop: Callable[[], bool]) -> R:
-    """Return the result of *function*. Raises CallAbandoned once *should_stop* is true."""
+    """Run *function* in a thread, and return its result. Raises CallAbandoned once *should_stop* is true."""
     future = in_background(function)
     while not wait([future], CANCEL_POLL_S).done:
         if should_stop():
@@ -87,7 +90,7 @@ def call_until(function: Callable[[], R], should_stop: Callable[[], bool]) -> R:
 
 
 class SharedCalls(Generic[R]):
-    """A function that only reads. Threads that call it at once with equal arguments share one call."""
+    """Wraps a read-only function, so that concurrent calls with equal arguments share one call."""
 
     def __init__(self, function: Callable[..., R]) -> None:
         self._function = function

@@ -34,7 +34,11 @@ def address_of(port: PortBinding) -> Address:
 
 
 class Addresses:
-    """Finds addresses, and remembers where a bare name only meant the one port that was open so far."""
+    """Looks up the host addresses of a lab's services and forwards.
+
+    It remembers each service name that was resolved to its only open port, because the service may open more
+    ports later.
+    """
 
     def __init__(self, lab: Lab, warn: Callable[[str], None]) -> None:
         self._lab = lab
@@ -44,7 +48,10 @@ class Addresses:
         """The services whose address was asked for."""
 
     def find(self, name: str, port: int | str | None) -> Address:
-        """A service wins over a forward of the same name. Raises UsageError FG0408."""
+        """Return the host address of a service's port or of a forward.
+
+        A service with ports wins over a forward of the same name. Raises UsageError FG0408.
+        """
         lab = self._lab
         refresh(lab)  # in an attachment, an automatic host port changes with each start
         spec = lab.load().environment.spec
@@ -82,7 +89,10 @@ class Addresses:
         return found
 
     def changed_meanings(self) -> Iterator[str]:
-        """Say which of those services has opened another port since, which may be the one that was meant."""
+        """Yield a warning for each service that was resolved to its only port and now has more.
+
+        The caller may have meant one of the new ports.
+        """
         state = self._lab.store.read() if self._only_ports else None
         if state is None or state.suspension:
             return

@@ -41,7 +41,10 @@ def invalid(what: str, hint: str) -> UsageError:
 
 
 def seconds(duration: Duration, name: str) -> float:
-    """Convert the argument *name*, which may be zero. Raises UsageError FG0930."""
+    """Convert a duration of zero or more to seconds.
+
+    Raises UsageError FG0930 if it is invalid. *name* is the argument's name, for that error.
+    """
     if not 0 <= (value := _number(duration)) < math.inf:
         raise invalid(f"{name}={duration!r} is not a duration", "write seconds, or 500ms, 5s or 1m30s")
     return value

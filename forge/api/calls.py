@@ -20,8 +20,10 @@ _LOOP_THREAD = "forge async calls"
 _LOOP_LOCK = threading.Lock()
 
 _HANDLE_METHODS = ("add_done_callback", "add_callback", "addCallback", "successful", "wait_for_publish")
-"""Methods of a result that arrives later: futures and gRPC; Cassandra and Kafka; Twisted; kazoo, gevent and
-Celery; MQTT."""
+"""Method names that identify a future-like object, whose result arrives later.
+
+In order, they belong to futures and gRPC; Cassandra and Kafka; Twisted; kazoo, gevent and Celery; and MQTT.
+"""
 
 _LAZY_CLASSES = {
     "builtins": ("map", "filter"),
@@ -45,7 +47,10 @@ def call_now(function: Callable[[], object]) -> object:
 
 
 def await_now(awaitable: Awaitable[object]) -> object:
-    """Block until the shared event loop has awaited this. Raises UsageError FG0930 on that loop itself."""
+    """Await *awaitable* on the shared event loop, and block until its result is there.
+
+    Raises UsageError FG0930 if it is called from that loop.
+    """
     if threading.current_thread().name == _LOOP_THREAD:
         raise invalid("an async function cannot block on its own event loop", "use `await` there")
     result: Future[object] = Future()
@@ -61,14 +66,21 @@ def await_now(awaitable: Awaitable[object]) -> object:
 
 
 def is_not_run(value: object) -> bool:
-    """Whether a function handed its work back undone, as `lambda: get` or a generator function does."""
+    """Whether a function's return value is work that has not run yet.
+
+    Examples are a generator, a future, or the function that `lambda: get` returns.
+    """
     if isinstance(value, list | tuple):  # a batch, whose first item stands for the others
         return bool(value) and _is_pending(value[0])
     return _is_pending(value) or inspect.isroutine(value) or isinstance(value, partial)
 
 
 def function_name(function: Callable[..., object], given: str) -> str:
-    """Never the repr, which shows a partial's arguments. Raises UsageError FG0930."""
+    """Return the name to show for a function: *given*, or else the function's own name.
+
+    The repr is never used, because it shows a partial's arguments. Raises UsageError FG0930 if *function* is
+    not callable.
+    """
     if not callable(function):
         raise invalid("a function is needed", "pass the function itself, without calling it")
     return given or str(getattr(getattr(function, "func", function), "__name__", type(function).__name__))

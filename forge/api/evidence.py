@@ -37,7 +37,7 @@ LIKELY_MISTAKES = MISTAKES | {
 
 _RATE_SHARE = 0.8
 _RATE_SLACK_S = 0.5
-"""A stall of this process for so long is no reason to distrust a short run."""
+"""Seconds left out of the elapsed time when checking the rate, to forgive a short stall."""
 _SLOW_S = 0.25
 _SLOW_FACTOR = 4
 """A call counts as disturbed if it takes this long, and this many times as long as the quickest call."""
@@ -67,7 +67,11 @@ class Recording:
 
 
 def missing_evidence(recording: Recording, mistakes: Collection[str] = MISTAKES) -> str:
-    """The rule of every assertion: each fault took effect, lasted and met requests; nothing else broke."""
+    """Return why a recording cannot support an assertion, or an empty string if it can.
+
+    Every assertion requires that each fault took effect, lasted and met requests, that no service crashed,
+    and that no call raised one of *mistakes*.
+    """
     if not recording.requests:
         return NO_REQUESTS
     for event in recording.events:
@@ -101,7 +105,7 @@ def missing_fault_evidence(span: FaultSpan, sent_at: Collection[float]) -> str:
 
 
 def unobserved_fault(recordings: Sequence[Recording], *, needs_reads: bool) -> str:
-    """The rule of a history: during or after each fault, a call of any traffic must have succeeded.
+    """Return a message about a fault during or after which no call succeeded, or "".
 
     A checker accepts every failed call, so a client that never reconnects would otherwise pass all faults.
     needs_reads: only a call that saw a value counts.
@@ -124,7 +128,7 @@ def unobserved_fault(recordings: Sequence[Recording], *, needs_reads: bool) -> s
 
 
 def undisturbed(requests: Sequence[Request], spans: Sequence[FaultSpan]) -> str:
-    """Report that no call failed or slowed down from the first fault on. That is a warning, not a verdict."""
+    """Return a warning if no call failed or slowed down from the first fault on, or ""."""
     if not requests:
         return ""
     began = min(request.at for request in requests)
@@ -146,7 +150,7 @@ def undisturbed(requests: Sequence[Request], spans: Sequence[FaultSpan]) -> str:
 
 
 def missed_rate(recording: Recording) -> str:
-    """Report a rate of which less than four fifths were sent."""
+    """Return a message if less than 80% of the requested rate was sent, or an empty string."""
     if not recording.rate:
         return ""
     elapsed_s = recording.ended - recording.began

@@ -21,7 +21,7 @@ class FaultSettings:
 
 
 def parse_settings(given: Mapping[str, Any]) -> FaultSettings:
-    """Raises UsageError for a value that is not of its kind."""
+    """Parse the keyword arguments of a fault. Raises UsageError for an invalid value."""
     peers = given.get("peers", ())
     direction = given.get("direction", Direction.BOTH)
     if direction not in tuple(Direction):

@@ -35,7 +35,7 @@ _AIM_S = 60.0
 
 
 class NothingDropped(AssertionError):
-    """A fault between pods met no packet, so the test in its block has proved nothing."""
+    """Raised if a fault between pods dropped no packet, so that the test has proved nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -291,7 +291,10 @@ class Faults:
 
     @contextmanager
     def _repairing(self) -> Iterator[None]:
-        """Surround a change that starts services, and so may end faults and hide a crash."""
+        """Wrap a change that starts services, which may end faults and hide a crash.
+
+        Crashes are looked for before the block. Faults that end during the block count as ended on request.
+        """
         self._timeline.inspect()
         before = identities(self.active())
         try:
@@ -301,13 +304,17 @@ class Faults:
         self._timeline.find_crashes(report=False)
 
     def _note(self, text: str) -> None:
-        """A warning about what a fault could not do also belongs in the report."""
+        """Log a note about a fault. A warning is also added to the report's timeline."""
         self._runner.note(text)
         if text.startswith("warning"):
             self._timeline.events.append(TimelineEvent(time.time(), NOTE, text))
 
     def _note_of_restore(self, text: str) -> None:
-        """Report a restore's notes. In an attachment, a new address may explain a failure, so it is kept."""
+        """Log a note about a restore.
+
+        In an attachment, a warning is also added to the timeline, because a service's new address may explain
+        a failure.
+        """
         if self._runner.lab.is_attached and text.startswith("warning: "):
             self._timeline.events.append(TimelineEvent(time.time(), NOTE, text.removeprefix("warning: ")))
             self._runner.note(text.removeprefix("warning: "))
@@ -315,7 +322,10 @@ class Faults:
             self._runner.note(text)
 
     def _injection(self, how: str, targets: Sequence[str], inject: UseCase[tuple[Fault, ...]]) -> Injection:
-        """Run any use case that returns the faults that it injected."""
+        """Run the use case *inject*, and return its faults as an `Injection`.
+
+        If it fails, the faults that it had already injected are restored.
+        """
         if not targets:
             raise invalid(f"`{how}` has no target", "name at least one")
         self._timeline.find_crashes()
@@ -359,7 +369,10 @@ class Faults:
                 raise NothingDropped(f"undecided: {fault} had nothing to act on: {idle[fault.name]}")
 
     def _end(self, own: Collection[str], replaced: list[Fault]) -> None:
-        """Restore a block's faults, and give those of an outer block their settings back, once."""
+        """Restore a block's own faults, and reinstate the outer block's faults that they replaced.
+
+        *replaced* is emptied, so that a second call does not reinstate them again.
+        """
         restore_only(self, own)
         if replaced and self.active():
             lab = self._runner.lab
@@ -391,7 +404,10 @@ def _names(target: str, fault: Fault) -> bool:
 
 
 def identities(faults: Sequence[Fault]) -> set[str]:
-    """Tell a fault from an earlier or later one on the same target."""
+    """Return an id for each fault, made of its name and start time.
+
+    The time distinguishes a fault from an earlier or later one on the same target.
+    """
     return {f"{fault.name} {fault.at!r}" for fault in faults}
 
 

@@ -90,7 +90,9 @@ def open_lab(
 
 
 class Lab:
-    """A lab, from `open_lab` or the `lab` fixture. Thread-safe.
+    """The object through which a program or test drives one lab.
+
+    It comes from `open_lab` or the `lab` fixture, and is thread-safe.
 
     `close`, or the end of a `with` block, ends its connections and forwards, and leaves the lab running.
     Progress goes to the logger `forge`.
@@ -415,7 +417,7 @@ class Lab:
     def assert_no_crashes(self) -> None:
         """Fail if a service exited without a fault since the last call. The fixtures call it for each test.
 
-        The first call, traffic or fault of a Lab only looks at how the services are.
+        The first call, traffic or fault of a Lab only records the state of the services, as a baseline.
         """
         __tracebackhide__ = True
         self._timeline.find_crashes()

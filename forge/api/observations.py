@@ -1,4 +1,4 @@
-"""What is recorded while a test runs. Times are Unix seconds."""
+"""The records of a running test: requests, events and fault spans. Times are Unix seconds."""
 
 from __future__ import annotations
 

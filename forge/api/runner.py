@@ -39,7 +39,10 @@ class Runner:
 
     @contextmanager
     def reading(self) -> Iterator[RunOptions]:
-        """Yield options whose connections end with the block. A traceback shows an error's hint too."""
+        """Yield run options whose connections are closed when the block ends.
+
+        A ForgeError gets its place, detail and hint as notes, so that a traceback shows them.
+        """
         with ExitStack() as stack:
 
             def open_adapters(lab: Lab, runtime: str, owner: Owner) -> Adapters:
@@ -55,7 +58,10 @@ class Runner:
                 raise
 
     def change(self, use_case: UseCase[T], on_event: OnEvent | None = None) -> T:
-        """Run it in a thread, so that Ctrl-C cancels it and is raised only once the state is saved."""
+        """Run a use case that changes the lab, and return its result.
+
+        It runs in a thread, so that Ctrl-C cancels it and is raised only once the state is saved.
+        """
         cancel, result = threading.Event(), Future[T]()
 
         def report(event: ActionEvent) -> None:

@@ -33,7 +33,10 @@ class Round:
 def draw(
     seed: int, targets: Sequence[Target], kinds: Sequence[str], rounds: int, hold_s: float
 ) -> list[Round]:
-    """Use only `random()`, the one method whose results Python keeps the same across versions."""
+    """Return a schedule of random faults that depends only on the arguments.
+
+    It uses only `random()`, the one method whose results Python keeps the same across versions.
+    """
     random = Random(seed).random  # noqa: S311 - it must repeat
     schedule = []
     for _ in range(rounds):

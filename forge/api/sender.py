@@ -33,18 +33,27 @@ _CATCH_UP_S = 2.0
 _NEXT_CALL_S = 5.0
 _SETTLE_S = 2.0
 _SETTLE_CALLS = 10
-"""At its end, a fault is held for the next call, for the open ones, and then until so many have met it,
-or for so many more if one failed."""
+"""How many calls must meet a fault before its block ends.
+
+`Sender.settle` waits for the next call and for the open ones, and then until this many have met the fault. If
+one of them failed, it waits for this many more.
+"""
 
 
 class _Clock:
-    """Relates the steady clock to Unix time, in the same way for all traffics, whose calls are compared."""
+    """Converts the monotonic clock to Unix time.
+
+    All traffics share one, because the times of their calls are compared.
+    """
 
     def __init__(self) -> None:
         self._epoch = -math.inf
 
     def epoch(self) -> float:
-        """Return the Unix time of the steady clock's zero. It changes only after the system clock was set."""
+        """Return the Unix time of the monotonic clock's zero.
+
+        It changes only after the system clock was set.
+        """
         measured = max(time.time() - time.monotonic() for _ in range(5))  # a stall between the two lowers it
         if abs(measured - self._epoch) > _CLOCK_STEP_S:
             self._epoch = measured
@@ -163,7 +172,10 @@ class Sender:
         self._await(range(numbers.stop, numbers.stop + more), deadline - time.monotonic())
 
     def _schedule(self) -> None:
-        """After a short stall of this process it catches up at twice the rate, so there is no burst."""
+        """Start the calls on schedule until the traffic stops.
+
+        After a short stall of this process it catches up at twice the rate, so there is no burst.
+        """
         due = time.monotonic() + self._pause_s
         earliest = due
         while not self._stop.wait(max(0.0, max(due, earliest) - time.monotonic())):
@@ -175,7 +187,10 @@ class Sender:
                     self._send()
 
     def _now(self) -> float:
-        """Unix time by a steady clock, because a step must not reorder the calls."""
+        """Return Unix time derived from the monotonic clock.
+
+        Setting the system clock must not reorder the calls.
+        """
         return self._epoch + time.monotonic()
 
     def _send(self) -> None:

@@ -40,7 +40,11 @@ from forge.threads import in_background
 _KEPT_FILES = 100
 _LAST_LOOK_S = 0.2
 _LAST_LOOK_AT_NODES_S = 1.0
-"""Reading the counters on a cluster's nodes takes longer, and must end before the restore begins."""
+"""How many seconds before a fault between pods expires it is inspected for the last time.
+
+Reading the counters on a cluster's nodes takes longer than other checks, and must end before the restore
+begins.
+"""
 
 
 @dataclass
@@ -78,7 +82,7 @@ class Timeline:
         return next((name for since, name in reversed(self.fault_names) if since <= at), "")
 
     def keep_logs(self, files: dict[str, object]) -> None:
-        """Keep the newest files about pods and services that were removed."""
+        """Store the log files of pods and services that are being removed, keeping the newest 100."""
         self.logs = dict([*self.logs.items(), *files.items()][-_KEPT_FILES:])
 
     @contextmanager
@@ -89,7 +93,7 @@ class Timeline:
         self.events.append(TimelineEvent(at, lane, text, time.time() - at))
 
     def settle(self, since: float) -> None:
-        """Let each running traffic put the faults since then to the test, however short their block is."""
+        """Wait until each running traffic has sent enough calls to test the faults begun at *since*."""
         running = [traffic for traffic in self.traffic if traffic.is_running]
         waits = [in_background(partial(sender_of(traffic).settle, since)) for traffic in running]
         for wait in waits:
@@ -119,13 +123,13 @@ class Timeline:
         return replace(span, lapse=self._lapses.get(key, ""), idle=self._idle.get(key, ""))
 
     def watch_connections(self, faults: Collection[Fault]) -> None:
-        """Note this machine's connections as faults begin, so that those made during them stand out."""
+        """Record this machine's connections as faults begin, to identify those made during them."""
         table = read_socket_table()
         with self._lock:
             self._sockets_before.update(dict.fromkeys((fault.name for fault in faults), table))
 
     def inspect(self) -> list[FaultSpan]:
-        """Look for crashes, and for faults that lost their effect or have none, and return `faults`."""
+        """Check for crashes and for faults that lost their effect or had none, and return all spans."""
         with self._lock:
             self.find_crashes()
             before = self.faults()
@@ -144,10 +148,12 @@ class Timeline:
             return self.faults()
 
     def inspect_before(self, until: float, *, is_needed: bool = False) -> None:
-        """Take a last look at faults that end by themselves, because their evidence goes with them.
+        """Schedule a last inspection just before timed faults expire at *until*.
+
+        Their evidence disappears when they end.
 
         Args:
-            is_needed: Look even if no traffic is running.
+            is_needed: Inspect even if no traffic is running.
         """
 
         def look() -> None:
@@ -190,7 +196,11 @@ class Timeline:
         return False
 
     def _why_idle(self, span: FaultSpan, options: RunOptions) -> str:
-        """Ask the fault's kind, unless a request that has failed since it took effect is the evidence."""
+        """Return why a fault had nothing to act on, or an empty string.
+
+        The fault's kind is asked, unless failed requests can count as evidence and the requests since the
+        fault took effect have not all succeeded.
+        """
         met: list[Request] = []
         for traffic in self.traffic:
             met += [request for request in traffic.requests if request.at >= span.in_effect_at]
@@ -210,7 +220,7 @@ class Timeline:
         return Addresses(self.runner.lab, self.warn)
 
     def forget_runs(self) -> None:
-        """Take the services as the next look finds them, because they are about to be replaced."""
+        """Forget the services' recorded runs, so that replacing them does not count as a crash."""
         with self._lock:
             self._runs = None
 
@@ -238,7 +248,11 @@ class Timeline:
             self._inspected_at = now
 
     def _read_activity(self) -> None:
-        """Keep the log's entries, because it is trimmed. The state decides where the log has lost one."""
+        """Copy new entries from the lab's activity log, and add those that it has lost.
+
+        The entries are kept here because the log is trimmed. Lost ones are inferred from the faults in the
+        state.
+        """
         lab = self.runner.lab
         now = time.time()
         was_changing = current_holder(lab.state_dir) is not None

@@ -80,7 +80,7 @@ class Traffic:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        """Let open calls finish or time out, except after Ctrl-C."""
+        """Stop sending, and wait for open calls to finish or time out, except after Ctrl-C."""
         self._sender.stop()
         if kind is None or issubclass(kind, Exception):
             self._sender.await_open_calls()
@@ -208,12 +208,12 @@ class Traffic:
 
 
 def sender_of(traffic: Traffic) -> Sender:
-    """Return what makes a traffic's calls. It is for Forge's own timeline and sweep."""
+    """Return the `Sender` that makes a traffic's calls, for Forge's own timeline and sweep."""
     return traffic._sender
 
 
 def recording_since(traffic: Traffic, began: float) -> Recording:
-    """Return a part of a running traffic for a verdict of its own, once its open calls have ended."""
+    """Return the recording of a running traffic from *began* on, once its open calls have ended."""
     whole = traffic._recording()
     requests = [request for request in whole.requests if request.at >= began]
     spans = [span for span in whole.spans if span.ended_at >= began]
@@ -222,7 +222,7 @@ def recording_since(traffic: Traffic, began: float) -> Recording:
 
 @contextmanager
 def paused(traffic: Traffic) -> Iterator[None]:
-    """Let the open calls end, and make none during the block."""
+    """Pause a traffic during the block, after waiting for its open calls to end."""
     sender = sender_of(traffic)
     sender.pause()
     try:

@@ -30,7 +30,10 @@ _SHORTENED = re.compile(r"(?<!\S)\S*\.\.\.\S*")
 _CONVINCING = 20
 _HELD = "answered only after the restore"
 _HELD_S = 1.0
-"""A request that has waited less when the restore begins may merely be in flight."""
+"""The least time that a request must have waited at a restore to count as held by the fault.
+
+A request that has waited less may merely be in flight.
+"""
 _EXPECT_RESTORE = "if the system is meant to recover only then, pass recovers_on_restore=True"
 
 Mask = Callable[[str], str]
@@ -40,7 +43,10 @@ _Window = tuple[float, float]
 def failures(
     recording: Recording, grace_s: float | None, masker: Callable[[], Mask], *, on_restore: bool = False
 ) -> str:
-    """Allow failures only from a fault or restore until *grace_s* after it, and only if they ended.
+    """Return why the failed requests of a recording are not acceptable, or an empty string.
+
+    Failures are allowed only from a fault or restore until *grace_s* after it, and only if requests then
+    recover.
 
     on_restore: allow them for as long as a fault lasts.
     """
@@ -74,7 +80,7 @@ def failures(
 
 
 def _windows(spans: Sequence[FaultSpan], grace_s: float, *, on_restore: bool) -> list[_Window]:
-    """The times in which failures are allowed."""
+    """Return the time windows in which failures are allowed."""
     windows = []
     for span in spans:
         if on_restore:
@@ -92,9 +98,10 @@ def _covers(window: _Window, request: Request) -> bool:
 
 
 def _when(at: float, spans: Sequence[FaultSpan]) -> str:
-    """Place a time after the latest fault or restore before it.
+    """Return a phrase that says how long after the latest fault or restore *at* was.
 
-    A fault may take long to prepare, as a power loss does. A time late in that is placed before its effect.
+    A fault may take long to prepare, as a power loss does. For a time in the second half of that preparation,
+    the phrase says how long before the fault's full effect it was.
     """
     for span in spans:
         if (span.at + span.in_effect_at) / 2 < at < span.in_effect_at:
@@ -113,7 +120,10 @@ def _slowest_during(requests: Sequence[Request], span: FaultSpan) -> float:
 
 
 def with_held_as_failed(requests: Sequence[Request], spans: Sequence[FaultSpan]) -> list[Request]:
-    """A request that hung until a restore released it would have failed if the fault had lasted."""
+    """Return the requests, with those that hung until a restore marked as failed.
+
+    They would have failed if the fault had lasted.
+    """
     judged = list(requests)
     for span in spans:
         sent_by = span.ending_at - max(_HELD_S, 2 * _slowest_during(requests, span))
@@ -130,9 +140,9 @@ def _no_failover(
     grace_s: float,
     masker: Callable[[], Mask],
 ) -> str:
-    """Requests must succeed while the fault lasts.
+    """Return a message if requests did not recover while a fault lasted, or an empty string.
 
-    What fails after another fault's restore is left to that one, if this fault had proved harmless by then.
+    Failures after another fault's restore are left to that fault, if requests had recovered by then.
     """
     allowed_until = span.in_effect_at + grace_s
     slowest_s = _slowest_during(requests, span)
@@ -181,7 +191,10 @@ def _has_recovered(requests: Sequence[Request], failed: Sequence[Request], allow
 
 
 def successes(recording: Recording) -> str:
-    """Allow no success. Every call must have reached the system."""
+    """Return why the recording does not show that every call failed, or an empty string.
+
+    Every call must also have reached the system.
+    """
     count = sum(request.ok for request in recording.requests)
     if count:
         return f"{count} of {len(recording.requests)} requests succeeded"
@@ -193,7 +206,10 @@ def successes(recording: Recording) -> str:
 
 
 def slowness(recording: Recording, bound_s: float, percentile: float) -> str:
-    """Take the nearest rank among the successes, and the failures that took longer than the bound."""
+    """Return why a latency percentile is not shown to be within its bound, or an empty string.
+
+    The percentile is the nearest rank among the successes and the failures that took longer than the bound.
+    """
     requests = recording.requests
     succeeded = sum(request.ok for request in requests)
     if not succeeded:
@@ -222,7 +238,11 @@ def of_history(
     *,
     needs_reads: bool = False,
 ) -> str:
-    """Show a checker's counter-example, in seconds since *origin*. Without one, require the evidence."""
+    """Return the failure message for a checker's finding, or an empty string if the check passes.
+
+    A counter-example is listed with times in seconds since *origin*. Without one, the recordings must still
+    show that every fault was tested.
+    """
     if finding.verdict != "violated":
         missing = next(filter(None, map(missing_evidence, recordings)), "")
         if missing:
@@ -264,5 +284,8 @@ def cause(request: Request, mask: Mask) -> str:
 
 
 def summary(text: str, mask: Mask) -> str:
-    """Return the masked first line. Half a secret is not recognized, so words that pytest shortened go."""
+    """Return the first line of a text, masked and cut to length.
+
+    Words that pytest has shortened are removed, because the mask does not recognize half a secret.
+    """
     return _SHORTENED.sub("...", mask(text).strip().partition("\n")[0])[:_DETAIL_SHOWN]

@@ -14,7 +14,10 @@ _POLL_S = 0.05
 
 
 def poll(condition: Callable[[], object], limit_s: float) -> Request:
-    """Return the whole wait as one request, with the true value or the last reason that there was none."""
+    """Call *condition* until it returns a true value or *limit_s* seconds have passed.
+
+    The whole wait is returned as one `Request`, with the true value or the last error.
+    """
     at, began = time.time(), time.monotonic()
     error, detail = "its first call did not return", ""
 

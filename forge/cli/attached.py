@@ -1,4 +1,7 @@
-"""Decide which commands work in an attached folder. Any other refuses, and names the user's own tool."""
+"""Decide which commands work in an attached folder.
+
+Any other command is refused, with a hint at the user's own tool.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,10 @@ _WITHOUT_LOOKUP = (
     *("status", "ps"),
     *("config schema",),
 )
-"""These need no engine, or look the containers up themselves."""
+"""The commands that work in an attached folder without refreshing the attachment first.
+
+They need no engine, or look the containers up themselves.
+"""
 _WITH_LOOKUP = (
     *("logs", "ui", "test", "export logs", "evidence mark", "evidence diff"),
     *("service list", "service logs", "service port", "cluster list", "cluster kubectl"),
@@ -26,7 +32,10 @@ _COMPOSE_VERBS = {
 
 
 def admit(lab: Lab, command: str) -> None:
-    """Look an attachment up again before a command uses it. Raises UsageError FG0971 for other commands."""
+    """Check that a command may run in an attached folder, and refresh the attachment if needed.
+
+    Raises UsageError FG0971 for a command that may not.
+    """
     if command in _WITHOUT_LOOKUP:
         return
     if command in _WITH_LOOKUP or command.startswith("fault "):

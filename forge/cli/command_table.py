@@ -86,7 +86,10 @@ def _build(name: str) -> Any:
 
 
 def _hide_argument_types(command: Any) -> None:
-    """typer prints an argument's Python type, such as `<list[str]>`, and has no setting for that."""
+    """Hide the Python types of a command's arguments, such as `<list[str]>`, from its help.
+
+    typer prints them, and has no setting for that.
+    """
     for parameter in command.params:
         if isinstance(parameter, TyperArgument) and parameter.metavar:
             vars(parameter)["display_type_rich"] = lambda **_: None

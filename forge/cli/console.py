@@ -37,7 +37,7 @@ class Console:
         self.lab: Lab | None = None
 
     def hint(self, text: str) -> str:
-        """Make the commands in *text* select this lab."""
+        """Return *text* with this lab's flags added to each `praxis-forge` command in it."""
         return complete_commands(text, self.lab)
 
     def result(self, lines: Iterable[str], data: dict[str, Any]) -> None:

@@ -88,12 +88,15 @@ _FOR_FLAGS_OF = {
         ("--no-recreate", "--no-start", "--always-recreate-deps", "--renew-anon-volumes", "-V"), _WITH_ATTACH
     ),
 }
-"""By command, the flags whose meaning depends on it."""
+"""Advice about Compose flags whose meaning depends on the command, by command and flag."""
 
 
 @contextmanager
 def _with_advice(ctx: Any) -> Iterator[None]:
-    """Say what to type in place of one of Compose's flags. typer does not export its NoSuchOption."""
+    """Add advice on what to type instead to the error for an unsupported Compose flag.
+
+    It catches every exception, because typer does not export its NoSuchOption.
+    """
     try:
         yield
     except Exception as error:
@@ -105,7 +108,10 @@ def _with_advice(ctx: Any) -> Iterator[None]:
 
 
 class CommandsByTask(TyperGroup):
-    """The root command. typer groups commands only in its boxed layout, which is slow to import."""
+    """The root command group, whose help lists the commands by task.
+
+    typer itself groups commands only in its boxed layout, which is slow to import.
+    """
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
@@ -120,7 +126,10 @@ class CommandsByTask(TyperGroup):
             return super().invoke(ctx)
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        """Suggest `config init` for `init`, rather than a command that is only spelt alike."""
+        """Find a command, with advice for a Compose command or a subcommand without its group.
+
+        For `init` it suggests `config init`, rather than a command that is only spelt alike.
+        """
         name = args[0]
         if name in self.commands or ctx.resilient_parsing:
             return super().resolve_command(ctx, args)

@@ -25,7 +25,10 @@ _FIRST_LINES = 10
 
 
 class LabOutput:
-    """A context manager. Its threads print nothing once it has been left."""
+    """A context manager that prints a lab's crashes and logs from background threads.
+
+    The threads print nothing once the block has been left.
+    """
 
     def __init__(self, lab: Lab, console: Console) -> None:
         self._lab = lab
@@ -58,7 +61,10 @@ class LabOutput:
         return replace(listener, plan=on_plan)
 
     def follow(self, *, with_logs: bool) -> None:
-        """Go on between runs. A run reports the crashes of the services that it starts."""
+        """Start reporting crashes, and optionally logs, between the runs of `up --watch`.
+
+        A run itself reports the crashes of the services that it starts.
+        """
         self._start(self._watch_pods)
         self._start(self._watch_services)
         if with_logs:
@@ -87,7 +93,10 @@ class LabOutput:
             self._print_line(line)
 
     def _learn_secrets(self, lines: list[LogLine]) -> None:
-        """A program that has just started may have been given new secrets."""
+        """Reload the secrets to mask if a line comes from a program run that has not been seen yet.
+
+        A program that has just started may have been given new secrets.
+        """
         runs = {(line.service, line.run) for line in lines}
         if runs <= self._known_runs:
             return

@@ -60,7 +60,10 @@ class LabTest:
     keep: bool
 
     def run(self) -> int:
-        """Return the command's exit code, or Forge's own if the lab did not come up or cannot be removed."""
+        """Run the test command in the lab, clean up, and return the exit code.
+
+        That is the command's code, or Forge's own if the lab did not come up or cannot be removed.
+        """
         if isinstance(self.command, OneOff):
             self.lab.refuse_attachment("run a service once")
         refuse_project_variable(self.lab)  # before joining a lab whose logs a failure would save

@@ -21,7 +21,10 @@ _EXIT_CODES: Final = (
     "129/130/143 stopped by a signal after saving the state."
 )
 _STDOUT_ERRORS: Final = (errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EIO)
-"""These can only come from stdout, because every other writer converts its errors to ForgeError."""
+"""The error numbers that are taken to mean that writing to stdout failed.
+
+Every other writer converts its errors to ForgeError.
+"""
 
 app = typer.Typer(
     cls=CommandsByTask,

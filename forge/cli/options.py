@@ -21,7 +21,7 @@ _NEVER_PROMPTS = "Accepted for compatibility; Forge never prompts."
 
 
 def parse_duration(text: str) -> float:
-    """Return the seconds of a flag that needs a unit, because `--by 200` is ambiguous."""
+    """Parse a flag's duration into seconds. It needs a unit, because `--by 200` is ambiguous."""
     try:
         return seconds(text)
     except ValueError as error:
@@ -163,7 +163,7 @@ del GLOBAL_FLAGS["command"], GLOBAL_FLAGS["is_read_only"]
 LAB = ("config", "state_dir", "lab_name", "inputs")
 """The flags that select a lab."""
 COMPOSE = ("compose_files", "profiles", "env_files")
-"""The flags that choose its Compose project. `up` remembers them until `down`."""
+"""The flags that choose a lab's Compose project. `up` remembers them until `down`."""
 
 Parallel = Annotated[
     int,
@@ -192,7 +192,7 @@ Quiet = Annotated[bool, Option("-q", "--quiet", help="Print only problems.")]
 
 
 def always_so(*flags: str) -> Any:
-    """Declare Compose's flags for what Forge does anyway."""
+    """Declare hidden flags that are accepted for compatibility with Compose and change nothing."""
     return Option(*flags, hidden=True, help="Accepted for Compose's sake; Forge always does this.")
 
 

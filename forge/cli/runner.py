@@ -75,7 +75,7 @@ def show_plan(plan: Plan, console: Console, diffs: Sequence[ObjectDiff] | None =
 
 
 def _print_plan(plan: Plan, console: Console, detail: Detail) -> None:
-    """Whatever the detail, each loss of data is announced."""
+    """Print a plan at the given level of detail. A loss of data is printed at every level."""
     if detail is Detail.BEFORE_COMMAND:
         for line in () if plan.is_empty else changed_lines(plan, console.err):
             console.progress(line)

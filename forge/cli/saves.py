@@ -21,11 +21,14 @@ WATCHING = "watching for changes"
 _FIRST_REMINDER_S = 6.0
 _REMINDER_S = 30.0
 _REASONS = ("building in full", "cannot copy", "warning", "keeping")
-"""The progress messages that say why an edit is slow, or what it leaves undone."""
+"""Prefixes of the progress messages that say why an edit is slow, or what it leaves undone."""
 
 
 class SaveReport:
-    """The line comes as soon as the edit runs. A program that does not stay up adds an error later."""
+    """Runs the `up` for one save under `--watch`, and prints its result as one line.
+
+    The line is printed as soon as the edit is applied. A program that does not stay up adds an error later.
+    """
 
     def __init__(self, console: Console, paths: Sequence[str], note: Callable[[str], None]) -> None:
         self._console = console

@@ -34,7 +34,10 @@ def find_lab(flags: GlobalFlags) -> Lab:
 
 
 def _absolute(files: list[Path] | None) -> tuple[str, ...]:
-    """Resolve the folders as for forge.yaml. A linked file stays in the folder that has the link."""
+    """Return the files as absolute paths, with symlinks resolved in their folders only.
+
+    As for forge.yaml, a linked file stays in the folder that has the link.
+    """
     return tuple(str(file.parent.resolve() / file.name) for file in map(Path, files or ()))
 
 
@@ -67,7 +70,10 @@ def session(flags: GlobalFlags, *, search: Collection[str] | None = None) -> Ite
 
 
 def _check_project_variable(flags: GlobalFlags, lab: Lab, console: Console) -> None:
-    """Refuse to change a lab if COMPOSE_PROJECT_NAME names another project. Looking at it only warns."""
+    """Refuse to change a lab if COMPOSE_PROJECT_NAME names another project.
+
+    A read-only command only gets a warning.
+    """
     from forge.app.compose_project import refuse_project_variable
 
     if lab.is_attached:

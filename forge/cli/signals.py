@@ -27,7 +27,10 @@ class SignalCancel(threading.Event):
     signal_number: int = 0
 
     def set_by_signal(self, number: int) -> None:
-        """The handler may have interrupted the holder of a lock that `set` or `Thread.start` needs."""
+        """Record the signal's number, and set the event from a new low-level thread.
+
+        The signal handler may have interrupted the holder of a lock that `set` or `Thread.start` needs.
+        """
         self.signal_number = number
         _thread.start_new_thread(self.set, ())
 
@@ -59,7 +62,7 @@ def cancel_on_signal(note: Callable[[str], None], spared: Collection[int] = ()) 
 
 
 class SignalInterrupt(KeyboardInterrupt):
-    """Ctrl-C, or another signal that is to have the same effect."""
+    """A KeyboardInterrupt that carries the number of the signal: SIGINT, SIGTERM or SIGHUP."""
 
     def __init__(self, number: int) -> None:
         self.number = number
@@ -67,7 +70,10 @@ class SignalInterrupt(KeyboardInterrupt):
 
 @contextmanager
 def raise_on_signal(note: Callable[[str], None]) -> Iterator[None]:
-    """Raise SignalInterrupt in the main thread, for a command that is built on forge.api."""
+    """Turn the first signal during the block into a SignalInterrupt in the main thread.
+
+    A second signal exits at once. This is for a command that is built on forge.api.
+    """
     received: list[int] = []
 
     def handle(number: int, _frame: FrameType | None) -> None:

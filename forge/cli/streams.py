@@ -34,7 +34,10 @@ def write_result(stream: TextIO, text: str) -> bool:
 
 
 def in_blocks(lines: Iterable[str]) -> Iterator[str]:
-    """Join lines that are ready anyway, since a write for each would take most of the time."""
+    """Join lines into blocks of about 16 KiB, because a write for each line would be slow.
+
+    The first line is yielded at once. Use it only for lines that are already available.
+    """
     block: list[str] = []
     room = 0  # the first line comes at once
     try:

@@ -60,7 +60,7 @@ class SweepOptions:
 
 
 def sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
-    """Run the command. Raises Exit unless the sweep passes."""
+    """Run `fault sweep`. Raises Exit unless the sweep passes."""
     with _restored_after_a_kill(rounds.lab, console):
         _sweep(rounds, console, options)
 
@@ -116,7 +116,7 @@ def _sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
 
 
 def _bring_up(rounds: Rounds, console: Console, options: SweepOptions) -> None:
-    """Start the lab, and refuse a request that goes to another."""
+    """Start the lab for a sweep, and refuse a URL or command that reaches another copy of it."""
 
     def show(plan: Plan) -> None:
         for line in () if plan.is_empty else plan_lines(plan, console.err, with_kept=False):
@@ -140,7 +140,9 @@ def _bring_up(rounds: Rounds, console: Console, options: SweepOptions) -> None:
 def _read_edits(
     rounds: Rounds, console: Console, options: SweepOptions, probe: probes.Probe, result: SweepResult
 ) -> None:
-    """Restart each service with an edited mounted file if the sweep will end it anyway, and list the others.
+    """Restart services that have edited files, where that is safe, and list the rest in *result*.
+
+    A service is restarted only if the sweep will end it anyway.
 
     Raises Unhealthy FG0945 if a process runs edited code, unless `--restart` or `--ignore-edits` was given.
     """
@@ -172,7 +174,10 @@ def _read_edits(
 def _probe_opener(
     lab: Lab, options: SweepOptions, landing: probes.Landing
 ) -> Callable[[], AbstractContextManager[probes.Probe]]:
-    """Check the flags now. A URL's address is known only once the lab is up."""
+    """Check `--url` and `--command`, and return a function that opens the probe.
+
+    The probe is opened later, because a URL's address is known only once the lab is up.
+    """
     if options.url and not options.command:
         url = probes.parse_url(options.url)
         return partial(probes.url_probe, lab, url, options.request_timeout_s, options.shape, landing)
@@ -194,7 +199,10 @@ def _run_rounds(
     landing: probes.Landing,
     result: SweepResult,
 ) -> None:
-    """Fill *result* as the rows are printed, so that it is whole after an interrupt too."""
+    """Send traffic, run each experiment and print its row.
+
+    *result* is filled as the rows are printed, so that it is usable after an interrupt too.
+    """
     lab = rounds.lab
     timing = options.timing
     traffic = lab.traffic(probe, rate=timing.rate, timeout=options.request_timeout_s, name="requests")

@@ -71,7 +71,10 @@ def _run_in_full(
 
 
 def watch_status(lab: Lab, console: Console, *, wide: bool = False) -> NoReturn:
-    """Redraw a terminal at each interval. Elsewhere, print only when the status has changed."""
+    """Show the status repeatedly until a signal arrives.
+
+    A terminal is redrawn at each interval. Other output gets the status only when it has changed.
+    """
     redraw = console.is_live and sys.stdout.isatty()
     note_once = functools.cache(console.note)
     previous: object = None

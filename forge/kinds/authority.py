@@ -36,7 +36,10 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 
 
 def _desired(resource: AuthorityResource) -> Desired:
-    """Make an intermediate follow its parent, whose certificate is part of its chain."""
+    """Return the desired state of a CA.
+
+    An intermediate follows its parent, whose certificate is part of its chain.
+    """
     parents = (Key(KIND, resource.parent),) if resource.parent else ()
     return Desired(
         key=Key(KIND, resource.name),

@@ -41,7 +41,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 
 
 def _planned(resource: LeafResource, spec: Environment, context: PlanContext) -> Desired:
-    """Leave the fingerprint empty while a name cannot be rendered."""
+    """Return a leaf's desired state, with an empty fingerprint if a name cannot be rendered yet."""
     try:
         return _desired(_rendered(resource, spec, context))
     except ForgeError:
@@ -49,7 +49,10 @@ def _planned(resource: LeafResource, spec: Environment, context: PlanContext) ->
 
 
 def resolve(spec: Environment, context: PlanContext, planned: Desired) -> Desired:
-    """Render the names. Raises OperationFailed FG0131 or FG0775."""
+    """Return a leaf's desired state with the templates in its names rendered.
+
+    Raises OperationFailed FG0131 or FG0775.
+    """
     leaves = spec.spec.certificates.leaves if spec.spec.certificates else ()
     leaf = next(leaf for leaf in leaves if leaf.name == planned.key.name)
     return _desired(_rendered(_resource(leaf, context), spec, context))
@@ -61,7 +64,10 @@ def _literal(leaf: LeafResource) -> LeafResource:
 
 
 def _rendered(leaf: LeafResource, spec: Environment, context: PlanContext) -> LeafResource:
-    """An error quotes the template and not its value, which may be a secret capture."""
+    """Return the leaf with the templates in its alternative names rendered and validated.
+
+    An error quotes the template and not its value, which may be a secret capture.
+    """
     values = scope(spec, context.facts)
 
     def name(kind: str, text: str) -> str:
@@ -111,7 +117,10 @@ def _refuse_shared(spec: Environment, leaves: tuple[LeafResource, ...], context:
 
 
 def _desired(resource: LeafResource) -> Desired:
-    """Make the leaf follow its CA, so that its ca.crt is refreshed when the CA is reissued."""
+    """Return the desired state of a leaf.
+
+    It follows its CA, so that its ca.crt is refreshed when the CA is reissued.
+    """
     authority = Key("authority", resource.authority)
     return Desired(
         key=Key(KIND, resource.name),

@@ -54,9 +54,10 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 
 
 def _versions(declared: Certificates, facts: RuntimeFacts) -> dict[str, str]:
-    """Identify the content of each issued certificate's Secrets.
+    """Return, by name, a version string that changes with each issued certificate's Secrets.
 
-    A leaf's chain counts only where intermediates are involved, which keeps the fingerprints of releases.
+    A leaf's chain counts only where intermediates are involved, so that the fingerprints of earlier releases
+    stay valid.
     """
     chained = {name for a in declared.authorities if a.parent for name in (a.name, a.parent)}
     chains = {

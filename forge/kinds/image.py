@@ -135,7 +135,7 @@ def _recipe(reference: str, build: Build, context: PlanContext) -> BuildRecipe:
 
 
 def _source(additional: BuildContext, context: PlanContext) -> str:
-    """Spell an additional context as the builder's `--build-context` does."""
+    """Return an additional context's source in the syntax of the builder's `--build-context`."""
     if additional.path is not None:
         return _path(additional.path, context)
     return additional.url or f"docker-image://{additional.image}"
@@ -188,7 +188,11 @@ def _path(path: str, context: PlanContext) -> str:
 def _hash_files(
     build: Build, rules: tuple[LiveRule, ...], files: Files
 ) -> tuple[str, dict[str, str], dict[str, str]]:
-    """Return one hash of the files that no rule maps, the digests of those mapped, and of the others."""
+    """Hash a build context, and return a combined hash and two mappings from path to digest.
+
+    The first mapping has the files that a live-update rule covers, and the second has the others. Only the
+    others enter the combined hash.
+    """
     # The state changes with every run, so an image whose context holds it would never be up to date.
     # Nor may the logs that a failed `test` has saved make the next one replace the services.
     logs = _in_context(build, files, [files.unwatched().path(".") / _SAVED_LOGS])
@@ -211,7 +215,10 @@ def _hash_files(
 
 
 def _short_hash(digest: str, key: bytes) -> str:
-    """It is keyed because it is stored, and a plain digest would confirm a guess at a short secret."""
+    """Return a short keyed hash of a file's digest.
+
+    It is keyed because it is stored, and a plain digest would confirm a guess at a short secret.
+    """
     return hashlib.blake2b(
         digest.encode(), key=key[: hashlib.blake2b.MAX_KEY_SIZE], digest_size=4
     ).hexdigest()

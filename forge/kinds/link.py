@@ -22,7 +22,10 @@ KIND: Final = links.KIND
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """A later entry overrides the fields that it sets."""
+    """Return a resource for each pair of clusters or services whose traffic is impaired.
+
+    A later entry of `network.links` overrides the fields that it sets.
+    """
     if spec.spec.network is None or not spec.spec.network.links:
         return ()
     ends = [Key("cluster", c.name) for c in spec.spec.clusters]

@@ -19,7 +19,7 @@ from forge.stack.corefile import flat_zones, with_flat_zones
 
 KIND: Final = "routes"
 _DNS_INDEX: Final = 10
-"""Where kubeadm puts the DNS Service in the Service range."""
+"""The index of the DNS Service's address in the Service range, as kubeadm assigns it."""
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:

@@ -241,7 +241,7 @@ def _refuse_unmapped(spec: Environment) -> None:
 
 
 def _refuse_image_checks(spec: Environment) -> None:
-    """Raise UsageError FG0501 for a health check that only an image knows."""
+    """Raise UsageError FG0501 if a service uses its image's health check (`type: image`)."""
     for service in spec.spec.services:
         if service.health_check is not None and service.health_check.type == "image":
             raise UsageError(

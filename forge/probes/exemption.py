@@ -1,4 +1,4 @@
-"""Tell the lab's own connections from those of other programs on this machine.
+"""Distinguish the lab's own connections from those of other programs on this machine.
 
 A fault with the peer `host` acts on programs such as a test. Forge's health checks run on the same machine,
 and so do all services of the embedded runtime, but the fault must not affect them.

@@ -18,7 +18,10 @@ from forge.probes.result import ProbeResult, http_request, status_result, timeou
 _MAX_LINE = 8 * 1024
 _MAX_BODY = 64 * 1024
 _DRAIN_S = 0.1
-"""A short body is read so that closing does not reset the server's write. Streams are not awaited."""
+"""Seconds for which a probe reads the body, so that closing does not reset the server's write.
+
+The limit keeps a probe from waiting for a stream.
+"""
 _PROXY_CLOSE_S = 0.5
 
 Exempt = Callable[[socket.socket], None]

@@ -1,4 +1,4 @@
-"""What an HTTP probe asks, and how a probe's outcome is worded."""
+"""Build an HTTP probe's request, and turn responses and timeouts into probe results."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ def faults_lines(
 
 
 def injected_lines(faults: Sequence[Fault], now: float) -> list[str]:
-    """Name each new fault, and say when it ends."""
+    """Return a line for each new fault, which also says when a timed one ends."""
     return [", ".join(filter(None, (str(f).removeprefix("fault "), ending(f, now)))) for f in faults]
 
 

@@ -26,7 +26,7 @@ _ENDED: Final = {
 MAX_ROWS: Final = 30
 """Maximum rows; a table taller than the screen would scroll and flicker."""
 _BESIDE_NAMES: Final = 42
-"""The columns that a row needs for its mark, its time and a short description."""
+"""The terminal columns that a row needs besides its name: mark, time and a short description."""
 _SHORTEST_NAME: Final = 24
 
 

@@ -15,7 +15,7 @@ from forge.render.style import Style, service_colour
 
 @dataclass(frozen=True, slots=True)
 class LogStyle:
-    """`width` is the length of the longest service name."""
+    """The layout of log lines. `width` is the length of the longest service name."""
 
     width: int
     timestamps: bool = False

@@ -35,7 +35,10 @@ class _Row:
 
 
 def overview_lines(status: LabStatus, now: float, style: Style, width: int | None) -> list[str]:
-    """Format a lab. *now* is in Unix seconds, and *width* is None where nothing wraps, as in a pipe."""
+    """Return the lines of `status`: a headline, the table and notes.
+
+    *now* is in Unix seconds, and *width* is None where nothing wraps, as in a pipe.
+    """
     if not status.rows and not status.attached_to:
         return [_headline(status, [], style), "The lab is not up, and forge.yaml defines no resources."]
     rows = list(_rows(status))
@@ -158,7 +161,7 @@ def _state(resource: ResourceStatus) -> str:
 
 
 def _addresses(resource: ResourceStatus) -> Sequence[str]:
-    """Return where this machine reaches it."""
+    """Return the addresses at which this machine reaches a resource."""
     wanted = resource.desired.resource if resource.desired else None
     if resource.key.kind == "forward" and resource.live is not None and resource.live.address:
         return [resource.live.address]
@@ -173,7 +176,10 @@ def _addresses(resource: ResourceStatus) -> Sequence[str]:
 
 
 def _table(rows: Sequence[_Row], now: float, style: Style, width: int | None) -> list[str]:
-    """Leave out empty columns, and in a narrow terminal those that say least."""
+    """Format the status table, without empty columns.
+
+    In a narrow terminal, the least useful columns are dropped too.
+    """
     if not rows:
         return []
     if width is not None:
@@ -197,7 +203,10 @@ def _table(rows: Sequence[_Row], now: float, style: Style, width: int | None) ->
 
 
 def _with_one_address_each(rows: Sequence[_Row]) -> Iterator[_Row]:
-    """Continue a row on further lines. In a pipe it stays one line, for `grep`."""
+    """Yield the rows with one address each, putting further addresses on rows of their own.
+
+    This is not used for a pipe, where a row stays one line for `grep`.
+    """
     for row in rows:
         yield replace(row, addresses=row.addresses[:1])
         for address in row.addresses[1:]:

@@ -21,7 +21,7 @@ MARKS: Final = {
 }
 _MAX_KEPT: Final = 20
 _SELF_EVIDENT: Final = ("not found", "present", "running", "down")
-"""The causes that only repeat the verb."""
+"""The causes of a change that are not printed, because they only repeat its verb."""
 _COLOURS: Final = {
     Verb.CREATE: "green",
     Verb.START: "yellow",
@@ -34,7 +34,10 @@ _COLOURS: Final = {
 
 
 def plan_lines(plan: Plan, style: Style, *, with_kept: bool = True) -> tuple[str, ...]:
-    """Format one line per change, followed by the totals. Many unchanged resources would bury a change."""
+    """Format one line per change, followed by the totals.
+
+    Unchanged resources are left out if there are so many that they would bury a change.
+    """
     changes = [action.change for action in plan.actions]
     if with_kept and (not changes or len(plan.kept) <= _MAX_KEPT):
         changes += plan.kept
@@ -42,7 +45,10 @@ def plan_lines(plan: Plan, style: Style, *, with_kept: bool = True) -> tuple[str
 
 
 def changed_lines(plan: Plan, style: Style) -> tuple[str, ...]:
-    """Format the totals, after the changes that have a reason. A run's progress names the new resources."""
+    """Format the changes that lose data or whose cause is not obvious, and then the totals.
+
+    New resources are left out, because a run's progress lists them.
+    """
     changes = [action.change for action in plan.actions]
     explained = [change for change in changes if change.data_loss or change.cause not in _SELF_EVIDENT]
     return (*_lines(explained, plan, style), counts(plan))
@@ -117,7 +123,7 @@ def _lines(changes: Sequence[Change], plan: Plan, style: Style) -> Iterator[str]
 
 
 def _subject(desired: Desired | None) -> str:
-    """Say what a step applies, which its key does not."""
+    """Return the summary of what a step applies, which its key does not show, or ""."""
     return "" if desired is None else desired.summary
 
 

@@ -24,7 +24,10 @@ class _Action:
 
 
 class ProgressLog:
-    """The caller supplies the times, in seconds of a monotonic clock."""
+    """Decides which events of a run are printed when there is no live table.
+
+    The caller supplies the times, in seconds of a monotonic clock.
+    """
 
     def __init__(self) -> None:
         self._active: dict[Key, _Action] = {}
@@ -64,7 +67,10 @@ class ProgressLog:
 
 
 def _is_news(event: ActionEvent) -> bool:
-    """Whether it is a script's output, or says more than that a new step applies its objects."""
+    """Whether a progress event is worth printing at once.
+
+    A script's output always is. A new step's other progress, and messages about waiting or pulling, are not.
+    """
     if event.type is not ActionEventType.PROGRESS or event.text == UNCHANGED:
         return False
     if event.key.kind == "step" and event.key.name.endswith("-exec"):

@@ -73,7 +73,10 @@ def event_line(event: ActionEvent, clock: str, style: Style) -> str:
 def summary_lines(
     verb: str, outcome: RunOutcome, took: float, style: Style, *, verbose: bool = False
 ) -> tuple[str, ...]:
-    """Format the result. *verbose* adds the timings, the critical path and what a failure has held up."""
+    """Format the summary of a run.
+
+    *verbose* adds the timings, the critical path and the actions that a failure has held up.
+    """
     lines = [*_timing_lines(outcome, style)] if verbose and len(outcome.timings) > 1 else []
     if outcome.is_complete:
         lines.append(
@@ -128,7 +131,10 @@ def _timing_lines(outcome: RunOutcome, style: Style) -> tuple[str, ...]:
 
 
 def _stage(key: Key) -> str:
-    """Name a step by its stack, which keeps a long path readable."""
+    """Return a key's label on the critical path.
+
+    A step is shown as its stack, which keeps a long path readable.
+    """
     return f"stack/{key.name.rpartition('/')[0]}" if key.kind == "step" else str(key)
 
 

@@ -125,7 +125,10 @@ def _status_tables(rows: Sequence[ResourceStatus], now: float, style: Style, wid
 
 
 def _drop_columns(cells: Sequence[Sequence[str]], width: int) -> list[tuple[str, ...]]:
-    """Add the heading, then drop optional columns, empty ones first, until the rows fit. Restarts stay."""
+    """Add the heading, then drop optional columns, empty ones first, until the rows fit.
+
+    The RESTARTS column stays if anything has restarted.
+    """
     columns = {column[0]: column for column in zip(_HEADING, *cells, strict=True)}
     for name in sorted(_DROP_ORDER, key=lambda name: set(columns[name][1:]) != {"-"}):
         shows_restarts = name == "RESTARTS" and not set(columns[name][1:]) <= {"-", "0"}

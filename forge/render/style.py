@@ -32,7 +32,10 @@ class Style:
 
 
 def wants_colour(env: Mapping[str, str], *, is_terminal: bool) -> bool:
-    """Follow NO_COLOR, then FORCE_COLOR (any non-empty value); otherwise colour a capable terminal."""
+    """Whether to use colour: NO_COLOR decides first, then FORCE_COLOR, then the terminal.
+
+    Any non-empty value of those variables counts.
+    """
     if env.get("NO_COLOR"):
         return False
     if env.get("FORCE_COLOR"):
@@ -41,7 +44,7 @@ def wants_colour(env: Mapping[str, str], *, is_terminal: bool) -> bool:
 
 
 SERVICE_COLOURS: Final = ("cyan", "green", "magenta", "blue", "bold")
-"""For log prefixes: red and yellow are kept for errors and warnings."""
+"""The colours of log prefixes. Red and yellow are reserved for errors and warnings."""
 
 
 def service_colour(name: str) -> str:

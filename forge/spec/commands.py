@@ -27,9 +27,11 @@ _UNCLOSED = "the command has an unclosed quote"
 
 
 def _split_command(value: object) -> object:
-    """Split as Compose does, but keep a template whole, and refuse an operator, where Compose stops reading.
+    """Split a `command` string into words as Compose does, keeping each template whole.
 
-    `shlex` can do neither, and keeps a backslash between double quotes.
+    A shell operator, at which Compose stops reading, is refused.
+
+    `shlex` can neither keep templates nor refuse operators, and keeps a backslash between double quotes.
     """
     if not isinstance(value, str):
         return value
@@ -51,7 +53,7 @@ def _split_command(value: object) -> object:
 
 
 def _split_entrypoint(value: object) -> object:
-    """Released labs depend on the rules of `shlex` here."""
+    """Split an `entrypoint` string into words with `shlex`, whose rules released labs depend on."""
     try:
         return shlex.split(value) if isinstance(value, str) else value
     except ValueError:

@@ -29,7 +29,7 @@ from forge.durations import seconds
 
 DEFAULT_ZONE = "forge.test"
 MAX_ITEMS = 256
-"""Items of a for-each."""
+"""The largest number of items in a for-each."""
 
 
 class SpecModel(BaseModel):
@@ -206,7 +206,10 @@ def _quoted(value: object) -> object:
 
 
 def _container_variable(value: str) -> str:
-    """Accept what Docker's env files do, such as `discovery.type`."""
+    """Validate a container variable's name by the rules of Docker's env files.
+
+    They allow names such as `discovery.type`.
+    """
     if not re.fullmatch(r"[^\s=#][^\s=]{0,255}", value) or not value.isprintable():
         raise field_error("FG0113", "invalid environment variable name", "use no spaces and no =")
     return value

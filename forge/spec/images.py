@@ -29,7 +29,10 @@ _RESTARTABLE = r"(service|deployment|statefulset|daemonset)/[a-z0-9.*-]{1,253}"
 
 
 def qualify(reference: str) -> str:
-    """Spell a reference as containerd does: `app` is `docker.io/library/app:latest`. A digest hides a tag."""
+    """Return an image reference in containerd's full form, such as `docker.io/library/app:latest`.
+
+    If the reference has a digest, its tag is dropped.
+    """
     name, at, digest = reference.partition("@")
     registry, slash, path = name.partition("/")
     if not slash or not ("." in registry or ":" in registry or registry == "localhost"):
@@ -51,7 +54,10 @@ def _one_or_more(value: Any) -> Any:
 
 
 def _pushable(reference: str) -> str:
-    """Require the registry, so that a short name never publishes an image on Docker Hub."""
+    """Validate a `push` reference: it must start with a registry and have no digest.
+
+    A short name would otherwise publish the image on Docker Hub.
+    """
     if "@" in reference or qualify(reference).partition("/")[0] != reference.partition("/")[0]:
         help_ = "for example registry.example.com/team/app:dev"
         raise field_error("FG0850", "must start with a registry and have no digest", help_)

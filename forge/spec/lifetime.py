@@ -6,13 +6,13 @@ from enum import StrEnum
 
 
 class Lifetime(StrEnum):
-    """What forge.yaml tells of whether a service is meant to end.
+    """Whether a service is meant to end, as far as forge.yaml shows.
 
     Attributes:
         JOB: It has `job: true`, or another service waits for its completion.
         SERVER: It has `job: false`, a port, a health check, or a policy that always restarts it.
         SERVER_OR_SETUP: A Compose service with only a health check, which set-up containers have too.
-        UNKNOWN: Nothing tells.
+        UNKNOWN: forge.yaml gives no sign either way.
     """
 
     JOB = "job"

@@ -42,7 +42,10 @@ from forge.spec.stacks import Stack as Stack  # noqa: PLC0414 - a released name
 API_VERSION = "forge.praxis.dev/v1alpha1"
 
 _OR_PATH = WithJsonSchema({"anyOf": [{"type": "object"}, {"type": "string"}]})
-"""The loader has replaced a path by the content of its file before validation."""
+"""The JSON Schema of a field that is written as a mapping or as the path of a file.
+
+The loader replaces a path by the content of its file before validation.
+"""
 
 
 class Metadata(SpecModel):
@@ -185,7 +188,10 @@ class EnvironmentSpec(SpecModel):
         return [service.name for service in self.services if not service.image]
 
     def process_of(self, service: Service) -> tuple[str, ...] | None:
-        """What stands in for a service's image on the embedded runtime; None if it needs a container."""
+        """Return the command that replaces a service's image on the embedded runtime.
+
+        It is empty for a service without an image, and None if the service needs a container.
+        """
         if not service.image:
             return ()
         return next((image.process for image in self.images if image.name == service.image), None)

@@ -32,7 +32,7 @@ class NameUse:
 
 
 def named_hosts(service: Service) -> set[str]:
-    """Return what a service's arguments and variables clearly use as a host."""
+    """Return the host names that a service's arguments and variables clearly refer to."""
     texts = _texts(service)
     hosts = {value for name, value in service.env.items() if _HOST_VARIABLE.search(name)}
     hosts.update(dependency.name for dependency in service.depends_on if dependency.name in texts)
@@ -40,7 +40,10 @@ def named_hosts(service: Service) -> set[str]:
 
 
 def name_uses(environment: Environment) -> Iterator[NameUse]:
-    """Yield each possible use. Another service's name counts wherever it is a word, as in `-h cache`."""
+    """Yield each place where a service or pod may use a name of the lab as a host.
+
+    Another service's name counts wherever it is a word, as in `-h cache`.
+    """
     servers = {}
     for service in environment.spec.services:
         for name in (service.name, service.hostname or service.name, *(service.aliases or ())):

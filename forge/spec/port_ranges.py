@@ -8,7 +8,10 @@ from dataclasses import replace
 from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, at, child
 
 MAX_RANGE_PORTS = 1024
-"""For all ranges of a file together. Each published port takes a socket, and on Docker a process."""
+"""The most ports that all port ranges of a file may expand to together.
+
+Each published port takes a socket, and on Docker a process.
+"""
 
 _RANGE = re.compile(
     r"(?:(?P<address>.+:)?(?:(?P<host>[0-9]{1,5})-(?P<last_host>[0-9]{1,5}))?:)?"

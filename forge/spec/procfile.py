@@ -19,7 +19,7 @@ from forge.spec.reuse.errors import ReuseError
 
 PROCFILE = "Procfile"
 PROCFILES = ("Procfile.dev", PROCFILE)
-"""What `config init` looks for, in this order."""
+"""The Procfile names that `config init` looks for, in this order."""
 ENV_FILE = ".env"
 DEFAULT_PORT = 5000
 _PORT_STEP = 100
@@ -35,7 +35,10 @@ _SERVER_PROGRAMS = frozenset(
 )
 _COMMAND_SEPARATOR = re.compile(r"[;&|(]")
 _RELEASE_RETRIES = 8
-"""With the supervisor's back-off, they take 23 s."""
+"""How often a failing `release`, or a line that starts beside it, is restarted.
+
+With the supervisor's back-off, the retries take 23 s.
+"""
 _ENTRY = re.compile(r"([A-Za-z0-9_-]+)\s*:\s*(.+)")
 _READS_PORT = re.compile(r"\$\{?PORT\b")
 
@@ -80,7 +83,10 @@ def procfile_services(
 
 
 def order_note(services: list[dict[str, Any]]) -> str:
-    """Say which lines do not wait for `release` and how to change that, since the Procfile does not tell."""
+    """Return a note on how `release` is retried and which lines do not wait for it, or "".
+
+    The Procfile itself states no order.
+    """
     retried = {service["name"]: service for service in services if "maxRestarts" in service}
     release = retried.pop(_RELEASE, None)
     if release is None:
@@ -114,7 +120,7 @@ def runs_a_server(line: str) -> bool:
 
 
 def _last_word(name: str) -> str:
-    """Return `web` for `web2`, and `worker` for `mail-worker`."""
+    """Return the last word of a name, without digits: `web` for `web2`, `worker` for `mail-worker`."""
     return name.rstrip("0123456789-").rpartition("-")[2]
 
 

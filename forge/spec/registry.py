@@ -15,7 +15,7 @@ LOCAL: Final = "local-registry"
 
 _HOST = r"[a-z0-9]+(?:[.-]+[a-z0-9]+)*(?::[0-9]{1,5})?"
 _MAX_HOST = 200
-"""Characters. The host is part of a volume's name, which is a file name."""
+"""The most characters in a registry's host. The host is part of a volume's name, which is a file name."""
 
 
 def _host(value: str) -> str:

@@ -49,7 +49,10 @@ from forge.spec.lifetime import Lifetime
 from forge.spec.port_ranges import MAX_RANGE_PORTS
 
 _NO_IMAGE = object()
-"""Stands for an omitted image. An empty one, as from an input, must not run a command on this machine."""
+"""A sentinel for an omitted image, as opposed to an empty one.
+
+An empty image, as from an input, must not run a command on this machine.
+"""
 _SHORT_VOLUME = re.compile(r"([^:]+):([^:]+)(?::(ro|rw))?")
 _SHORT_PORT = re.compile(r"(?:(?:\[?(.+?)\]?:)?([0-9]{0,9}):)?([0-9]{1,9})(?:/(\w+))?")
 _LONG_PORT = {"target": "container", "published": "host", "host_ip": "bindAddress"}

@@ -79,7 +79,10 @@ def _with_defaults(environment: Environment) -> dict[str, Any]:
 
 
 def _hidden_inputs(loaded: Loaded) -> dict[str, str]:
-    """Map values to input names. Short ones would match unrelated text, so they count only if secret."""
+    """Return, by value, the names of the inputs whose values `config show` hides.
+
+    Short values would match unrelated text, so they count only if they are secret.
+    """
     marked = {entry.name for entry in loaded.environment.spec.inputs if entry.secret}
     marked.update(filter(is_secret_name, loaded.compose_variables))
     return {v: name for name, v in loaded.private_inputs.items() if len(v) >= (1 if name in marked else 6)}

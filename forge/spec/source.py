@@ -30,7 +30,7 @@ class Document:
 
 
 def file_name(main: str, included: str) -> str:
-    """Name the file of a span, in the way that the main file was named."""
+    """Return an included file's path for messages, relative or absolute as the main file's is."""
     return posixpath.normpath(posixpath.join(posixpath.dirname(main), included)) if included else main
 
 

@@ -46,4 +46,4 @@ STEP_TYPES: tuple[type[Step], ...] = (
     DeleteStep,
     HttpWaitStep,
 )
-"""In the order that messages and the schema list them."""
+"""Every step type, in the order that messages and the schema list them."""

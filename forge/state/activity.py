@@ -60,7 +60,10 @@ class ActivityLog:
     def recording(
         self, on_event: Callable[[ActionEvent], None], *, is_masked: bool
     ) -> Callable[[ActionEvent], None]:
-        """Wrap a run's listener. The cause of a failure is recorded only if its secrets are masked."""
+        """Return a listener that logs each action's events, and then passes them to *on_event*.
+
+        The cause of a failure is logged only if *is_masked* says that its secrets are masked.
+        """
 
         def record(event: ActionEvent) -> None:
             if event.type not in _UNRECORDED:

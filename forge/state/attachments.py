@@ -48,7 +48,7 @@ def read(state_dir: Path) -> Attachment | None:
 
 
 def write(state_dir: Path, attachment: Attachment) -> None:
-    """Raises OperationFailed FG0203."""
+    """Save the record of an attachment. Raises OperationFailed FG0203."""
     try:
         atomic.write(state_dir / FILE, _codec().dump_json(attachment, exclude_defaults=True))
     except OSError as error:

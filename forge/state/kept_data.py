@@ -1,4 +1,4 @@
-"""What `down` has kept of a lab, so that a later `down -v` knows which volumes are this folder's.
+"""Record the volumes that `down` has kept, so that a later `down -v` knows they are ours.
 
 A volume's name proves nothing, since two folders may hold labs of one name. Its label has the id of the lab
 that created it, and this record has the ids of a folder's earlier labs. The record lies outside the state
@@ -39,7 +39,10 @@ class KeptData(BaseModel, defer_build=True):
 
 
 def read(state_dir: Path) -> KeptData | None:
-    """A damaged record counts as none, which deletes nothing."""
+    """Return the record of a state directory's kept data, or None if it is missing or damaged.
+
+    Without a record, `down -v` deletes nothing.
+    """
     return _read(_file(state_dir))
 
 
@@ -50,7 +53,11 @@ def of_other_folders(state_dir: Path) -> list[KeptData]:
 
 
 def write(state_dir: Path, kept: KeptData) -> None:
-    """A failure only makes a later `down -v` spare the volumes, and `down` must work on a full disk."""
+    """Save the record of kept data, or delete it if it lists no volume.
+
+    Errors are ignored. A failure only makes a later `down -v` spare the volumes, and `down` must work on a
+    full disk.
+    """
     file = _file(state_dir)
     with suppress(OSError):
         if kept.made_by:

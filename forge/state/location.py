@@ -1,4 +1,4 @@
-"""Tell a lab's own folder from a moved or copied one, and find a folder that has moved.
+"""Detect that a lab's folder was moved or copied, and find a folder that has moved.
 
 Mounts, keys and running processes hold absolute paths, and a copy of the state names the original's
 containers. So a state works only in the directory that it was made in.
@@ -68,7 +68,11 @@ def require_home(state: State, state_dir: Path, *, for_down: bool) -> None:
 
 
 def seen_from(state: State, root: Path) -> State:
-    """Return the state for a forge.yaml in *root*. Steps wrote none of the files in another folder."""
+    """Return the state as it applies to a forge.yaml in the folder *root*.
+
+    If the lab came up from another folder, files beside forge.yaml that its steps wrote count as
+    pre-existing, because no step wrote them in this folder.
+    """
     if state.root in ("", str(root)):
         return state
     records = {}
@@ -90,7 +94,10 @@ def has_lab(state_dir: Path, environment_id: str) -> bool:
 
 
 def new_home(entry: RegistryEntry) -> Path | None:
-    """Look for a lab's state in the working directory, and in renamed versions of its old path."""
+    """Return the state directory to which a registered lab has moved, or None.
+
+    It searches the working directory and its parents, and renamed versions of the old path.
+    """
     for candidate in _candidates(Path(entry.state_dir)):
         is_copy = registry.is_linked_elsewhere(entry.environment_id, candidate)
         if not is_copy and has_lab(candidate, entry.environment_id):

@@ -15,10 +15,10 @@ Migration = Callable[[dict[str, Any]], dict[str, Any]]
 
 
 def _unchanged(document: dict[str, Any]) -> dict[str, Any]:
-    """Version 2 only adds optional cluster fields.
+    """Return the document as it is: the migration to versions 2 and 3 changes nothing.
 
-    Version 3 has keyed fingerprints, which the store converts. An older Forge must refuse it, because it
-    would find every fingerprint changed and replace the whole lab.
+    Version 2 only adds optional cluster fields. Version 3 has keyed fingerprints, which the store converts.
+    An older Forge must refuse it, because it would find every fingerprint changed and replace the whole lab.
     """
     return document
 

@@ -80,7 +80,10 @@ class State:
         return last is not None and (last.command, last.outcome) == (STOP, "done")
 
     def with_frozen_as_stopped(self) -> State:
-        """Return the state to report on: what `suspend` froze looks stopped, and that is no drift."""
+        """Return the state with the resources that `suspend` froze marked as stopped on request.
+
+        They look stopped, and that must not be reported as drift.
+        """
         frozen = self.suspension.frozen if self.suspension else ()
         marked = {key: replace(self.resources[key], stopped=True) for key in frozen if key in self.resources}
         return replace(self, resources={**self.resources, **marked})

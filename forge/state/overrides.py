@@ -15,7 +15,10 @@ from forge.spec.compose.choice import NO_FLAGS
 from forge.spec.compose.project import ComposeRequest
 
 OVERRIDES_FILE = "secrets/_overrides.json"
-"""Relative to the state directory. A secret's name cannot start with an underscore."""
+"""The path of the overrides file, relative to the state directory.
+
+It cannot clash with a secret, whose name cannot start with an underscore.
+"""
 
 
 class Overrides(BaseModel, defer_build=True):
@@ -39,7 +42,7 @@ class Overrides(BaseModel, defer_build=True):
 
 
 def read_overrides(state_dir: Path) -> Overrides:
-    """Raises OperationFailed FG0201 if the file is damaged."""
+    """Return the saved overrides, or empty ones. Raises OperationFailed FG0201 if they are damaged."""
     path = state_dir / OVERRIDES_FILE
     try:
         return Overrides.model_validate_json(path.read_bytes())
@@ -51,7 +54,10 @@ def read_overrides(state_dir: Path) -> Overrides:
 
 
 def forget_compose_flags(state_dir: Path) -> bool:
-    """Keep only the name and the inputs. Returns whether the file is still needed."""
+    """Remove everything but the name and the inputs from the saved overrides.
+
+    Returns whether the file is still needed.
+    """
     try:
         saved = read_overrides(state_dir)
         rest = Overrides(name=saved.name, inputs=saved.inputs)

@@ -1,6 +1,7 @@
 """Which services ran as jobs in the labs of a folder, kept per user because `down` deletes the state.
 
-A Compose file does not tell a seed from a worker, and the data that a seed may drop outlives the lab.
+A Compose file does not distinguish a job that seeds a database from a worker, and the data that such a job
+may drop outlives the lab.
 """
 
 from __future__ import annotations
@@ -17,13 +18,16 @@ from forge.state.lock import host_directory
 
 
 def recall(root: Path) -> set[str]:
-    """Name the services that were seen to complete in this folder."""
+    """Return the names of the services that were seen to complete in this folder."""
     _, was_job = _read(_file(root))
     return {name for name in was_job if was_job[name]}
 
 
 def remember(root: Path, jobs: Collection[str]) -> None:
-    """Add to what is known of a folder, and forget deleted folders. A failure is ignored."""
+    """Record that *jobs* ran as jobs in this folder, and drop the records of deleted folders.
+
+    A failure is ignored.
+    """
     if not jobs:
         return
     file = _file(root)

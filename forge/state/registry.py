@@ -15,7 +15,10 @@ from forge import atomic
 from forge.state.lock import host_directory
 
 _WITNESSED = ".gitignore"
-"""The one file of a state directory that is never rewritten and has no secret."""
+"""The file of a state directory that the registry hard-links, to detect a moved lab.
+
+It is the only one that is never rewritten and has no secret.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +68,7 @@ def is_linked_elsewhere(environment_id: str, state_dir: Path) -> bool:
 
 
 def _link_witness(entry: RegistryEntry) -> None:
-    """Hard-link a file of the state directory. The link count then tells a move from a deletion.
+    """Hard-link a file of the state directory. Its link count then shows a move or a deletion.
 
     That needs both on one file system. Without it, only a search finds a moved lab.
     """

@@ -28,7 +28,7 @@ BACKUP = "state.json.1"
 LOG = "state.log"
 KEY = "fingerprint.key"
 CAPTURES = "secrets/_captures.json"
-"""The values captured from Secrets, by step. The state has only their names."""
+"""The file that holds the values captured from Secrets, by step. The state has only their names."""
 _IGNORE_ALL = "*\n"
 _RECORDS_PER_LOG_ENTRY = 8
 """The log grows to one entry for this many records, which keeps the average cost of a write constant."""

@@ -1,4 +1,4 @@
-"""Leave a lab for a test process that was killed; see sharing.py."""
+"""Clean up a shared lab on behalf of a test process that was killed; see sharing.py."""
 
 from __future__ import annotations
 

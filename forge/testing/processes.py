@@ -24,7 +24,10 @@ from forge.spec.services import Service
 
 _POLL_S = 0.2
 _SERVER_PATIENCE_S = 15.0
-"""A known server is awaited for a shorter time, because it may listen only on a Unix socket."""
+"""Seconds from its start for which a known server is awaited.
+
+This is shorter than for `web`, because such a server may listen only on a Unix socket.
+"""
 
 
 def await_listening(lab: Lab, note: Callable[[str], None], cancel: Cancel) -> None:
@@ -62,7 +65,10 @@ def _processes(lab: Lab) -> Iterator[tuple[Service, Host]]:
 def _await_port(
     name: str, port: str, patience_s: float, host: Host, lab: Lab, note: Callable[[str], None], cancel: Cancel
 ) -> bool:
-    """Return False if a running service has not opened the port in time. With "", any port will do."""
+    """Wait until a running service listens on *port*, and return False if that times out.
+
+    With "", any port will do.
+    """
     key = Key("service", name)
     first = host.inspect_service(key, name)
     if first is None or first.phase is not Phase.RUNNING:  # a fault may hold it

@@ -1,4 +1,4 @@
-"""The labs of one pytest process: which one a test gets, and what a failed test leaves."""
+"""Give each pytest test its lab, and save the timeline and logs of a failed test."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ _TIMELINE, _LOGS = "forge_timeline", "forge_logs"
 
 
 def with_pytest_flags(message: str) -> str:
-    """Forge's hints name the flags of its own command."""
+    """Replace `--runtime` in a message with the pytest plugin's `--forge-runtime`."""
     return re.sub(r"--runtime (?=docker|podman|embedded)", "--forge-runtime ", message)
 
 
@@ -42,7 +42,7 @@ def _located(lab: Lab) -> labs.Lab:
 
 
 class Run:
-    """Turns pytest's options and nodes into turns on shared labs."""
+    """The labs of one pytest process. It starts them, and gives each test exclusive use of one."""
 
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
@@ -58,7 +58,10 @@ class Run:
 
     @contextmanager
     def turn(self, node: pytest.Item | pytest.Collector) -> Iterator[Lab]:
-        """Yield a Lab of the node's own, so that its timeline has nothing from other tests."""
+        """Give a test or module exclusive use of its lab, and yield a new Lab object for it.
+
+        The object is new so that its timeline has nothing from other tests.
+        """
         with ExitStack() as stack:
             stack.enter_context(self._warnings.reported_for(node))
             problem = self._begin(node, stack)
@@ -67,7 +70,10 @@ class Run:
             yield node.stash[_LAB]
 
     def _begin(self, node: pytest.Item | pytest.Collector, stack: ExitStack) -> str:
-        """Return why there is no lab, if so. A lab that did not start is not tried again."""
+        """Take the lab's turn for a node, and start the lab.
+
+        Return the error's text, or "". A lab that did not start is not tried again.
+        """
         shutil.rmtree(self._folder(node), ignore_errors=True)
         try:
             lab = self._open(node.path)
@@ -100,7 +106,10 @@ class Run:
             lab.start(*dead)
 
     def _warn_about_old_code(self, lab: Lab) -> None:
-        """Warn once for each lab. Under `praxis-forge test -- pytest`, that command gives the warning."""
+        """Warn, once for each lab, if its processes may run code from before an edit.
+
+        Under `praxis-forge test -- pytest`, that command gives the warning instead.
+        """
         if lab.state_dir in self._checked_for_edits or is_under_test(lab.state_dir):
             return
         self._checked_for_edits.add(lab.state_dir)
@@ -160,7 +169,10 @@ class Run:
         return self._shared[lab.state_dir]
 
     def _folder(self, node: pytest.Item | pytest.Collector) -> Path:
-        """The checksum keeps apart names that differ only in what is replaced or cut."""
+        """Return the folder for a node's failure report: its name and a checksum of its id.
+
+        The checksum keeps apart names that differ only in characters that are replaced or cut.
+        """
         name = re.sub(r"[^\w.]+", "-", node.name, flags=re.ASCII).strip("-")[:100]
         parent = self._config.invocation_params.dir / str(self._config.option.forge_report)
         return parent / f"{name}-{zlib.crc32(node.nodeid.encode()):08x}"

@@ -47,7 +47,10 @@ class Up(Protocol):
 
 
 class SharedLab:
-    """One process's share of a lab. users: the descriptor that holds its lock on that file."""
+    """One test process's handle on a lab that several processes may share.
+
+    *users* is the descriptor that holds this process's lock on the `users` file.
+    """
 
     def __init__(self, lab: Lab, folder: Path, users: int, say: Say) -> None:
         self._lab, self._folder, self._users, self._say = lab, folder, users, say
@@ -58,7 +61,10 @@ class SharedLab:
 
     @classmethod
     def join(cls, lab: Lab, say: Say) -> Self:
-        """Raises OperationFailed FG0205."""
+        """Register this process as a user of the lab, and start its watchdog.
+
+        Raises OperationFailed FG0205.
+        """
         folder = host_directory() / "tests" / hashlib.sha256(bytes(lab.state_dir)).hexdigest()[:16]
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -87,7 +93,10 @@ class SharedLab:
 
     @contextmanager
     def turn(self) -> Iterator[None]:
-        """Exclude other processes, and afterwards restore the faults that are new. Turns may nest."""
+        """Use the lab exclusively during the block, and then restore the faults that are new.
+
+        Turns may nest.
+        """
         if self._has_turn:
             before = self._faults()
             try:
@@ -110,9 +119,9 @@ class SharedLab:
         """During a turn, start the lab or bring it up to date, once.
 
         Args:
-            keep: Leave a lab that this call starts.
+            keep: Leave the lab up afterwards, even if this call starts it.
             up: Takes the place of `Lab.up`.
-            with_volumes: A lab that this call starts takes all its new volumes with it, even those to keep.
+            with_volumes: If this call starts the lab, its removal deletes all new volumes, even kept ones.
         """
         lab = self._lab
         up = up or lab.up
@@ -136,7 +145,10 @@ class SharedLab:
         self._is_ready = True
 
     def begin_command(self) -> None:
-        """Let `leave` restore the faults from now on. A turn would lock out the command's own pytest."""
+        """Record the active faults before a test command, so that `leave` restores any new ones.
+
+        It takes no turn, because that would lock out the command's own pytest.
+        """
         self._faults_before_command = self._faults()
 
     def leave(self) -> None:
@@ -192,7 +204,10 @@ class SharedLab:
         return identities(self._lab.fault.active())
 
     def _end_last_turn(self) -> None:
-        """The record stays if the restore fails, so the next turn tries again."""
+        """Restore the faults that were injected during the last turn, and delete its record.
+
+        The record stays if the restore fails, so the next turn tries again.
+        """
         try:
             before = set(json.loads((self._folder / "before").read_bytes()))
         except FileNotFoundError:

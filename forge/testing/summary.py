@@ -11,7 +11,7 @@ import pytest
 
 
 class LabWarning(UserWarning):
-    """Something about a lab that makes its test prove less."""
+    """A warning about a lab, which means that its test may prove less than it seems to."""
 
 
 class WarningSummary(logging.Handler):

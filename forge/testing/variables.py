@@ -27,13 +27,20 @@ _OF_A_CI_POD = (
     "KUBERNETES_MASTER",
     "HELM_KUBEAPISERVER",
 )
-"""With these, a client in a CI pod falls back on the cluster that runs the job."""
+"""The variables with which a client in a CI pod falls back on the cluster that runs the job.
+
+They are removed from the test command's environment.
+"""
 _OF_TERRAFORM = (
     *("KUBE_CONFIG", "KUBE_CONFIG_PATHS", "KUBE_CTX", "KUBE_CTX_AUTH_INFO", "KUBE_CTX_CLUSTER"),
     *("KUBE_HOST", "KUBE_PROXY_URL", "KUBE_TLS_SERVER_NAME", "KUBE_INSECURE", "KUBE_CLUSTER_CA_CERT_DATA"),
     *("KUBE_TOKEN", "KUBE_USER", "KUBE_PASSWORD", "KUBE_CLIENT_CERT_DATA", "KUBE_CLIENT_KEY_DATA"),
 )
-"""In Terraform's providers, these override the kubeconfig with another cluster's address or credentials."""
+"""The variables that override the kubeconfig in Terraform's providers.
+
+They may hold another cluster's address or credentials, so they are removed from the test command's
+environment.
+"""
 
 
 def command_environ(lab: Lab, private: Path) -> dict[str, str]:
@@ -62,7 +69,7 @@ def is_under_test(state_dir: Path) -> bool:
 
 
 def _selection(lab: Lab) -> dict[str, str]:
-    """Make `praxis-forge` and the pytest plugin select this lab from any folder."""
+    """Return the variables with which `praxis-forge` and pytest select this lab from any folder."""
     options = lab.options
     flags = (options.compose.files, options.compose.profiles, options.compose.env_files)
     variables = {"FORGE_CONFIG": str(lab.config), TESTED_LAB: json.dumps({str(lab.state_dir): flags})}
@@ -76,7 +83,10 @@ def _selection(lab: Lab) -> dict[str, str]:
 
 
 def _kubeconfig(lab: Lab, spec: EnvironmentSpec, folder: Path) -> Path:
-    """A lab without clusters gets an empty one, so that the user's own cluster is out of reach there too."""
+    """Write a kubeconfig with only the lab's clusters into *folder*, and return its path.
+
+    A lab without clusters gets an empty one, so that the user's own cluster is out of reach there too.
+    """
     recorded = lab.state().resources
     names = [cluster.name for cluster in spec.clusters if Key("cluster", cluster.name) in recorded]
     document = clusters.kubeconfig(lab, names) if names else combine_kubeconfigs([])

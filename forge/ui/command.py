@@ -35,7 +35,11 @@ async def serve(
 
 @contextmanager
 def _redirect_to(url: str) -> Iterator[Path]:
-    """A private file that leads to the page, because every user can read a browser's arguments."""
+    """Yield a private temporary HTML file that redirects to *url*.
+
+    The browser is given this file instead of the URL with its token, because every user can read a process's
+    arguments.
+    """
     with tempfile.NamedTemporaryFile("w", encoding="utf-8", prefix="praxis-forge-", suffix=".html") as file:
         file.write(f'<!doctype html><meta http-equiv="refresh" content="0;url={html.escape(url)}">\n')
         file.flush()

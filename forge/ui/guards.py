@@ -1,4 +1,4 @@
-"""Keep the lab from other users of this machine, and from other sites in the user's browser.
+"""Protect the lab from other users of this machine, and from other sites in the user's browser.
 
 The token stops both. The Host check also stops a site that resolves its own name to 127.0.0.1, and the
 Origin check one that has learnt the token. The page's own files hold nothing of the lab, and need no token.

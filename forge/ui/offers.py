@@ -30,14 +30,17 @@ class FaultButton:
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """A setting of the offers. values: pairs of a value and its label; the first is the default."""
+    """A setting of the fault buttons, such as their duration.
+
+    values: pairs of a value and its label; the first is the default.
+    """
 
     name: str
     label: str
     values: tuple[tuple[str, str], ...]
 
     def of(self, chosen: Mapping[str, str]) -> str:
-        """The chosen value, if it is one of these."""
+        """Return this setting's value in *chosen* if it is valid, and otherwise the default."""
         return next((v for v, _ in self.values if v == chosen.get(self.name)), self.values[0][0])
 
 
@@ -56,7 +59,7 @@ _LOSS = Choice("percent", "Loss", (("10", "10%"), ("2", "2%"), ("50", "50%")))
 
 
 def offers(lab: Snapshot, item_id: str, chosen: Mapping[str, str]) -> list[Group]:
-    """The offers for an item, or for the whole lab if the id is empty."""
+    """Return the groups of fault buttons for an item, or for the whole lab if the id is empty."""
     if lab.phase == "up" and not item_id and any(item.faults for item in lab.items):
         return [
             Group("Faults", [FaultButton("restore", "Restore all", ("restore", "--all"), Faults.restore)])
@@ -76,7 +79,10 @@ def offers(lab: Snapshot, item_id: str, chosen: Mapping[str, str]) -> list[Group
 
 
 def _modes(item: Item) -> tuple[str, ...]:
-    """The faults that act on an item as a whole. A cluster that is not attached is not Forge's to stop."""
+    """Return the kinds of fault that act on an item as a whole, such as `stop` or `kill`.
+
+    A cluster gets them only if it is attached to the lab's network.
+    """
     is_scalable = item.kind == "workload" and item.caption in _SCALABLE
     is_own_cluster = item.kind == "cluster" and item.attached
     if item.health not in _RUNS or not (item.kind == "service" or is_scalable or is_own_cluster):

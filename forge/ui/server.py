@@ -123,7 +123,10 @@ class _Page:
         return web.Response(status=204)
 
     def _run(self, wanted: _FaultRequest) -> str:
-        """Run the offer with this command, which is only compared and never parsed. Return any problem."""
+        """Run the fault button whose command is the requested one.
+
+        Return the problem, or "". The command is only compared, and never parsed.
+        """
         groups = offers(self._monitor.snapshot(), wanted.id, wanted.choices)
         offer = next(
             (one for group in groups for one in group.offers if self._command(one) == wanted.command), None

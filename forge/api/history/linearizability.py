@@ -24,10 +24,13 @@ from forge.api.history.operations import CompareAndSet, Finding, Read, Write, co
 from forge.api.observations import Request
 
 BUDGET: Final = 10_000_000
-"""The default number of steps, each a look at one open operation. It takes some seconds."""
+"""The default limit on search steps, which takes some seconds to use up.
+
+A step examines one open operation.
+"""
 
 _SHRINKING: Final = 5
-"""Shrinking a counter-example repeats the search, so it gets this many budgets."""
+"""How many times the search budget may be spent on shrinking a counter-example."""
 _NOTHING: Final = -1
 
 
@@ -169,7 +172,10 @@ def _stale_reads(operations: Sequence[_Operation]) -> list[Request]:
 
 
 _Node = tuple[int, int, int]
-"""The position among the ends, the bits of the open operations that are placed, and the register's value."""
+"""A state of the search: the position in the list of ends, the placed bits and the value.
+
+The bits mark the open operations that are already placed, and the value is the register's.
+"""
 
 
 class _Search:
@@ -196,7 +202,10 @@ class _Search:
         self._ends = self._list_ends(relevant)
 
     def _list_ends(self, operations: Sequence[_Operation]) -> list[tuple[_Operation, tuple[_Operation, ...]]]:
-        """Return each operation in the order of their ends, with those open then. Bits are used again."""
+        """Return each operation in the order of their ends, with the operations open at that end.
+
+        Each open operation is assigned a bit, which is reused after the operation has ended.
+        """
         events = [(one.start, False, index) for index, one in enumerate(operations)]
         events += [(one.end, True, index) for index, one in enumerate(operations) if one.end < math.inf]
         open_now: dict[int, _Operation] = {}
@@ -219,7 +228,10 @@ class _Search:
         return ends
 
     def succeeds(self) -> bool:
-        """Search depth first. A state is no better than an equal one that used fewer unknown writes."""
+        """Whether a linearization exists, by a depth-first search.
+
+        A state is skipped if an equal one was reached with a subset of its writes of unknown outcome.
+        """
         seen: dict[_Node, list[int]] = defaultdict(list)
         stack: list[_Node] = [(0, 0, 0)]
         while stack:
@@ -240,7 +252,7 @@ class _Search:
         return False
 
     def _choices(self, position: int, placed: int, value: int) -> Iterator[_Node]:
-        """Yield the results of placing one more write, the most promising last."""
+        """Yield the search states that placing one more write leads to, the most promising last."""
         ending, open_now = self._ends[position]
         if value in self._unique and self._needed_until[value] > ending.end:
             return
@@ -267,7 +279,10 @@ def _with_reads(open_now: Sequence[_Operation], placed: int, value: int) -> int:
 
 
 def _shrink(operations: list[_Operation], budget: _Budget) -> list[_Operation]:
-    """Remove ever smaller runs of operations for as long as the rest stays impossible."""
+    """Shrink a counter-example by removing ever smaller runs of operations.
+
+    A removal is kept if the remaining operations are still not linearizable.
+    """
     size = max(1, len(operations) // 2)
     try:
         while True:
@@ -287,7 +302,10 @@ def _shrink(operations: list[_Operation], budget: _Budget) -> list[_Operation]:
 
 
 def _without(operations: Sequence[_Operation], removed: range) -> list[_Operation]:
-    """Remove some operations, and all that may have seen their values. A possible history stays possible."""
+    """Remove some operations, and all that may have seen their values.
+
+    A linearizable history stays linearizable.
+    """
     gone = [one for index, one in enumerate(operations) if index in removed]
     rest = [one for index, one in enumerate(operations) if index not in removed]
     while gone:

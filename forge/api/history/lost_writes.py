@@ -64,7 +64,7 @@ def check_no_lost_writes(
 
 
 def _without_other_runs(found: Iterable[object], inputs: Iterable[object]) -> list[object]:
-    """Leave out the values from other calls of `unique_values` than those that made the inputs."""
+    """Return *found* without the values that another run's `unique_values` generated."""
     own_runs = {None, *map(_run_of, inputs)}
     return [value for value in found if _run_of(value) in own_runs]
 

@@ -13,14 +13,17 @@ from forge.api.observations import Request
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """An input of a traffic. The function returns the key's value, or None if it has none."""
+    """A read operation, as a traffic's input.
+
+    The traffic's function returns the key's value, or None if it has none.
+    """
 
     key: Hashable
 
 
 @dataclass(frozen=True, slots=True)
 class Write:
-    """An input of a traffic. The function sets the key to the value."""
+    """A write operation, as a traffic's input. The traffic's function sets the key to the value."""
 
     key: Hashable
     value: Any
@@ -28,7 +31,10 @@ class Write:
 
 @dataclass(frozen=True, slots=True)
 class CompareAndSet:
-    """An input of a traffic. The function sets the key if it holds *expected*, and else returns False."""
+    """A compare-and-set operation, as a traffic's input.
+
+    The traffic's function sets the key if it holds *expected*, and otherwise returns False.
+    """
 
     key: Hashable
     expected: Any

@@ -81,7 +81,10 @@ def _y(row: int) -> int:
 
 
 def _row(row: TimelineRow, y: int, color: str, x: _Axis) -> Iterator[str]:
-    """Ticks are one path, because thousands of elements render slowly. A label needs room, or is left out."""
+    """Yield the SVG of one timeline row: its name, ticks and labelled points.
+
+    The ticks are one path, because thousands of elements render slowly. A label without room is left out.
+    """
     yield f'<text x="{_LEFT - 10}" y="{y + 4}" text-anchor="end" class="row">{escape(row.name)}</text>'
     yield f'<line x1="{_LEFT}" x2="{_WIDTH - _RIGHT}" y1="{y}" y2="{y}" class="base"/>'
     if path := "".join(f"M{x(at):.1f} {y - 7}v14" for at in row.ticks):
@@ -95,7 +98,10 @@ def _row(row: TimelineRow, y: int, color: str, x: _Axis) -> Iterator[str]:
 
 
 def _events(events: Sequence[TimelineEvent], top: int, x: _Axis) -> Iterator[str]:
-    """Give each label a line of its own, left of its marker, where no other marker crosses it."""
+    """Yield the SVG of each event: a vertical marker, and a label on a line of its own.
+
+    The label is left of its marker if it fits, where no other marker crosses it.
+    """
     for number, event in enumerate(sorted(events, key=lambda event: event.at), 1):
         at, y = x(event.at), top + number * _LINE
         anchor, left = ("end", at - 3) if len(event.text) * _CHARACTER < at else ("start", at + 3)

@@ -26,7 +26,10 @@ _CHARACTER = 7  # a generous average width
 _FASTEST_S = 1e-5
 _WRONG_SHAPE = "m-3 -3l6 6m0 -6l-6 6"
 _SHAPES = {"ok": "h0", "failed": "m-2.5 -2.5h5v5h-5z", "unknown": "m0 -3.5l3.5 6h-7z"}
-"""Each outcome has a shape of its own, so that none is told by colour alone."""
+"""The SVG path of each outcome's marker.
+
+The shapes differ, so that reading the plot does not depend on colour.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +88,7 @@ def _line(x1: float, y1: float, x2: float, y2: float, style: str) -> str:
 
 
 def _label(text: str, left: float, right: float, y: float, style: str) -> str:
-    """Put a text beside a stretch of the time axis, on the side that has room."""
+    """Return an SVG label beside the range from *left* to *right*, on the side that has room."""
     width = len(text) * _CHARACTER
     if width < left or left > _WIDTH - right:
         return f'<text x="{left - 5:.1f}" y="{y}" text-anchor="end" class="{style}">{escape(text)}</text>'
@@ -93,7 +96,10 @@ def _label(text: str, left: float, right: float, y: float, style: str) -> str:
 
 
 def _fault_row(spans: Sequence[FaultSpan], top: int, bottom: int, scale: _Scale) -> Iterator[str]:
-    """A bar is pale while its fault is injected or restored. The band below covers only the time between."""
+    """Yield the SVG of one fault's row: its bars, the bands below them, and its label.
+
+    A bar is pale while the fault is being injected or restored. A band covers only the time in between.
+    """
 
     def box(start: float, end: float, height: float, style: str) -> str:
         x = scale.x(start)
@@ -114,7 +120,10 @@ def _fault_row(spans: Sequence[FaultSpan], top: int, bottom: int, scale: _Scale)
 
 
 def _panel(series: Series, top: int, scale: _Scale) -> Iterator[str]:
-    """The points of each kind are one path, because thousands of elements render slowly."""
+    """Yield the SVG of one traffic's latency panel, with its log scale and legend.
+
+    The points of each kind are one path, because thousands of elements render slowly.
+    """
     sent = [request for request in series.requests if request.was_sent]
     powers = [math.log10(max(request.took_s, _FASTEST_S)) for request in sent]
     low = math.floor(min(powers, default=-3))

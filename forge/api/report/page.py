@@ -18,7 +18,7 @@ from forge.api.timeline import Timeline
 _GROUPS_SHOWN = 30
 _FAILURE_LINES = 45
 _VARYING = re.compile(r"[0-9a-f-]{8,}|\d+")
-"""What differs between repeats of one error: ports, counts, addresses and ids."""
+"""Matches the parts that vary between repeats of one error: ports, counts, addresses and ids."""
 
 _Cell = str | int | float
 
@@ -26,7 +26,10 @@ _Cell = str | int | float
 def render_page(
     timeline: Timeline, title: str, failure: str, files: Sequence[str], mask: verdicts.Mask
 ) -> str:
-    """Escape all text, and mask errors and notes. files: paths to link, relative to the page."""
+    """Return the HTML report of a timeline.
+
+    All text is escaped, and errors and notes are masked. *files* are paths to link, relative to the page.
+    """
     spans = [replace(span, text=timeline.fault_name(span.at) or span.text) for span in timeline.faults()]
     series = [
         Series(
@@ -66,7 +69,10 @@ def render_page(
 
 
 def _as_shown(requests: Sequence[Request]) -> Sequence[Request]:
-    """`unknown` means that a write may have taken effect. Without inputs, a call has simply failed."""
+    """Return the requests with `unknown` outcomes turned into `failed` if none has an input.
+
+    `unknown` means that a write may have taken effect. Without inputs, a call has simply failed.
+    """
     if any(request.input is not None for request in requests):
         return requests
     return [replace(request, no_effect=True) for request in requests]
@@ -82,7 +88,10 @@ def _event_text(event: TimelineEvent, timeline: Timeline, mask: verdicts.Mask) -
 
 
 def _failure_text(failure: str, mask: verdicts.Mask) -> str:
-    """The first line, and the operations of a counter-example. pytest's own lines may split a secret."""
+    """Return the first line of a failure and the operations of its counter-example, masked.
+
+    The other lines are left out, because pytest's own lines may split a secret.
+    """
     first, *others = mask(failure).strip().splitlines()[:_FAILURE_LINES] or [""]
     operations = [line for line in others if re.match(r"\s+[\d.]+ to [\d.]+ s  ", line)]
     return "\n".join(verdicts.summary(line, str) for line in (first, *operations))
@@ -97,7 +106,7 @@ def _fault(span: FaultSpan, start: float) -> Sequence[_Cell]:
 
 
 def _failures(series: Series, start: float, mask: verdicts.Mask) -> Iterator[str]:
-    """One row for each kind of failure, with its first message."""
+    """Return the HTML table of a traffic's failures: a row for each kind, with its first message."""
     groups: dict[tuple[str, str, str], list[Request]] = {}
     for request in series.requests:
         if request.at in series.marks:
@@ -128,7 +137,7 @@ def _table(title: str, heads: Sequence[str], rows: Sequence[Sequence[_Cell]]) ->
 
 
 def _cell(value: _Cell) -> str:
-    """A float is a number of seconds."""
+    """Return an HTML table cell. A float is shown as seconds."""
     if isinstance(value, str):
         return f"<td>{escape(value)}"
     return f'<td class="n">{value}' if isinstance(value, int) else f'<td class="n">{value:.3f} s'

@@ -31,7 +31,10 @@ if TYPE_CHECKING:
 
 
 class FaultCommands(TyperGroup):
-    """Gives a plain command to each kind of fault that has none below. The registry is slow to import."""
+    """The `fault` command group, which adds a plain command for each kind of fault without its own.
+
+    Those are built on demand, because the registry is slow to import.
+    """
 
     def list_commands(self, ctx: Any) -> list[str]:
         from forge.plan.faults import FaultMode
@@ -315,7 +318,10 @@ def disk_full(
 
 
 def _plain_command(name: str) -> Any:
-    """Make the command of a fault that takes only targets and a duration. Its class has the help."""
+    """Make the command of a fault that takes only targets and a duration.
+
+    The help text is the docstring of the fault's class.
+    """
     from forge.app.faults.kinds import KINDS
     from forge.plan.faults import FaultMode
 

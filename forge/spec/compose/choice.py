@@ -36,7 +36,7 @@ def as_arguments(flags: ComposeRequest) -> list[str]:
 
 
 def chosen_request(usual: ComposeRequest, choice: ComposeRequest) -> ComposeRequest:
-    """Each flag that is given replaces the setting of the same name in forge.yaml."""
+    """Return *usual* with each setting replaced by the flag of the same name, if that is given."""
     return ComposeRequest(
         files=choice.files or usual.files,
         profiles=choice.profiles or usual.profiles,

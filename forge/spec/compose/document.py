@@ -32,13 +32,19 @@ _COMPOSE_KEYS = {
     "healthCheck": "healthcheck",
 }
 _PUBLIC_VARIABLES = ("PWD", "HOME", "COMPOSE_PROJECT_NAME")
-"""Their values are part of the paths and names that Forge prints."""
+"""The variables that are never masked, because Forge prints their values in paths and names."""
 _SHORT = 6
-"""A shorter value would match unrelated text, so it is masked only if its name suggests a secret."""
+"""The length from which a variable's value is masked.
+
+A shorter value would match unrelated text, so it is masked only if its name suggests a secret.
+"""
 
 
 def compose_document(project: Project, texts: Mapping[str, str], main: str, files: Files) -> Document:
-    """Translate a project. texts: its files, by name. main: forge.yaml. Raises ConfigErrors."""
+    """Translate a Compose project into a document to include. Raises ConfigErrors.
+
+    *texts* holds the project's files by name, and *main* is the name of forge.yaml.
+    """
     variables = {name: value for name, value in project.variables.items() if name not in _PUBLIC_VARIABLES}
     builder = NodeBuilder(texts, variables)
     refuse_unknown_keys(project)
@@ -116,7 +122,7 @@ def _is_hidden(name: str, value: str) -> bool:
 
 
 class NodeBuilder:
-    """Makes the nodes of translated values."""
+    """Builds YAML nodes for translated values, each with its position in the Compose files."""
 
     def __init__(self, texts: Mapping[str, str], variables: Mapping[str, str]) -> None:
         self._outlines = {name: outline(text, name) for name, text in texts.items()}

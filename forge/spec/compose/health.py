@@ -13,7 +13,11 @@ _MAX_RETRIES = 300
 
 
 def health_check(name: str, project: Project) -> Fields | None:
-    """Return `healthCheck`. The image's own counts if the file tunes it, or if a service waits for it."""
+    """Return a Compose service's `healthCheck` field, or None if it has no check.
+
+    The image's own check is used if the file sets its timings, or if another service waits for this one to be
+    healthy.
+    """
     check = project.section("services")[name].get("healthcheck") or {}
     form, *words = check.get("test") or [""]
     if check.get("disable") or form == "NONE":

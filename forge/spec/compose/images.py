@@ -33,7 +33,10 @@ def images(project: Project) -> dict[str, Fields]:
 
 
 def _warn_of_shared_platforms(entries: Iterable[Fields], project: Project) -> None:
-    """Compose has a platform for each service, and a lab has one for each image."""
+    """Warn about each service that gets a platform from another service with the same image.
+
+    Compose has a platform for each service, and a lab has one for each image.
+    """
     platforms = {entry["name"]: entry.get("platform") for entry in entries}
     for name, service in project.section("services").items():
         platform = platforms.get(image_name(name, project))
@@ -112,7 +115,10 @@ def _additional_contexts(name: str, project: Project) -> Fields:
 
 
 def _secrets(name: str, project: Project) -> list[Fields]:
-    """An unset variable is only a warning, because the lab needs the secret only when it builds."""
+    """Return the entries of `build.secrets` for a service.
+
+    An unset variable is only a warning, because the lab needs the secret only when it builds.
+    """
     secrets = []
     for use in project.section("services")[name]["build"].get("secrets", ()):
         declared = project.section("secrets")[use["source"]]
@@ -129,6 +135,9 @@ def _secrets(name: str, project: Project) -> list[Fields]:
 
 
 def _ssh_key(entry: str) -> Fields:
-    """Compose prints `default` for the agent, and `ID: PATH` or `ID=PATH` for a key."""
+    """Translate an entry of Compose's `build.ssh` into its fields in forge.yaml.
+
+    Compose prints `default` for the agent, and `ID: PATH` or `ID=PATH` for a key.
+    """
     key_id, *path = re.split("=|: ", entry, maxsplit=1)
     return {"id": key_id, "path": path[0]} if any(path) else {"id": key_id}

@@ -46,7 +46,7 @@ RENAMED = {
     "deploy.resources.limits.pids": "pidsLimit",
     "deploy.resources.reservations.memory": "memoryReservation",
 }
-"""Keys of a service whose value is that of a field in forge.yaml."""
+"""The forge.yaml field for each key of a Compose service whose value is copied unchanged."""
 
 SUPPORTED = {
     "": "name",
@@ -92,7 +92,7 @@ IGNORED = {
     "secrets.*": "labels name",
     "volumes.*": "external labels",
 }
-"""Keys that change nothing in a lab."""
+"""The Compose keys that are accepted without a warning and change nothing in a lab."""
 NOT_APPLIED = {
     "services.*.networks.*": "driver_opts interface_name ipv6_address link_local_ips mac_address",
     "networks.*": "driver_opts enable_ipv4 enable_ipv6 external ipam.config.aux_addresses ipam.options",

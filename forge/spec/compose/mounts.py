@@ -12,7 +12,10 @@ _FOLDERS = {"secrets": "/run/secrets", "configs": "/"}
 
 
 def named_volume(name: str, project: Project) -> Fields:
-    """Return an entry of spec.volumes. Without the suffix, it could have the name of Compose's own volume."""
+    """Return the entry of spec.volumes for a Compose volume.
+
+    It gets the suffix `forge`, because it could otherwise have the name of Compose's own volume.
+    """
     if project.section("volumes")[name].get("driver", "local") != "local":
         project.refuse(("volumes", name, "driver"), "a lab's volumes are local")
     declared = project.section("volumes")[name]
@@ -28,7 +31,10 @@ def named_volume(name: str, project: Project) -> Fields:
 
 
 def volume_name(name: str, project: Project) -> str:
-    """Return the lab's name for a volume. A tmpfs never takes the place of a volume that has data."""
+    """Return the lab's name for a volume.
+
+    A tmpfs gets the suffix `-tmpfs`, so that it never takes the place of a volume that has data.
+    """
     declared = project.section("volumes")[name]
     own = lab_name(declared["name"] if name in project.separate_volumes else name)
     return f"{own}-tmpfs" if _is_tmpfs(declared) else own
@@ -90,7 +96,7 @@ def _target(mount: Fields) -> str:
 
 
 def _source(path: str, project: Project, files: Files) -> str:
-    """A path outside the lab's folder stays absolute, which is how forge.yaml mounts one."""
+    """Return a mount's source for forge.yaml: relative inside the lab's folder, else absolute."""
     relative = project.relative(path)
     is_outside = relative.split("/")[0] == ".." or files.find(relative, ".") is Found.OUTSIDE
     return path if is_outside else relative
@@ -138,5 +144,8 @@ def _permissions(use: Fields) -> Fields:
 
 
 def _octal(mode: int | str) -> str:
-    """Compose prints a mode as a number or as octal text, depending on the key and its version."""
+    """Return a file mode as octal text.
+
+    Compose prints a mode as a number or as octal text, depending on the key and its version.
+    """
     return mode if isinstance(mode, str) else f"{mode:04o}"

@@ -127,7 +127,10 @@ def _aliases(name: str, replica: int, project: Project) -> list[str]:
 
 
 def _port(port: Fields, replica: int) -> Fields:
-    """Replicas take the ports of a published range in turn."""
+    """Translate a Compose port into an entry of `ports` for one replica.
+
+    Replicas take the ports of a published range in turn.
+    """
     host: int | str = str(port.get("published") or 0)
     first, _, last = str(host).partition("-")
     if first.isdecimal() and (last or first).isdecimal():

@@ -114,7 +114,7 @@ class Project:
         self.warn(path, f"Forge does not apply {'.'.join(map(str, path))}: {reason}")
 
     def relative(self, path: str) -> str:
-        """Spell an absolute path as forge.yaml would."""
+        """Return an absolute path relative to the folder of forge.yaml."""
         return posixpath.relpath(path, self.lab_folder)
 
 

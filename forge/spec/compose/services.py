@@ -15,7 +15,7 @@ from forge.spec.dependencies import COMPOSE_CONDITIONS
 from forge.spec.files import Files
 
 _MAX_REPLICAS = 250
-"""A lab's default subnet has no more addresses for services."""
+"""The most replicas of a service. A lab's default subnet has no more addresses for services."""
 _RESOLVER_KEYS = ("dns", "dns_opt", "dns_search")
 _SWARM_RESTART = {"none": "no", "any": "always"}
 
@@ -110,7 +110,7 @@ def _restart(service: Fields) -> Fields:
 
 
 def _ulimit(limit: int | Fields) -> int | Fields:
-    """Compose leaves out a limit of 0."""
+    """Translate a Compose ulimit, filling in a soft or hard limit of 0, which Compose leaves out."""
     return limit if isinstance(limit, int) else {"soft": limit.get("soft", 0), "hard": limit.get("hard", 0)}
 
 
@@ -124,7 +124,10 @@ def _device(device: str | Fields) -> str:
 
 
 def _security_option(option: str, project: Project) -> str:
-    """The engine's client would look for a seccomp profile in the working directory."""
+    """Return a `security_opt` entry with the path of its seccomp profile made absolute.
+
+    The engine's client would otherwise look for the profile in the working directory.
+    """
     profile = re.fullmatch(r"seccomp[:=](.+)", option)
     if profile is None or profile[1] in ("unconfined", "builtin"):
         return option

@@ -14,7 +14,10 @@ from forge.spec.parser.compose import compose as parse_yaml
 from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, at, child
 
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
-"""In the order in which Compose looks for them, as are the overrides."""
+"""The default names of a Compose file, in the order in which Compose looks for them.
+
+OVERRIDE_FILES is ordered in the same way.
+"""
 OVERRIDE_FILES = (
     "compose.override.yml",
     "compose.override.yaml",

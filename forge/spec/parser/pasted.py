@@ -1,4 +1,7 @@
-"""Name what a web page or a chat leaves in pasted YAML, because the errors that follow do not."""
+"""Detect Markdown fences and non-breaking spaces that were pasted into YAML.
+
+The parser's own errors would not point to them.
+"""
 
 from __future__ import annotations
 
@@ -10,13 +13,14 @@ from forge.spec.problems import Problem, Severity
 
 _FENCE = re.compile(r"```|~~~")
 _HARD_SPACE = re.compile(r" *(?:- +)*(?:-|[\w.-]+:)? *([\u00a0\u2007\u202f])")
-"""Only where YAML needs a space: in the indentation, or after a dash or a key."""
+"""Matches a non-breaking space in the indentation, or after a dash or a key."""
 
 
 def paste_problem(text: str, file: str, error_lines: set[int] | None = None) -> Problem | None:
-    """Explain a file's errors. error_lines: where they are, if the file parsed.
+    """Return a problem for a Markdown fence or a non-breaking space in *text*, or None.
 
-    A block of text may rightly hold such a space, so in a parsed file an error must be next to it.
+    *error_lines* are the lines of the file's errors, if it parsed. A block of text may rightly hold such a
+    space, so in a parsed file an error must be next to it.
     """
     for number, line in enumerate(lines_of(text), 1):
         if _FENCE.match(line):

@@ -47,8 +47,9 @@ def decode(data: bytes, file: str) -> str:
 
 
 def _utf8(data: bytes) -> tuple[str, int | None]:
-    """Decode UTF-8 or return the first invalid offset. The exception is dropped, as it holds the whole
-    file.
+    """Return the decoded text and None, or an empty string and the offset of an invalid byte.
+
+    The UnicodeDecodeError is dropped, because it holds the whole file.
     """
     try:
         return data.decode("utf-8").removeprefix("\ufeff"), None

@@ -19,10 +19,13 @@ from forge.spec.redaction.values import MASK
 Span = tuple[int, int]
 
 _MIN_LENGTH = 4
-"""Masking shorter values would garble the text."""
+"""The shortest value that is masked. Masking shorter values would garble the text."""
 _PIECE = 16
 _PIECES_UP_TO = 256
-"""The start of a long encoding is also sought in pieces, because it may be wrapped or cut short."""
+"""How many leading characters of an encoded secret are also searched for in short pieces.
+
+A long encoding may be wrapped or cut short.
+"""
 _CREDENTIALS = (
     re.compile(
         r"""(?:(?:password|passwd|passphrase|token|secret|api[-_]?key)(?:=|\\?["']:[ ]?\\?["'])["']?"""
@@ -108,14 +111,21 @@ class LogRedactor:
 
 
 def credentials_in(text: str) -> Iterator[str]:
-    """Yield the parts of a text that look like credentials. Of a URL's `user:password`, the password."""
+    """Yield the parts of a text that look like credentials.
+
+    For a URL's `user:password`, only the password is yielded.
+    """
     for pattern in _CREDENTIALS:
         for match in pattern.finditer(text):
             yield match[1].split(":", 1)[-1] if match[0].startswith("://") else match[1]
 
 
 def _find(values: Mapping[str, list[str]], text: str) -> Iterator[tuple[str, Span]]:
-    """Find each value, however it is escaped. Its words never change, so they rule out most texts fast."""
+    """Yield each occurrence of each value in *text*, with its span, however it is escaped.
+
+    *values* maps each to its alphanumeric words. Escaping does not change those, so they rule out most texts
+    fast.
+    """
     for value, words in values.items():
         match = _pattern(value).search(text) if all(word in text for word in words) else None
         while match:
@@ -143,7 +153,10 @@ def _pattern(value: str) -> re.Pattern[str]:
 
 
 def _encodings(secret: bytes) -> Iterator[str]:
-    """Yield the SHA-256, and hex and base64 as they appear at any offset of a longer text."""
+    """Yield the encoded forms of a secret to search for: its SHA-256, and pieces of hex and base64.
+
+    The base64 is given as it appears at any offset of a longer text.
+    """
     yield hashlib.sha256(secret).hexdigest()
     secret = secret.strip() or secret
     forms = [secret.hex(), secret.hex().upper()]

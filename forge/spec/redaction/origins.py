@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from forge.spec.load import Loaded
 
 _SHORT = 6
-"""A shorter unclassified value is not masked inside a longer word."""
+"""The length below which an unclassified value is masked only as a whole word."""
 _SECRET_NAME = re.compile(
     r"(.*[-_.])?(pw|pwd|pass|key|salt|pin|auth)|.*(passw|token|secret).*", re.IGNORECASE
 )
@@ -41,7 +41,7 @@ class KnownValues:
     """The values that a lab uses, grouped by whether they must be masked.
 
     Attributes:
-        names: That of the lab, its clusters, services and images, which every output shows.
+        names: The names of the lab and of its clusters, services and images, which every output shows.
     """
 
     secret: set[bytes] = field(default_factory=set)
@@ -57,7 +57,10 @@ class KnownValues:
             self.unclassified.add(value)
 
     def add_credentials(self, name: str, value: str) -> None:
-        """Add only what is evidently secret: all of the value, or a part such as a URL's password."""
+        """Record as secret the evidently secret parts of a variable's value.
+
+        That is all of it if the name suggests a secret, or else a part such as a URL's password.
+        """
         if value not in self.public:
             parts = _with_pieces(value) if _is_secret(name) and not name.upper().endswith(_REFERENCES) else []
             parts += (form for part in credentials_in(value) for form in (part, unquote(part)))
@@ -131,7 +134,10 @@ def _strings(key: str, value: object, shown: object) -> Iterator[tuple[str, str,
 
 
 def _with_pieces(secret: str) -> list[str]:
-    """Add the pieces that a client may quote as a host or path, if the secret is put in a URL unescaped."""
+    """Return a secret and, if it may be a password, its pieces between URL delimiters.
+
+    If the secret is put in a URL unescaped, a client may quote such a piece as a host or path.
+    """
     is_password = "://" not in secret and "\n" not in secret and "{{" not in secret
     return [secret, *_URL_DELIMITER.split(secret)] if is_password else [secret]
 

@@ -29,7 +29,10 @@ def holds_secrets(key: str) -> bool:
 
 
 def doubtful_parts(node: Node) -> list[Node]:
-    """Return what may be secret in a word or a list of words. Of anything else, that is all of it."""
+    """Return the nodes of a word or a list of words that may hold a secret.
+
+    A node of any other shape is returned whole.
+    """
     items = node.items if isinstance(node, ListNode) else [node]
     words = [item.written or item.text for item in items if isinstance(item, ScalarNode)]
     if len(words) < len(items):

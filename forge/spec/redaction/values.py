@@ -15,7 +15,10 @@ MASK = "***"
 _USERINFO = re.compile(r"(?<=://)[^/@\s\"']+(?=@)")
 _RUN = re.compile(r"[A-Za-z0-9]{8,}")
 _SHORT_OPTION = re.compile(r"(?<!\S)-(?![cm])[A-Za-z]\s*(?![0-9:]+(?!\S))[^\s./{$-][^\s/]*(?!\S)")
-"""A flag such as `-p` does not say what its value is. `-c` and `-m` are the interpreters' own."""
+"""Matches a one-letter option with a value, such as `-p x`, which may be a password.
+
+The interpreters' `-c` and `-m` are not matched.
+"""
 _READABLE = re.compile(r"[A-Za-z][a-z]{1,15}(?:[A-Z][a-z]{2,15})*|v[0-9][a-z]+[0-9]")
 _WORD = (
     r"(?:password|passwd|passphrase|token|secret|credential|requirepass|masterauth|(?<=[-_.])(?:pass|pwd|pw)"
@@ -29,7 +32,7 @@ _SECRET_PARTS = frozenset(
 _SECRET_ENDINGS = frozenset({"pass", "pwd", "pw", "salt", "pin", "dsn"})
 _VALUE_ENDINGS = frozenset({"key", "keys", "value", "hash", "data", "json", "base64", "b64", "string", "pem"})
 _PUBLIC_KEYS = frozenset({"public", "pub", "topology", "label", "partition", "sort", "cache", "routing"})
-"""What comes before `key` in names that hold no secret."""
+"""Words that make a name ending in `key` harmless, as in `public_key` or `sort_key`."""
 _BARE_FLAG = re.compile(rf"--?[\w-]*{_WORD}", re.IGNORECASE)
 _BEFORE_SECRET = rf"{_WORD}=|(?<![\w-]){_BARE_FLAG.pattern}[ \t]+(?!-)"
 _ASSIGNED = re.compile(

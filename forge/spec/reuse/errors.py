@@ -12,7 +12,10 @@ _CHARACTERS_PER_VALUE = 64
 
 
 class ReuseError(Exception):
-    """A mistake at `span`. `shown` replaces the excerpt, because it is not yet known what is secret."""
+    """An error at *span* while expanding `include`, `repeat` or `extends`.
+
+    `shown` replaces the source excerpt, because it is not yet known which values are secret.
+    """
 
     def __init__(self, code: str, message: str, span: Span, help_: str = "", shown: str = "") -> None:
         super().__init__(message)

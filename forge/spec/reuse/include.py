@@ -33,7 +33,7 @@ from forge.spec.suggestions import did_you_mean
 from forge.threads import IMPORT_LOCK
 
 MAX_FILES = 64
-"""Included files in all, which also limits their nesting."""
+"""The most files that a lab may include, which also limits their nesting."""
 
 Parse = Callable[[str, str], Document]
 """Parses a text, given the name of its file."""
@@ -57,7 +57,7 @@ class IncludeReader:
 
     @property
     def root(self) -> str:
-        """Only the spec.root of the main file counts, so an included file cannot widen it."""
+        """The spec.root of the main file, or `.`. An included file cannot widen it."""
         node = at(self.main.root, ("spec", "root"))
         return (
             node.text if isinstance(node, ScalarNode) and re.fullmatch(r"(\.\./)*\.\./?", node.text) else "."

@@ -43,7 +43,7 @@ def entries_of(root: Node, path: Path = ()) -> Iterator[Node]:
 
 @dataclass(slots=True)
 class Merger:
-    """Merges without changing its arguments. Raises ReuseError."""
+    """Merges YAML trees for `include` and `extends`, without changing them. Raises ReuseError."""
 
     budget: Budget = field(default_factory=Budget)
 
@@ -79,7 +79,10 @@ class Merger:
         return MapNode(over.span, entries, {**base.keys, **over.keys}, lost)
 
     def _by_name(self, base: ListNode, over: ListNode) -> ListNode:
-        """Each earlier entry is matched once, so a name that one file has twice stays a duplicate."""
+        """Merge two lists of entries by their `name`; `remove: true` drops an entry.
+
+        Each earlier entry is matched once, so a name that one file has twice stays a duplicate.
+        """
         self.budget.spend(over.span, len(base.items))
         items: list[Node | None] = list(base.items)
         places = {name: index for index, item in enumerate(base.items) if (name := _name(item))}

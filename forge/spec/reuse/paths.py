@@ -22,7 +22,7 @@ from forge.spec.services import Volume
 from forge.spec.stacks import BaseStep, step_types
 
 _PATH_MARKS = (get_args(RelativePath)[-2], get_args(MountSource)[-1])
-"""The validators that tell a path from other text."""
+"""The validators by which a field's type is recognized as a path."""
 
 
 def rebase(node: Node, types: tuple[Any, ...] = (Environment,), path: Path = ()) -> None:
@@ -86,7 +86,7 @@ def _is_path(text: str, options: list[Any], path: Path) -> bool:
 
 
 def _is_fixed(path: str) -> bool:
-    """Whether the path is in the state directory, or is one that validation refuses."""
+    """Whether a path must not be rebased: it is in `.forge`, or is blank or absolute."""
     return not path.strip() or posixpath.normpath(path).split("/")[0] in ("", ".forge")
 
 

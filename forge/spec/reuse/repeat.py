@@ -39,7 +39,10 @@ class Repeater:
         return node
 
     def _entries(self, entry: Node, variables: Variables, depth: int) -> Iterator[Node]:
-        """Yield what one list entry stands for. Any other `repeat` key is data, such as a chart's value."""
+        """Yield the entries that one list entry expands to: one for each item of its `repeat`.
+
+        A `repeat` key that does not refer to a list or a variable is data, such as a chart's value.
+        """
         repeat = child(entry, "repeat")
         found = re.fullmatch(REPEAT, repeat.text) if isinstance(repeat, ScalarNode) else None
         if not found or not repeat or not isinstance(entry, MapNode):
@@ -62,7 +65,10 @@ class Repeater:
             yield from self._entries(body, {**variables, name: item}, depth + 1)
 
     def _text(self, node: ScalarNode, variables: Variables, depth: int) -> Node:
-        """A string that is one template becomes the value itself, with its type and its place."""
+        """Substitute the variables of `repeat` and spec.lists in a string node.
+
+        A string that is a single template becomes the value itself, with its type and its position.
+        """
         known = {*variables, "lists"}
         if (whole := VARIABLE.fullmatch(node.text)) and (words := whole[1].split("."))[0] in known:
             return self.expand(self._look_up(words, variables, node.span, depth), {}, depth + 1)

@@ -67,7 +67,7 @@ def node_counts_take_effect(environment: Environment, source: Source) -> Iterato
 
 
 def metallb_has_addresses(environment: Environment, source: Source) -> Iterator[Problem]:
-    """Warn about a cluster with IPv6 Services, because the pool that Forge gives MetalLB is IPv4."""
+    """Warn about a cluster with IPv6 Services, because Forge gives MetalLB only an IPv4 pool."""
     spec = environment.spec
     balancer = spec.network.load_balancer if spec.network else None
     for index, cluster in enumerate(spec.clusters):

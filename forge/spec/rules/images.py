@@ -11,7 +11,11 @@ from forge.spec.source import Source
 
 
 def images_have_a_process_without_an_engine(environment: Environment, source: Source) -> Iterator[Problem]:
-    """An error beside a service without an image. Otherwise a warning, since --runtime may name an engine."""
+    """Report services whose image has no `process` although the lab needs the embedded runtime.
+
+    It is an error if another service has no image. With `provider: embedded` it is only a warning, since
+    --runtime may choose an engine.
+    """
     spec = environment.spec
     if source.is_damaged(("spec", "images")):
         return
@@ -46,7 +50,7 @@ def pushes_have_a_cluster(environment: Environment, source: Source) -> Iterator[
 
 
 def registries_are_distinct(environment: Environment, source: Source) -> Iterator[Problem]:
-    """Each registry runs as a service, so it needs a name and a host port of its own."""
+    """Report a registry whose service name or host port is already taken."""
     spec = environment.spec
     if (registry := spec.registry) is None:
         return

@@ -35,7 +35,11 @@ def renamed_files_are_mounted_by_folder(environment: Environment, source: Source
 
 @dataclass(frozen=True, slots=True)
 class _FileWriters:
-    """Known writers. written: (path pattern, Forge writer). writable: directory -> services."""
+    """The known writers of a lab's files.
+
+    written: pairs of a path pattern and a description of the part of Forge that writes it.
+    writable: the services that can write each directory.
+    """
 
     written: tuple[tuple[re.Pattern[str], str], ...]
     writable: Mapping[str, list[str]]

@@ -11,7 +11,10 @@ from forge.spec.problems import Problem
 from forge.spec.source import Source
 
 MAX_DERIVED = 63
-"""Names of containers and nodes are host names on the lab network: one DNS label (RFC 1035, 2.3.4)."""
+"""The longest name of a container or node.
+
+These are host names on the lab network, so each is one DNS label (RFC 1035, 2.3.4).
+"""
 
 
 def names_are_unique(environment: Environment, source: Source) -> Iterator[Problem]:

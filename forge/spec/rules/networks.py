@@ -12,7 +12,10 @@ from forge.spec.source import Source
 
 
 def named_services_share_a_network(environment: Environment, source: Source) -> Iterator[Problem]:
-    """An engine resolves names only on the lab's network, which is not the default."""
+    """Warn if a service uses another's name as a host and they are not both on the lab network.
+
+    An engine resolves names only on that network, which is not the default.
+    """
     if environment.spec.runtime.provider == "embedded":
         return
     services = {service.name: service for service in environment.spec.services}

@@ -32,7 +32,10 @@ class _Listener:
 
 
 def ports_do_not_conflict(environment: Environment, source: Source) -> Iterator[Problem]:
-    """Check the services that always start. Those of a Compose file may be alternatives, started by name."""
+    """Report host port conflicts among clusters, forwards and the services that always start.
+
+    Services of a Compose file are left out, because they may be alternatives that are started by name.
+    """
     always = set()
     for service in environment.spec.services:
         if service.auto_start and not service.compose_defaults:
@@ -41,7 +44,7 @@ def ports_do_not_conflict(environment: Environment, source: Source) -> Iterator[
 
 
 def port_conflicts(environment: Environment, source: Source, starting: Collection[str]) -> list[Problem]:
-    """Check the clusters, the forwards and the *starting* services."""
+    """Return the host port conflicts among the clusters, forwards and *starting* services."""
     problems = []
     taken: dict[tuple[int, str, str], _Listener] = {}
     for listener in _listeners(environment, starting):

@@ -80,7 +80,10 @@ def dependencies_have_no_cycles(environment: Environment, source: Source) -> Ite
 
 
 def checked_ports_can_be_reached(environment: Environment, source: Source) -> Iterator[Problem]:
-    """On the engine's default network, health checks can reach only published ports."""
+    """Report a health check on an unpublished port of a service on the engine's default network.
+
+    Health checks can reach only published ports there.
+    """
     for index, service in enumerate(environment.spec.services):
         check = service.health_check
         if check is None or check.port is None or check.type == "exec" or service.network != "none":

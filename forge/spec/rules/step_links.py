@@ -43,7 +43,7 @@ class Link:
 
 
 Writers = Mapping[str, Sequence[StepId]]
-"""By normalized path."""
+"""The steps that write each file, by its normalized path."""
 
 
 def step_ids(environment: Environment) -> Iterator[StepId]:
@@ -61,7 +61,7 @@ def step_at(instance: StackInstance, path: Path) -> StepId:
 
 
 def leaves_of(environment: Environment) -> list[LeafUse]:
-    """List what runs on each cluster of a validated configuration, with for-each expanded."""
+    """Return the steps that run on each cluster of a validated configuration, for-each expanded."""
     instances = (
         StackInstance(cluster.name, position, name)
         for cluster in environment.spec.clusters
@@ -103,7 +103,10 @@ def file_writers(leaves: Iterable[LeafUse]) -> Writers:
 
 
 def file_links(leaves: Iterable[LeafUse], writers: Writers) -> Iterator[Link]:
-    """Link each step to the writers of what it reads. A cluster that writes a file itself reads its own."""
+    """Yield a link from each step to the steps that write the files that it reads.
+
+    If the step's own cluster writes a file, only that cluster's earlier steps count.
+    """
     inside: dict[str, list[str]] = {}
     for file in writers:
         for folder in PurePosixPath(file).parents:

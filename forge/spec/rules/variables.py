@@ -18,7 +18,10 @@ _FREE_FORM_FIELDS = frozenset({"env", "values", "data", "properties", "build"})
 
 
 def compose_variables_are_not_expanded(_: Environment, source: Source) -> Iterator[Problem]:
-    """Compose replaces `${VAR}` in a service. Forge passes it on, which suits only a shell that has VAR."""
+    """Warn about a Compose-style `${VAR}` in a service, which Forge passes on unexpanded.
+
+    There is no warning for an argument that the service's own shell can expand.
+    """
     services = at(source.root, ("spec", "services"))
     for index, service in enumerate(services.items if isinstance(services, ListNode) else ()):
         for path, node in _scalars(service, ("spec", "services", index)):
@@ -34,7 +37,10 @@ def compose_variables_are_not_expanded(_: Environment, source: Source) -> Iterat
 
 
 def variables_in_commands_have_a_shell(environment: Environment, source: Source) -> Iterator[Problem]:
-    """Warn about `--port $PORT`. A word with spaces may be a script, and an entrypoint may be a shell."""
+    """Warn about a variable, as in `--port $PORT`, in a command that runs without a shell.
+
+    Words with spaces and services with an entrypoint are skipped, because they may be a script or a shell.
+    """
     for index, service in enumerate(environment.spec.services):
         words = [word for word in service.command if len(word.split()) == 1]
         names = _SHELL_VARIABLE.findall(" ".join(words))
@@ -64,7 +70,7 @@ def _is_argument(path: Path) -> bool:
 
 
 def _is_own_script(service: Node) -> bool:
-    """Whether its command is a line for this machine's shell, as in a Procfile."""
+    """Whether a service's command is a line for this machine's shell, as in a Procfile."""
     flag = at(service, ("command", 1))
     return child(service, "image") is None and isinstance(flag, ScalarNode) and flag.value == "-c"
 

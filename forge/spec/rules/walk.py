@@ -32,7 +32,7 @@ def _walk_steps(path: Path, steps: tuple[Step, ...]) -> Iterator[tuple[Path, Ste
 
 
 def field_path(key: str) -> Path:
-    """Locate a step's output by its key, such as `target` or `writes/0`."""
+    """Convert the key of a step's output, such as `target` or `writes/0`, to a model path."""
     return tuple(int(part) if part.isdigit() else part for part in key.split("/"))
 
 
