@@ -13,7 +13,7 @@ PARTITION = "partition"
 
 
 def record(folder: Path, cause: str) -> None:
-    """Note that traffic has just met a fault.
+    """Save the current time as the last at which traffic met a partition or a link.
 
     Args:
         cause: PARTITION, or the peer of a link.

@@ -48,7 +48,7 @@ class Links:
     _snapshot: list[OwnedSockets] | None = None
 
     def reload(self, recheck: Callable[[], None]) -> None:
-        """Read the file, call *recheck* if it changed, and confirm that it is in effect."""
+        """Reload `links.json`, call *recheck* if the links changed, and write the receipt."""
         try:
             text = (self.folder / WANTED).read_text(encoding="utf-8")
             peers = {

@@ -18,7 +18,7 @@ _ERROR = 2
 _ADDRESS, _LOCAL = 1, 2
 _HEADER = struct.Struct("=IHHII")
 _PREFIX_LENGTH = 32
-"""A /32 adds no subnet route."""
+"""The prefix length of each added address. A /32 adds no subnet route."""
 
 
 @dataclass(slots=True)

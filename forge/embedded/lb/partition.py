@@ -30,7 +30,7 @@ def pod_processes(folder: Path) -> list[ProcessStatus]:
 
 
 def confirm(receipt: Path, text: str) -> None:
-    """Write the receipt, unless it is current.
+    """Write *text* to the receipt file, which confirms a reload, unless the file already has it.
 
     Its reader repeats the signal until it sees the text. On a slow disk, a daemon that rewrote the file for
     each signal would fall behind, and the reader would only ever find it truncated.
@@ -48,7 +48,7 @@ class Partition:
     _snapshot: OwnedSockets | None = None
 
     def reload(self, recheck: Callable[[], None]) -> None:
-        """Read the file, call *recheck* if it changed, and confirm that it is in effect."""
+        """Reload `partition.json`, call *recheck* if it changed, and write the receipt."""
         try:
             text = (self.folder / WANTED).read_text(encoding="utf-8")
         except FileNotFoundError:

@@ -90,7 +90,7 @@ class ServiceProxy:
             log.warning("address not put on the interface", extra={"address": address, "reason": why})
 
     def _route(self, frontend: Frontend, backends: tuple[Address, ...], service: Json) -> bool:
-        """Point a frontend's relay at its backends. Returns False if it cannot listen."""
+        """Point a frontend's relay at its backends. Returns False if the relay cannot listen."""
         if self._backends.get(frontend) == backends:
             return True
         relay = self._relays.get(frontend)

@@ -31,7 +31,11 @@ class ClusterNames:
 
 
 def pod_names(pod: Host, services: Sequence[Json], slices: Sequence[Json], outside: Names) -> Names:
-    """Return every spelling that the search path of a real pod accepts. The cluster's names hide others."""
+    """Return the addresses of every name that a pod can look up.
+
+    Each Service has every spelling that a real pod's search path accepts, and the cluster's names hide those
+    of *outside*.
+    """
     names = {pod.hostname: (), **outside}
     for (name, namespace), addresses in _addresses(services, slices).items():
         names |= dict.fromkeys(_spellings(name, namespace, pod), addresses)
@@ -49,7 +53,10 @@ def _spellings(name: str, namespace: str, pod: Host) -> list[str]:
 
 
 def _addresses(services: Sequence[Json], slices: Sequence[Json]) -> dict[tuple[str, str], list[str]]:
-    """By name and namespace: a Service's cluster IP or, if it is headless, its ready endpoints."""
+    """Return the addresses of each Service, by name and namespace.
+
+    That is its cluster IP or, if it is headless, its ready endpoints.
+    """
     found = {}
     headless: dict[tuple[str, str], list[str]] = {}
     for service in services:

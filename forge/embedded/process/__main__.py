@@ -26,7 +26,10 @@ from forge.embedded.process.daemon import SupervisorDaemon
 from forge.errors import ToolMissing
 
 _LOCK_S = 30.0
-"""A daemon that is shutting down holds the lock until its processes' grace periods end."""
+"""How many seconds a new daemon waits for the directory lock.
+
+A daemon that is shutting down holds the lock until its processes' grace periods end.
+"""
 
 _MAX_LOG = 1024 * 1024
 
@@ -60,7 +63,10 @@ def main() -> int:
 
 
 def _exit_if_orphaned(parent: int | None) -> None:
-    """After a killed `up`, a daemon that starts late would outlive the `down` that follows."""
+    """Exit if the process *parent*, which started this one, has ended.
+
+    After a killed `up`, a daemon that starts late would outlive the `down` that follows.
+    """
     if parent not in (None, os.getppid()):
         sys.exit("the command that started the supervisor has exited")
 
@@ -137,7 +143,7 @@ def _serve(files: wire.SupervisorPaths, scope: str, ready: Callable[[], None]) -
 
 
 def _scope(files: wire.SupervisorPaths, given: str) -> str:
-    """Combine the first scope saved in the directory with its device and inode.
+    """Return the daemon's scope: the first one saved in its directory, plus the device and inode.
 
     A copied directory thus gets a new scope, and its daemon cannot kill the original's processes.
     """

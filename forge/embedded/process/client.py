@@ -70,7 +70,10 @@ class SupervisorClient:
         )
 
     def reserve(self, subnet: str, scope: str) -> bool:
-        """Have the daemon hold a range for as long as it runs. Returns False if another lab's does."""
+        """Reserve an address range for as long as the daemon runs.
+
+        Returns False if another lab's daemon has reserved it.
+        """
         try:
             return bool(self._change({"op": "reserve", "name": subnet}, scope))
         except OperationFailed as error:
@@ -107,17 +110,26 @@ class SupervisorClient:
         return code
 
     def links(self, *, reload: bool = False) -> dict[str, Any] | None:
-        """Return `Switch.report`, or None without a daemon. One of an older Forge raises FG0506."""
+        """Return the daemon's `Switch.report`, after a reload of the links if asked.
+
+        Returns None without a daemon. The daemon of an older Forge raises FG0506.
+        """
         raw = self._request({"op": "links", "reload": reload})
         return None if raw is None else dict(raw["ok"])
 
     def host_survey(self, name: str, *, is_cut: bool) -> dict[str, Any] | None:
-        """Return `Switch.host_survey`, or None without a daemon. One of an older Forge raises FG0506."""
+        """Return the daemon's `Switch.host_survey` for a service, or None without a daemon.
+
+        The daemon of an older Forge raises FG0506.
+        """
         raw = self._request({"op": "host_survey", "name": name, "is_cut": is_cut})
         return None if raw is None else dict(raw["ok"])
 
     def bindings(self, name: str, *, offers_ports: bool = False) -> dict[str, Any] | None:
-        """Return `Network.bindings`, or None without a daemon that knows them. It may first `offer_ports`."""
+        """Return the daemon's `Network.bindings` for a service, or None if no daemon supports that.
+
+        With *offers_ports*, the daemon calls `Network.offer_ports` first.
+        """
         request = {"op": "bindings", "name": name, "offers_ports": offers_ports}
         try:
             raw = self._request(request) if self._knows_bindings else None
@@ -155,7 +167,11 @@ class SupervisorClient:
         return True
 
     def _take_from_daemon(self, lock: int) -> bool:
-        """Ask for shutdown until the lock is free, because a starting daemon misses the first request."""
+        """Ask the daemon to shut down until its lock can be taken.
+
+        Returns False if it refuses. The request is repeated because a daemon that is starting misses the
+        first one.
+        """
         until = time.monotonic() + _RESPONSE_S
         while (raw := self._request({"op": "end"})) is None or raw["ok"]:
             if _try_lock(lock):

@@ -33,7 +33,10 @@ log = logging.getLogger(__name__)
 
 _WATCH_S = 2.0
 _IDLE_S = 60.0
-"""Must exceed the longest pause between two supervisor calls of one Forge command."""
+"""Seconds without any process after which the daemon exits.
+
+This must exceed the longest pause between two supervisor calls of one Forge command.
+"""
 
 
 class SupervisorDaemon:

@@ -52,7 +52,10 @@ class Datagrams:
             self._relays.pop(key).close()
 
     def send(self, sender: str, source: str, call: SocketCall, messages: Sequence[Message]) -> bool:
-        """Send a datagram to a service from *source*, now, later or never. Returns whether it answered."""
+        """Handle a service's intercepted send of a datagram, and return whether it was handled.
+
+        The datagram is sent from *source* at once, delayed or dropped, as its link or fault requires.
+        """
         if not any(message.to and self._receiver_at(message.to) for message in messages):
             return False
         first = messages[0]

@@ -5,7 +5,10 @@ from __future__ import annotations
 import resource
 
 _DESCRIPTORS = 65_536
-"""Enough for 30,000 connections. A higher limit slows programs that close every possible descriptor."""
+"""The open file limit to ask for, which is enough for 30,000 connections.
+
+A higher limit slows programs that close every possible descriptor.
+"""
 
 
 def raise_limit() -> None:

@@ -48,7 +48,10 @@ def main(folder: str, protocol: str, service: str, program: str, *argv: str) -> 
 
 
 def _environment() -> dict[str, str]:
-    """Python may have added to os.environ."""
+    """Return the environment with which this process started.
+
+    It is read from /proc, because Python may have added to os.environ.
+    """
     entries = os.fsdecode(Path("/proc/self/environ").read_bytes()).split("\0")
     return dict(entry.split("=", 1) for entry in entries if "=" in entry)
 

@@ -23,7 +23,10 @@ from forge.embedded.process.socket_calls import take_descriptor
 async def run(
     request: Mapping[str, Any], leader: int | None, adopt: Callable[[int], None], client: asyncio.StreamReader
 ) -> int:
-    """Return the exit code, or minus the signal. leader: the service's first process. Raises OSError."""
+    """Run the command and return its exit code, or minus the signal that ended it.
+
+    *leader* is the service's first process. Raises OSError.
+    """
     child = _start(request, leader, adopt)
     loop = asyncio.get_running_loop()
     exited = asyncio.Event()
@@ -77,7 +80,10 @@ def _start(
 
 
 async def _pass_signals(client: asyncio.StreamReader, group: int) -> None:
-    """Each byte from the client is a signal's number. If the client goes, so does the command."""
+    """Forward the client's signals to the process group, and kill the group when the client leaves.
+
+    Each byte from the client is a signal's number.
+    """
     with contextlib.suppress(OSError):
         while number := await client.read(1):
             os.killpg(group, number[0])

@@ -148,7 +148,10 @@ class Fork:
         return False
 
     def wait(self) -> int:
-        """Have the process killed if it still runs, and reaped. It dies of SIGKILL if its server does."""
+        """Have the server kill and reap the process, and return its exit code.
+
+        If the server has died, the code is that of SIGKILL.
+        """
         if self.returncode is None:
             self.returncode = -signal.SIGKILL
             with self._peer, contextlib.suppress(OSError, ValueError):

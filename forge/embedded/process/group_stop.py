@@ -24,7 +24,9 @@ _SHELLS = frozenset({"sh", "ash", "bash", "busybox", "dash", "ksh", "zsh"})
 
 
 class GroupStop:
-    """One such stop, which begins with sending the signal *number*. The caller must `close` it.
+    """A stop in progress, which sends the signal *number* to each process in turn.
+
+    The caller must `close` it.
 
     Attributes:
         made_last_call: A process got the signal because time ran out, while its parent still waited for it.

@@ -21,7 +21,7 @@ _TIMEVAL = struct.Struct("ll")
 
 
 class HeldReceive:
-    """One waiting call. The event loop keeps it until it is answered.
+    """A receive call that waits for a datagram. The event loop keeps it until it is answered.
 
     Args:
         call: A `recvfrom` or `recvmsg` on an empty socket.

@@ -1,8 +1,9 @@
-"""A relay that stands in front of a service's listener, at the same address, during a fault with `host`.
+"""A relay that shares the address of a service's listener during a fault with `host`.
 
-A test connects to a service without asking the supervisor, so no relay lies on its way. The front therefore
-shares the listener's address (SO_REUSEPORT), and has the kernel give it the connections that lack the lab's
-mark. Its own connections to that address have the mark, and so reach the service.
+A test connects to a service without asking the supervisor, so its connection normally has no relay. This
+relay, the front, shares the listener's address (SO_REUSEPORT), and the kernel gives it the connections that
+lack the lab's mark, which is a special TTL. Its own connections to that address have the mark, and so reach
+the service.
 """
 
 from __future__ import annotations
@@ -71,7 +72,7 @@ class HostFront:
         steer(front, len(self.inodes), takes_strangers=True)
 
     def follow(self, route: Route) -> None:
-        """Change how new connections travel. During a cut, a full backlog makes the kernel drop them."""
+        """Apply *route* to new connections. During a cut, a full backlog makes the kernel drop them."""
         self._route = route
         if route.stalls_streams and self._plug is None:
             self._accept()
@@ -89,7 +90,7 @@ class HostFront:
             self._loop.add_reader(self._socket, self._accept)
 
     def close(self) -> None:
-        """Leave the address to the service. The connections that were relayed go on."""
+        """Stop listening, so that the service gets all new connections. Relayed connections stay open."""
         with contextlib.suppress(OSError):
             steer(self._socket, len(self.inodes), takes_strangers=False)
         self._accept()
@@ -136,6 +137,6 @@ class HostFront:
 
 
 def _has_lab_mark(accepted: socket.socket) -> bool:
-    """Read the time to live from the packet that opened a connection."""
+    """Whether the packet that opened a connection had the TTL that marks the lab's own traffic."""
     packet = accepted.getsockopt(socket.IPPROTO_TCP, _TCP_SAVED_SYN, 512)
     return bool(packet) and packet[8 if packet[0] >> 4 == 4 else 7] == LAB_TTL

@@ -31,11 +31,11 @@ HOST = "machine/host"
 _POLL_S = 0.1
 _REMEMBERED_FRONTS = 256
 _SHORT_CONNECTION_S = 1.0
-"""A request that was under way when a delay began may take so long to finish undelayed."""
+"""Seconds that a request in progress when a delay began may take to finish undelayed."""
 
 
 class HostLink:
-    """The way between this machine and one service, through all of the service's runs."""
+    """Applies faults to the traffic between this machine and one service, across its restarts."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
@@ -63,7 +63,7 @@ class HostLink:
         return relay
 
     def follow(self, route: Route) -> None:
-        """Change how the open and new connections travel."""
+        """Apply *route* to the open and new connections."""
         if route == self.route == DIRECT:
             return
         if route != self.route:
@@ -87,7 +87,7 @@ class HostLink:
         self._error = ""
 
     def before_bind(self, own: socket.socket, port: int) -> None:
-        """Keep this machine from a socket that may become a listener, until that has a front."""
+        """During a fault, make a TCP socket drop this machine's packets until it has a `HostFront`."""
         if self.route == DIRECT or own.type != socket.SOCK_STREAM:
             return
         for address in [address for address in self._fronts if address[1] == port]:
@@ -97,7 +97,7 @@ class HostLink:
         self._reconcile_after(0.0 if port else _POLL_S)
 
     def before_connect(self, own: socket.socket) -> None:
-        """Release a socket that turns out to be a client."""
+        """Undo `before_bind` for a socket that turns out to be a client."""
         if self._held and (inode := os.fstat(own.fileno()).st_ino) in self._held:
             self._held.discard(inode)
             admit_only_the_lab(own, is_on=False)

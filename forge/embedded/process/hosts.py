@@ -15,7 +15,7 @@ Names = Mapping[str, Sequence[str]]
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """What has a network namespace on a container engine: a service, or a pod with all its containers.
+    """A service or a pod, which on a container engine would have its own network namespace.
 
     published: its ports on the machine's 127.0.0.1.
     """
@@ -27,7 +27,7 @@ class Host:
 
 
 def host_of(spec: ProcessSpec) -> Host | None:
-    """Return None for a process on the machine's own network."""
+    """Return the host that a process belongs to, or None if it uses the machine's own network."""
     is_workload = spec.labels.get("kind") == "service" or "hostname" in spec.labels
     if not is_workload or spec.address is None or spec.address == LOCALHOST:
         return None

@@ -21,7 +21,10 @@ _PR_SET_PTRACER = 0x59616D61
 
 
 def _join(folder: str, protocol: str, service: str) -> None:
-    """Connect first, since afterwards nobody would answer the question."""
+    """Install the seccomp filter, and hand its listener to the supervisor.
+
+    This connects first, because a filtered `connect` would wait for an answer that nobody can give yet.
+    """
     seccomp = runpy.run_path(f"{__file__.rpartition('/')[0]}/seccomp.py")
     directory = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     with socket.socket(socket.AF_UNIX) as supervisor, supervisor.makefile("rb") as answers:

@@ -61,7 +61,7 @@ def pidfd_getfd(pidfd: int, number: int) -> int:
 
 @contextmanager
 def quiet_fork() -> Iterator[None]:
-    """Python 3.12 warns about a preexec_fn in a process with threads. Ours take no lock."""
+    """Silence Python 3.12's warning about a preexec_fn in a threaded process. Ours take no lock."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", DeprecationWarning)
         yield

@@ -25,7 +25,10 @@ class Port(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Listener:
-    """A socket of *process*, really bound to *address*, that the *loopbacks* of its host lead to."""
+    """A listening socket of *process*.
+
+    It is really bound to *address*, and its host reaches it at the *loopbacks*.
+    """
 
     process: str
     host: Host
@@ -48,7 +51,10 @@ def loopback_of(address: Address) -> str | None:
 
 
 class Listeners:
-    """A listener is remembered after its process exits, so that no other one answers in its place."""
+    """The listeners of all hosts, by port.
+
+    A listener is remembered after its process exits, so that no other one answers in its place.
+    """
 
     def __init__(self) -> None:
         self._by_port: dict[Port, list[Listener]] = {}
@@ -97,7 +103,7 @@ class Listeners:
         return Target(listener.address, listener.host.address)
 
     def rivals(self, new: Listener, port: Port) -> Iterator[Listener]:
-        """Yield the host's listeners that would clash with a new one, were they not at other addresses."""
+        """Yield the host's listeners that would clash with *new* if Forge had not bound them elsewhere."""
         for known in self.on(port):
             is_apart = known.host.address == new.host.address and known.address != new.address
             if is_apart and set(known.loopbacks) & set(new.loopbacks):

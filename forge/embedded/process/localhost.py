@@ -87,7 +87,7 @@ class Localhost:
                 self._bound.setdefault(twin.process, {})[inode] = port.number
 
     def _clashes(self, new: Listener, port: Port, own: socket.socket) -> bool:
-        """Whether the kernel would refuse it in a container, as 127.0.0.1 beside 0.0.0.0."""
+        """Whether this bind would fail in a container, as 127.0.0.1 does beside 0.0.0.0."""
         for rival in self._listeners.rivals(new, port):
             is_lent_since = rival.address in ((LOCALHOST, port.number), (LOCALHOST_6, port.number))
             if is_lent_since and borrowed_ports.is_borrowed(*port):
@@ -230,7 +230,10 @@ def _port(own: socket.socket, address: Address) -> Port:
 
 
 def _is_closed(listener: Listener, port: Port, sharing_as: socket.socket | None = None) -> bool:
-    """Whether its address can be bound, by a socket that shares ports as *sharing_as* does."""
+    """Whether a listener has closed, judged by a trial bind to its address.
+
+    The trial socket copies the reuse options of *sharing_as*.
+    """
     family = socket.AF_INET6 if ":" in listener.address[0] else socket.AF_INET
     kind = socket.SOCK_DGRAM if port.protocol == "udp" else socket.SOCK_STREAM
     with contextlib.suppress(OSError), socket.socket(family, kind) as trial:

@@ -48,7 +48,7 @@ def settings(etc: Path = _ETC) -> ResolverSettings:
 
 
 def with_bare_names_first(env: Mapping[str, str]) -> dict[str, str]:
-    """Have glibc try `db` before `db.SEARCH-DOMAIN`, as Docker does."""
+    """Return *env* with the option that makes glibc try `db` before `db.SEARCH-DOMAIN`, as in Docker."""
     return {**env, "RES_OPTIONS": f"ndots:0 {env.get('RES_OPTIONS', '')}".strip()}
 
 

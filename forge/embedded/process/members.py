@@ -22,7 +22,7 @@ from forge.embedded.process import linux, procfs
 _RLIMIT_LOCKS = 10
 _PID_BITS = 22
 _TAG_BASE = 1 << 62
-"""Far above any limit that someone would set."""
+"""The base of the tags, far above any limit that someone would set."""
 _FREEZE_S = 5.0
 
 
@@ -65,7 +65,7 @@ def freeze(leader: int, ticks: int) -> None:
 
 
 def thaw(leader: int, ticks: int) -> None:
-    """Continue the children first, so that no parent sees them stopped."""
+    """Send SIGCONT to every process, children first, so that no parent sees them stopped."""
     send(reversed(find(leader, ticks)), signal.SIGCONT)
 
 
@@ -87,7 +87,7 @@ def _tag(leader: int, ticks: int) -> int:
 
 
 def send(pids: Iterable[int], number: int) -> bool:
-    """Return whether the signal reached any of them."""
+    """Send a signal to processes, and return whether it reached any of them."""
     has_reached = False
     for pid in pids:
         with contextlib.suppress(ProcessLookupError, PermissionError):

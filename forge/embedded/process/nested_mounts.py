@@ -56,7 +56,7 @@ def _move_new_files(location: Path, source: Path) -> None:
 
 
 def _keep_newer(written: Path, original: Path) -> None:
-    """Let the last write win, as in a real mount. The user may have edited the source meanwhile."""
+    """Move *written* over *original*, unless the user has edited *original* more recently."""
     if os.path.lexists(original) and original.lstat().st_mtime_ns > written.lstat().st_ctime_ns:
         written.unlink()
     else:

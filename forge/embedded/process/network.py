@@ -71,15 +71,15 @@ class Network:
         self._unimpaired = HostLink()
 
     def host_link(self, name: str) -> HostLink:
-        """Return the way from this machine to a process. That to a pod has no faults."""
+        """Return the `HostLink` between this machine and a process. A pod's never has faults."""
         return self._unimpaired if self._switch is None else self._switch.host_link(name)
 
     def bindings(self, name: str) -> dict[str, object] | None:
-        """Return what tells where a process listens, or None if some of its sockets are not seen.
+        """Return the data that shows where a process listens, or None if some of its sockets are hidden.
 
-        That is `Localhost.report`, the lab's published addresses, the inodes of the relays that share a
-        service's address during a fault with `host`, and who has reached which port of the machine's
-        localhost. The last outlives an exit, because a job may have written there.
+        It holds `Localhost.report`, the lab's published addresses, the inodes of the `HostFront` relays, and
+        the ports of the machine's localhost that each process has connected to. Those are kept after an exit,
+        because a job may have written there.
         """
         if name not in self._attached or name in self._with_unseen_sockets:
             return None
@@ -126,7 +126,7 @@ class Network:
         return name in self._filtered
 
     def adopt(self, name: str, listener: int, role: Role) -> None:
-        """Treat whatever asks on *listener* as part of a process, until the last of it exits."""
+        """Answer the calls on a seccomp *listener* as those of process *name*, until all its users exit."""
         self._loop.add_reader(listener, self._on_ready, _Caller(name, self._hosts[name], role), listener)
 
     def detach(self, name: str) -> None:
@@ -138,7 +138,7 @@ class Network:
             self._switch.detach(name)
 
     def forget(self, name: str) -> None:
-        """Release what a removed process had."""
+        """Release the listeners, relays and name servers of a removed process."""
         host = self._hosts.pop(name, None)
         self._filtered.discard(name)
         self._published.pop(name, None)
@@ -170,7 +170,10 @@ class Network:
                 call.proceed()
 
     def _note_failure(self, caller: _Caller, call: SocketCall, error: OSError) -> None:
-        """Record traffic that escapes. After other errors the call is invalid, or its thread is gone."""
+        """Record an error that lets a call bypass the lab's network.
+
+        Other errors mean that the call is invalid or its thread is gone, and are ignored.
+        """
         if call.name == "bind" and isinstance(error, PermissionError):
             self._with_unseen_sockets.add(caller.process)
         if call.name not in ("connect", "sendto", "sendmsg", "sendmmsg"):
@@ -185,7 +188,7 @@ class Network:
             self._switch.note_unseen(caller.process, why, is_command=caller.role is not Role.PROGRAM)
 
     def _answer(self, caller: _Caller, call: SocketCall) -> bool:
-        """Return False to leave the call to the kernel."""
+        """Handle an intercepted call. Returns False to leave it to the kernel."""
         match call.name:
             case "recvfrom" | "recvmsg":
                 return self._nat.receive(call)
@@ -239,7 +242,7 @@ class Network:
         return True
 
     def _begin_connect(self, caller: _Caller, own: socket.socket, wanted: Address) -> int | None:
-        """Return the error number, or None if the connection goes where its caller wants it."""
+        """Begin a connection and return its error number, or None to leave it to the kernel unchanged."""
         target = self._target(caller, own, wanted)
         if target is None:
             return errno.ECONNREFUSED

@@ -32,10 +32,11 @@ class Side(IntEnum):
 
 
 class PeerConnection(Connection):
-    """If a service exits before its last packets got through, they are lost, its FIN included.
+    """A relayed connection between two services, which can become half-open.
 
-    The other end then has a half-open connection. It hears nothing until one of its own packets reaches the
-    service's next run, which answers with a reset.
+    If a service exits before its last packets got through, they are lost, its FIN included. The other end
+    then hears nothing until one of its own packets reaches the service's next run, which answers with a
+    reset.
     """
 
     _gone: Side | None = None

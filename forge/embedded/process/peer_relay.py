@@ -71,7 +71,7 @@ class PeerRelay:
         return code
 
     def follow(self, route: Route) -> None:
-        """Change how the open and new connections travel. Raises OSError."""
+        """Apply *route* to the open and new connections. Raises OSError."""
         is_unreachable = route.stalls_streams or self._is_server_down
         if is_unreachable and self._plug is None:
             self._accept()
@@ -204,7 +204,7 @@ def begin_connect(client: socket.socket, address: Address) -> int:
 
 
 def bind_source(client: socket.socket, source: str) -> None:
-    """Let a socket that has no address yet connect from this one."""
+    """Bind a socket to the address *source* without choosing a port, unless it is already bound."""
     with contextlib.suppress(OSError):  # it has a port
         client.setsockopt(socket.IPPROTO_IP, _IP_BIND_ADDRESS_NO_PORT, 1)
         client.bind(in_family(client, (source, 0)))
@@ -215,7 +215,7 @@ def is_wildcard(user: socket.socket) -> bool:
 
 
 def in_family(user: socket.socket, address: Address) -> Address:
-    """Write an IPv4 address as this socket takes it."""
+    """Return *address* in the form that this socket needs: IPv4-mapped for an IPv6 socket."""
     return (
         (f"::ffff:{address[0]}", address[1])
         if user.family == socket.AF_INET6 and ":" not in address[0]

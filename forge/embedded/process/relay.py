@@ -209,7 +209,7 @@ class Connection:
             loop.call_soon(self.reset)
 
     def follow(self, route: Route) -> None:
-        """Change how the data travels, or stop it. None is lost."""
+        """Apply *route*, which may delay or hold the data. No data is lost."""
         self._route = route
         for pump, shaper in zip(self._pumps, route, strict=False):
             pump.follow(shaper, route.round_trip_s, is_held=route.stalls_streams)

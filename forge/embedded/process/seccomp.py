@@ -1,7 +1,7 @@
-"""Have a process ask its supervisor before each call that takes or returns an address: seccomp_unotify(2).
+"""A seccomp filter that hands each system call with an address to the supervisor.
 
-This needs no privilege, and binds every descendant, whatever its language or C library. A fork server loads
-this file by its path, so it imports nothing of Forge.
+See seccomp_unotify(2). This needs no privilege, and applies to every descendant, whatever its language or C
+library. A fork server loads this file by its path, so it imports nothing of Forge.
 """
 
 from __future__ import annotations
@@ -46,7 +46,10 @@ _SET_MODE_FILTER = 1
 _SPEC_ALLOW, _NEW_LISTENER, _WAIT_KILLABLE_RECV = 4, 8, 32
 _PR_SET_NO_NEW_PRIVS = 38
 _HAND_OVER = 0x4884
-"""MSG_NOSIGNAL, MSG_CONFIRM, MSG_EOR and MSG_DONTROUTE. A sendmsg with just these flags does not ask."""
+"""The flags of a `sendmsg` that the filter lets through.
+
+They are exactly MSG_NOSIGNAL, MSG_CONFIRM, MSG_EOR and MSG_DONTROUTE.
+"""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -81,7 +84,7 @@ def _program(calls: Syscalls) -> bytes:
 
 
 def enter() -> int:
-    """Install the filter in this process, and return the descriptor on which it asks. Raises OSError."""
+    """Install the filter in this process, and return its listener descriptor. Raises OSError."""
     if SYSCALLS is None:
         raise OSError(errno.ENOSYS, f"not implemented for {os.uname().machine}")
     program = _program(SYSCALLS)

@@ -84,7 +84,7 @@ def _signal(status: ProcessStatus, number: int) -> None:
 
 
 def _hides_its_files(pid: int) -> bool:
-    """The kernel hides those of a process that has changed its user or gained a capability."""
+    """Whether the kernel hides a process's open files, as after a change of user or capabilities."""
     try:
         os.readlink(f"/proc/{pid}/cwd")  # noqa: PTH115
     except OSError as error:

@@ -14,7 +14,7 @@ SEGMENT: Final = 1448
 _MIN_RTO_S: Final = 0.2
 _MAX_RTO_S: Final = 120.0
 _WINDOW: Final = 4 * 1024 * 1024
-"""Linux's limits for a retransmission timeout, and for a connection's bytes in flight."""
+"""Linux's limit on a connection's bytes in flight."""
 
 _BACKLOG_S: Final = 1.0
 """Datagrams that would wait longer for the rate are dropped."""
@@ -76,7 +76,7 @@ class Route(NamedTuple):
 
     @property
     def stalls_streams(self) -> bool:
-        """TCP needs both directions, so a cut in either one stops it."""
+        """Whether either direction is cut, which stops TCP."""
         return any(shaper is not None and shaper.loss == 1 for shaper in self)
 
     @property

@@ -105,7 +105,10 @@ class SocketCall:
         return items
 
     def socket(self) -> socket.socket:
-        """Return the caller's socket. It shares the caller's flags, so its timeout must not be set."""
+        """Return a copy of the caller's socket.
+
+        It shares the caller's flags, so its timeout must not be set.
+        """
         number = self._arguments[0] & 0x7FFFFFFF
         try:
             descriptor = take_descriptor(self._thread, number)
@@ -198,7 +201,7 @@ class SocketCall:
         return self._read(pointer, min(length & 0xFFFFFFFF, sockaddr.MAX_SIZE)) if pointer else b""
 
     def _require_waiting(self) -> None:
-        """Raise OSError if the caller has gone on, so that its PID or its memory may have another use."""
+        """Raise OSError if the caller no longer waits, because its PID or memory may have been reused."""
         fcntl.ioctl(self._listener, _IS_VALID, struct.pack("Q", self._id))
 
     def _write(self, pointer: int, data: bytes) -> None:
@@ -232,7 +235,7 @@ def take_descriptor(pid: int, number: int) -> int:
 
 @functools.cache
 def why_unsupported() -> str:
-    """Return what this machine forbids of all this, or "". It tries it on a child process."""
+    """Return why this machine cannot intercept socket calls, or "". The check uses a child process."""
     ours, theirs = socket.socketpair()
     with ours, theirs:
         try:

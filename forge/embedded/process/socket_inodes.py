@@ -130,7 +130,7 @@ def _host(text: str) -> str:
 
 
 def _tcp_listeners() -> Iterator[tuple[str, int, int]]:
-    """Yield the host, in the hexadecimal form of /proc/net, the port and the inode of each."""
+    """Yield the host (in the hexadecimal form of /proc/net), port and inode of each TCP listener."""
     for name in ("tcp", "tcp6"):
         for line in procfs.read(f"/proc/net/{name}").decode().splitlines()[1:]:
             if f" {_TCP_LISTEN:02X} " not in line:  # there may be thousands of closed connections
@@ -143,7 +143,11 @@ def _tcp_listeners() -> Iterator[tuple[str, int, int]]:
 
 @functools.cache
 def has_sock_diag(protocol: str) -> bool:
-    """Look up a socket of our own, because a missing kernel module gives the error of a missing socket."""
+    """Whether sock_diag works for a protocol.
+
+    The check looks up a socket of our own, because a missing kernel module gives the same error as a missing
+    socket.
+    """
     try:
         with socket.socket(type=socket.SOCK_STREAM if protocol == "tcp" else socket.SOCK_DGRAM) as own:
             own.bind(("127.0.0.1", 0))

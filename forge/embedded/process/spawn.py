@@ -148,7 +148,7 @@ def _execute(  # noqa: PLR0913 - those of `start`
     is_container: bool,
     keeps_stdin: bool,
 ) -> tuple[subprocess.Popen[bytes], int | None]:
-    """Return the process, and the listener of its filter."""
+    """Start the program with a plain exec, and return the process and its filter's listener."""
     die_with_parent = linux.parent_death_hook()
     ours, theirs = socket.socketpair()
 

@@ -158,11 +158,14 @@ class ProcessStatus:
 
     @property
     def ended_runs(self) -> list[tuple[float, float]]:
-        """The start and the seconds of the last runs that a restart by policy has followed."""
+        """The start time and duration in seconds of the last runs after which the policy restarted it."""
         return [(start, seconds) for start, seconds in json.loads(self.labels.get("ended-runs", "[]"))]
 
     def with_ended_runs(self, runs: list[tuple[float, float]]) -> ProcessStatus:
-        """Keep the last three in a label, because an older Forge refuses an unknown field."""
+        """Return a copy with the last three *runs* in a label.
+
+        A new field would be refused by an older Forge.
+        """
         return replace(self, labels={**self.labels, "ended-runs": json.dumps(runs[-3:])})
 
     @classmethod
@@ -201,7 +204,10 @@ class Conduct:
 
 
 def is_container(labels: Mapping[str, str]) -> bool:
-    """Whether all descendants belong to a process. A cluster's daemon starts fork servers for others too."""
+    """Whether all descendants of a process end with it.
+
+    That is false for a cluster's daemon, whose fork servers also serve others.
+    """
     return labels.get("kind") != "cluster"
 
 

@@ -182,7 +182,7 @@ class SupervisedProcess:
         child.kill_group()
 
     def _report_forced_end(self) -> str:
-        """Log how a stop has cut this run short, if it has, and return that."""
+        """Log and return how a stop has cut this run short, or return "" if it has not."""
         how = self._forced_end
         self._forced_end = ""
         if not how and self._group_stop is not None and self._group_stop.made_last_call:

@@ -71,7 +71,7 @@ class Switch:
         self.reload()
 
     def host_link(self, name: str) -> HostLink:
-        """Return the way between this machine and a service."""
+        """Return the `HostLink` between this machine and a service, creating it if needed."""
         if name not in self._host_links:
             self._host_links[name] = HostLink()
             self._host_links[name].follow(self._route(HOST, name))
@@ -108,7 +108,7 @@ class Switch:
             self._escapes[name] = f"a command that ran in it escaped: {why}"
 
     def note_bypass(self, name: str, port: int) -> None:
-        """Record that a service has opened a connection to the machine's localhost, where no link lies."""
+        """Record that a service has connected to the machine's localhost, which bypasses all links."""
         if name in self._members:
             self._members[name].localhost_ports.add(port)
 
@@ -224,7 +224,7 @@ class Switch:
         return self._names.get(address[0])
 
     def _localhost_connections(self) -> list[tuple[str, str, int]]:
-        """Return who has connected to whose port by way of localhost, where no link lies between them."""
+        """Return (sender, receiver, port) for services that have bypassed their link through localhost."""
         if not any(member.localhost_ports for member in self._members.values()):
             return []
         listeners = localhost_listeners()

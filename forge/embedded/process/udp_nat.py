@@ -57,7 +57,11 @@ class UdpNat:
         return self._name_servers[key].address
 
     def way_out(self, host: Host, own: socket.socket, wanted: Address) -> Address:
-        """Return a relay to another machine, which a socket on a loopback address cannot reach by itself."""
+        """Return where to send a datagram for *wanted*.
+
+        A socket on its host's loopback address cannot reach another machine, so it gets the address of a
+        relay.
+        """
         if ip_address(wanted[0]).is_loopback or sockaddr.plain(own.getsockname())[0] != host.address:
             return wanted
         relay = self._relays.pop((host, wanted), None)

@@ -21,7 +21,7 @@ _MAX_CLIENTS = 4096
 _DATAGRAM = 65_535
 _BATCH = 64
 _MAX_DELAYED = 10_000
-"""Datagrams of one client that may be on their way."""
+"""The most delayed datagrams of one client."""
 
 
 class UdpRelay:
@@ -131,7 +131,7 @@ class PublishedUdpPort:
     """UDP relays on several addresses, with the interface of `TcpRelay`."""
 
     listening: tuple[Address, ...] = ()
-    """Always empty: it serves to name the holders of TCP ports."""
+    """Always empty, because callers use it only to find who holds a TCP port."""
 
     def __init__(
         self,

@@ -81,7 +81,10 @@ def _go_message(error: json.JSONDecodeError, text: str) -> str:
 
 
 def _literal(text: str, position: int, where: str) -> tuple[int, str]:
-    """Locate the error in a broken literal: Go reads `nope` as `null` with a bad second letter."""
+    """Return the position and Go's context text for an error in a broken literal.
+
+    Go reads `nope` as `null` with a bad second letter.
+    """
     for word in ("null", "true", "false"):
         if text[position] == word[0]:
             for offset, letter in enumerate(word):

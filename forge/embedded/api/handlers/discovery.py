@@ -127,7 +127,10 @@ def _aggregated_group(registry: ResourceRegistry, name: str) -> Json:
 
 
 def _response_kind(resource: Resource, kind: str, group_: str, version: str) -> Json:
-    """Build a responseKind. Like kube-apiserver, leave group and version empty for built-in kinds."""
+    """Build the `responseKind` of a resource in aggregated discovery.
+
+    Like kube-apiserver, it leaves group and version empty for built-in kinds.
+    """
     if resource.custom is not None and not group_:
         return {"group": resource.group, "version": resource.version, "kind": kind}
     return {"group": group_, "version": version, "kind": kind}

@@ -34,7 +34,10 @@ class Dispatcher:
     def user(
         self, certificate_user: User | None, headers: Mapping[str, str], groups: list[str], path: str
     ) -> User:
-        """Authenticate and impersonate. *groups* holds the Impersonate-Group values. Raises 401 or 403."""
+        """Return the user that a request acts as, after authentication and any impersonation.
+
+        *groups* holds the Impersonate-Group values. Raises 401 or 403.
+        """
         user = authn.authenticate(self.auth.reader, certificate_user, headers.get("Authorization", ""))
         if "Impersonate-User" in headers or groups:
             return authn.impersonate(self.auth.authorizer, user, headers, groups, path)

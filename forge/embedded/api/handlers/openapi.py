@@ -108,7 +108,10 @@ def _groups(registry: ResourceRegistry) -> list[tuple[str, str, list[Resource]]]
 
 
 def _hash(cluster: Cluster, path: str) -> str:
-    """Hash a document's inputs without building it. Only CRD schemas can change."""
+    """Return the hash of an OpenAPI v3 document, computed from its inputs without building it.
+
+    Of those inputs, only the CRD schemas can change.
+    """
     cache = _cache_for(cluster)
     if path not in cache.hashes:
         group, version = _group_version(path)

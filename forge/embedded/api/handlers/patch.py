@@ -188,7 +188,10 @@ def _refuse_uid(applied: Json, context: RequestContext) -> None:
 
 
 def _nulls(document: Json, context: RequestContext) -> list[Cause]:
-    """Find nulls in non-nullable fields. Other writes drop them, but an apply is rejected."""
+    """Return the errors for nulls in a custom resource's non-nullable fields.
+
+    Other writes drop such nulls, but a server-side apply is rejected.
+    """
     custom = context.resource.custom
     if custom is None:
         return []

@@ -57,7 +57,7 @@ def create(
 
 
 def _check_depth(document: Json) -> None:
-    """Check the result's nesting, because a shallow patch can produce a deep object."""
+    """Raise 400 if an object is nested too deeply. A shallow patch can produce a deep object."""
     if depth.is_exceeded(document):
         raise status.bad_request(depth.MESSAGE)
 
@@ -80,7 +80,7 @@ def _check_not_exists(cluster: Cluster, resource: Resource, key: ObjectKey) -> N
 
 
 def admit(cluster: Cluster, resource: Resource, namespace: str, document: Json) -> None:
-    """Require the namespace to exist and not be terminating."""
+    """Raise 404 if a new object's namespace does not exist, or 403 if it is terminating."""
     if not resource.namespaced:
         return
     found = cluster.store.get(ObjectKey("namespaces", "", namespace))

@@ -99,7 +99,10 @@ def _apply(doc: JSON, name: str, path: str, value: Any) -> None:
 
 
 def _has_same_booleans(found: Any, wanted: Any) -> bool:
-    """Check values that are equal in Python, where true is 1. jsonpatch 1.33 checks no more than that."""
+    """Whether two values that are equal in Python also have booleans in the same places.
+
+    In Python true equals 1, and the `test` operation of jsonpatch 1.33 checks no more than that equality.
+    """
     if isinstance(found, dict):
         return all(_has_same_booleans(found[key], wanted[key]) for key in found)
     if isinstance(found, list):

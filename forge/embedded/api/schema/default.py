@@ -71,5 +71,8 @@ def _map(value: JSON, schema: Schema, drop_nulls: bool) -> JSON:
 
 
 def _drops_null(schema: Schema) -> bool:
-    """Return False for untyped fields that preserve unknown content, where nulls are kept."""
+    """Whether a null in a field of this schema is dropped.
+
+    Nulls are kept only in untyped fields that preserve unknown content.
+    """
     return not (schema.preserve and not schema.type)

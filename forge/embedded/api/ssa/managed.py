@@ -176,7 +176,7 @@ def cap_updaters(managers: Managers) -> Managers:
 
 
 def _json(key: ManagerId) -> str:
-    """Return kube-apiserver's tie-breaker, the identifier's JSON."""
+    """Return the JSON-like text of a manager's id, by which kube-apiserver breaks ties in sorting."""
     return f'{{"manager":"{key.manager}","operation":"Update","apiVersion":"{key.version}"{key.subresource}'
 
 

@@ -118,7 +118,7 @@ def _collect(value: Any, schema: Schema, path: Path, result: FieldSet) -> None:
 
 
 def with_named_parents(fields: FieldSet, schema: Schema) -> FieldSet:
-    """Add each declared parent field to the set as a member."""
+    """Return a copy of the set in which each parent field that the schema declares is a member too."""
     result = FieldSet()
     result.members = set(fields.members)
     for step, below in fields.children.items():
@@ -130,7 +130,10 @@ def with_named_parents(fields: FieldSet, schema: Schema) -> FieldSet:
 
 
 def collapse_atomic(fields: FieldSet, schema: Schema) -> FieldSet:
-    """Collapse ownership of fields that the schema has since made atomic."""
+    """Return the set with the paths below each atomic map or list replaced by that field itself.
+
+    This is needed if the schema has made a field atomic since its ownership was recorded.
+    """
     result = FieldSet()
     result.members = set(fields.members)
     for step, below in fields.children.items():

@@ -129,7 +129,10 @@ class ObjectStore:
         self._bytes += len(event.record.body)
 
     def _trim(self) -> None:
-        """Compact to the event limit or, if over the size limit, to half of it so that this stays rare."""
+        """Discard the oldest events of the history, down to the limit on their number.
+
+        If the history is over its size limit, it is cut to half of that, so that trimming stays rare.
+        """
         newest = sorted((e for events in self._history.values() for e in events), key=lambda e: -e.version)
         room = self._max_bytes // 2 if self._bytes > self._max_bytes else self._bytes
         for count, event in enumerate(newest):

@@ -86,7 +86,10 @@ class Watcher:
         return taken
 
     def _filter(self, event: Event) -> tuple[str, Record] | None:
-        """Apply the selector: an object that starts or stops matching appears as ADDED or DELETED."""
+        """Return an event's type and record as this watcher sees them, or None if it does not match.
+
+        An object that starts or stops matching the selector appears as ADDED or DELETED.
+        """
         if self._matches is None:
             return event.type, event.record
         before = event.previous is not None and self._matches(event.previous.object)

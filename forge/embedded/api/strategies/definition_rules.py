@@ -52,7 +52,10 @@ def name_causes(chosen: Json, path: str) -> list[Cause]:
 
 
 def conversion_causes(conversion: Json) -> list[Cause]:
-    """Accept only strategy None. Webhook is validated as in kube-apiserver, then rejected."""
+    """Validate a CRD's `conversion`, of which only the strategy None is accepted.
+
+    Webhook is validated as in kube-apiserver, and then rejected.
+    """
     strategy = conversion.get("strategy")
     if strategy == "None":
         return []

@@ -102,7 +102,10 @@ def _address(cluster: Cluster, document: Json) -> None:
 
 
 def _own_name(document: Json) -> str:
-    """Return the name whose own allocations are ignored on update, or "" on create."""
+    """Return the Service's name on update, or "" on create.
+
+    Allocation skips the stored Service of that name, so that its own address and ports do not count as taken.
+    """
     return document["metadata"]["name"] if document["metadata"].get("resourceVersion") else ""
 
 

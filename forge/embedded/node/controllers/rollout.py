@@ -67,7 +67,10 @@ class RolloutBounds:
 
 
 def bounds(deployment: Json) -> RolloutBounds:
-    """Resolve percentages, rounding surge up and unavailability down. They are never both 0."""
+    """Return a Deployment's replicas, maxSurge and maxUnavailable as pod counts.
+
+    Percentages round the surge up and the unavailability down. If both are 0, one pod may be unavailable.
+    """
     replicas = int(deployment["spec"].get("replicas") or 0)
     if dig(deployment, "spec", "strategy", "type") == "Recreate":
         return RolloutBounds(replicas, 0, replicas)

@@ -14,7 +14,10 @@ from forge.embedded.process import restart
 from forge.embedded.process.spec import Backoff, ProcessPhase, ProcessStatus
 
 BACKOFF = Backoff(first_s=0.5, cap_s=60.0, stable_s=10.0)
-"""Shorter than the kubelet's back-off (10 s doubling to 5 min), to keep labs fast."""
+"""The back-off between restarts of a container.
+
+It is shorter than the kubelet's (10 s doubling to 5 min), to keep labs fast.
+"""
 
 RETRY_S = 3.0
 """The retry interval for an unmapped image or a program that failed to start."""

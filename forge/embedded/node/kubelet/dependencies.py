@@ -115,7 +115,10 @@ class ConfigLookup:
 
 
 def kubeconfig(url: str, namespace: str, access: str) -> str:
-    """Render a pod's kubeconfig. In-cluster configuration needs a fixed path that only containers have."""
+    """Return a kubeconfig for a pod, which uses the token and CA in the folder *access*.
+
+    Pods need one because in-cluster configuration reads a fixed path that only containers have.
+    """
     cluster = {"server": url, "certificate-authority": f"{access}/ca.crt"}
     context = {"cluster": "embedded", "user": "pod", "namespace": namespace}
     document = {

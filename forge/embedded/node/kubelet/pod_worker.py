@@ -32,7 +32,10 @@ _PAUSE_S = 1.0
 _FORCED_GRACE_S = 2.0
 """The grace period for processes whose Pod object is already deleted."""
 KILL_ANNOTATION = "dev.praxis.forge/kill"
-"""Set by `praxis-forge fault kill`: deleting the pod sends SIGKILL at once, whatever its grace period."""
+"""The pod annotation with which `praxis-forge fault kill` asks for SIGKILL at once.
+
+Deleting such a pod ignores its grace period.
+"""
 
 
 @dataclass(slots=True)

@@ -22,7 +22,10 @@ from forge.errors import OperationFailed
 
 log = logging.getLogger("forge.embedded.node.endings")  # a stable name: it appears in the JSON log
 _SOONER_S = 0.5
-"""Ignore deadlines that are less than this much earlier, since repeated deletes carry nearly the same one."""
+"""How many seconds earlier a new SIGKILL deadline must be to replace the current one.
+
+Repeated deletes carry nearly the same deadline.
+"""
 
 
 @dataclass(slots=True)
