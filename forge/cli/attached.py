@@ -8,9 +8,8 @@ from __future__ import annotations
 from forge.app.lab import Lab
 
 _WITHOUT_LOOKUP = (
-    *("attach", "detach", "explain", "ls", "gc", "cache list", "cache prune", "fault list"),
-    *("status", "ps"),
-    *("config schema",),
+    *("attach", "detach", "status", "ps", "fault list"),
+    *("explain", "completion", "ls", "gc", "cache list", "cache clear", "config schema"),
 )
 """The commands that work in an attached folder without refreshing the attachment first.
 

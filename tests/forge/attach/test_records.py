@@ -205,3 +205,9 @@ def test_detach_without_a_fault_needs_no_engine(attached):
     assert run(["detach"]) == 0
     assert not attached.state_dir.exists()
     assert run(["detach"]) == 0
+
+
+def test_every_command_that_an_attached_folder_knows_exists():
+    commands = re.findall(r"(?m)^## praxis-forge (.+)$", reference.page("commands"))
+    known = {*attached._WITHOUT_LOOKUP, *attached._WITH_LOOKUP, *attached._COMPOSE_VERBS}
+    assert known - set(commands) == set()

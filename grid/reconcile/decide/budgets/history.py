@@ -1,8 +1,7 @@
 """Remember when this site's spend happened, so that it can be added to a total from before then.
 
 Gateways report totals without times. All that is known about new spend is the earliest time at which it can
-have
-happened: after its gateway started, and after the start of the last leader that read that gateway.
+have happened: after its gateway started, and after the start of the last leader that read that gateway.
 """
 
 from __future__ import annotations
