@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from forge.app.attach.lookup import refresh
-from forge.app.lab import Lab, open_host
+from forge.app.lab import LocatedLab, open_host
 from forge.app.service_ports import published_ports
 from forge.errors import UsageError
 from forge.plan.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
@@ -40,7 +40,7 @@ class Addresses:
     ports later.
     """
 
-    def __init__(self, lab: Lab, warn: Callable[[str], None]) -> None:
+    def __init__(self, lab: LocatedLab, warn: Callable[[str], None]) -> None:
         self._lab = lab
         self._warn = warn
         self._only_ports: set[tuple[str, int]] = set()
@@ -109,7 +109,7 @@ def _say_which(name: str) -> str:
     return f"say which one, as in lab.address({name!r}, PORT) or --url http://{name}:PORT/"
 
 
-def _main_port(lab: Lab, service: Service, ports: tuple[PortBinding, ...]) -> PortBinding:
+def _main_port(lab: LocatedLab, service: Service, ports: tuple[PortBinding, ...]) -> PortBinding:
     published = [port.target for port in port_bindings(service, lab.state().allocation.ports)]
     if lab.is_attached:  # the engine does not keep the order of the Compose file, so no port is the first
         published = published if len(set(published)) == 1 else []

@@ -99,7 +99,7 @@ class Lab:
     """
 
     def __init__(
-        self, located: labs.Lab, options: RunOptions = DEFAULTS, *, timeline: Timeline | None = None
+        self, located: labs.LocatedLab, options: RunOptions = DEFAULTS, *, timeline: Timeline | None = None
     ) -> None:
         self._lab = located
         self._runner = timeline.runner if timeline else Runner(located, options)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from forge.app.adapters import Adapters
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.run_options import RunListener, RunOptions
 from forge.errors import ForgeError, Interrupted
 from forge.plan.interfaces.progress import Cancel
@@ -30,7 +30,7 @@ log.addHandler(logging.NullHandler())
 class Runner:
     """Runs use cases on one lab. Thread-safe; the lab's lock orders the changes."""
 
-    lab: Lab
+    lab: LocatedLab
     options: RunOptions
     _running: set[threading.Event] = field(default_factory=set)
 
@@ -45,7 +45,7 @@ class Runner:
         """
         with ExitStack() as stack:
 
-            def open_adapters(lab: Lab, runtime: str, owner: Owner) -> Adapters:
+            def open_adapters(lab: LocatedLab, runtime: str, owner: Owner) -> Adapters:
                 adapters = Adapters(lab, runtime, owner)
                 stack.callback(adapters.close)
                 return adapters

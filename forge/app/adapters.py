@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
 
-from forge.app.lab import Lab, open_attached_host
+from forge.app.lab import LocatedLab, open_attached_host
 from forge.errors import ForgeError
 from forge.host.files import LabFiles
 from forge.plan.resources import Driver
@@ -41,7 +41,7 @@ class Adapters:
     """The real adapters of one lab. Thread-safe."""
 
     def __init__(
-        self, lab: Lab, runtime: str, owner: Owner, on_read: Callable[[Path], None] = lambda _: None
+        self, lab: LocatedLab, runtime: str, owner: Owner, on_read: Callable[[Path], None] = lambda _: None
     ) -> None:
         self._on_read = on_read
         self._lab = lab
@@ -169,7 +169,7 @@ class Adapters:
             return cast("T", self._opened[name])  # each name has one factory
 
 
-AdaptersFactory: TypeAlias = "Callable[[Lab, str, Owner], resource_kind.LabAdapters]"
+AdaptersFactory: TypeAlias = "Callable[[LocatedLab, str, Owner], resource_kind.LabAdapters]"
 """Creates the adapters from a lab, its runtime and its owner."""
 
 

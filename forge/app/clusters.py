@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from forge import atomic
-from forge.app.lab import Lab, require_running
+from forge.app.lab import LocatedLab, require_running
 from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import ForgeError, NotOurs, ToolMissing, UsageError
@@ -42,7 +42,7 @@ class RecordedClusters:
     recorded: Mapping[Key, Recorded]
 
 
-def _recorded_clusters(lab: Lab, request: RunOptions) -> RecordedClusters:
+def _recorded_clusters(lab: LocatedLab, request: RunOptions) -> RecordedClusters:
     state = lab.state()
     adapters = request.factories(lab, state.owner).adapters(state.runtime)
     return RecordedClusters(
@@ -50,7 +50,7 @@ def _recorded_clusters(lab: Lab, request: RunOptions) -> RecordedClusters:
     )
 
 
-def clusters(lab: Lab, request: RunOptions = DEFAULTS) -> tuple[ClusterSummary, ...]:
+def clusters(lab: LocatedLab, request: RunOptions = DEFAULTS) -> tuple[ClusterSummary, ...]:
     """Observe the recorded clusters. Raises UsageError FG0401 if the lab is not up."""
     found = _recorded_clusters(lab, request)
     if not found.recorded:
@@ -70,7 +70,7 @@ def _summary(found: RecordedClusters, key: Key, live: Observed | None) -> Cluste
     )
 
 
-def access(lab: Lab, name: str, request: RunOptions = DEFAULTS) -> tuple[ClusterAccess, Driver]:
+def access(lab: LocatedLab, name: str, request: RunOptions = DEFAULTS) -> tuple[ClusterAccess, Driver]:
     """Return how to reach a cluster. Raises UsageError FG0784 or FG0870."""
     found = _recorded_clusters(lab, request)
     _select(found, [name])
@@ -79,7 +79,7 @@ def access(lab: Lab, name: str, request: RunOptions = DEFAULTS) -> tuple[Cluster
 
 
 def kubeconfig(
-    lab: Lab, names: Sequence[str], *, network: bool = False, request: RunOptions = DEFAULTS
+    lab: LocatedLab, names: Sequence[str], *, network: bool = False, request: RunOptions = DEFAULTS
 ) -> KubeconfigDocument:
     """Build a kubeconfig for the named clusters, or all. *network* selects lab network API addresses."""
     return _document(_recorded_clusters(lab, request), names, network=network)
@@ -117,7 +117,7 @@ def _select(found: RecordedClusters, names: Sequence[str]) -> tuple[str, ...]:
 
 
 def merge(
-    lab: Lab,
+    lab: LocatedLab,
     names: Sequence[str],
     *,
     network: bool = False,
@@ -149,18 +149,18 @@ def merge(
     return file, tuple(str(entry["name"]) for entry in new["contexts"])
 
 
-def _merge_list(lab: Lab) -> Path:
+def _merge_list(lab: LocatedLab) -> Path:
     """Return the file that lists the kubeconfigs this lab was merged into."""
     return lab.state_dir / "cache" / "merged.json"
 
 
-def _record_merge(lab: Lab, file: Path) -> None:
+def _record_merge(lab: LocatedLab, file: Path) -> None:
     note = _merge_list(lab)
     note.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     atomic.write(note, json.dumps(sorted({str(file), *_merged_files(lab)})).encode())
 
 
-def _merged_files(lab: Lab) -> tuple[str, ...]:
+def _merged_files(lab: LocatedLab) -> tuple[str, ...]:
     try:
         found = json.loads(_merge_list(lab).read_text(encoding="utf-8"))
     except (OSError, ValueError):
@@ -168,7 +168,7 @@ def _merged_files(lab: Lab) -> tuple[str, ...]:
     return tuple(map(str, found)) if isinstance(found, list) else ()
 
 
-def unmerge(lab: Lab, owner: Owner, note: Callable[[str], None]) -> None:
+def unmerge(lab: LocatedLab, owner: Owner, note: Callable[[str], None]) -> None:
     """Remove the lab's entries from merged kubeconfigs. Failures only warn, as stale entries are harmless."""
     for file in _merged_files(lab):
         try:
@@ -181,7 +181,7 @@ def unmerge(lab: Lab, owner: Owner, note: Callable[[str], None]) -> None:
 
 
 def load_images(
-    lab: Lab,
+    lab: LocatedLab,
     name: str,
     references: Sequence[str],
     note: Callable[[str], None],
@@ -210,7 +210,7 @@ def _with_prefix(note: Callable[[str], None], prefix: str) -> Callable[[str], No
     return lambda text: note(f"{prefix}: {text}")
 
 
-def kubectl(lab: Lab, name: str, request: RunOptions = DEFAULTS) -> tuple[str, dict[str, str]]:
+def kubectl(lab: LocatedLab, name: str, request: RunOptions = DEFAULTS) -> tuple[str, dict[str, str]]:
     """Return kubectl's path and an environment that selects the cluster. Raises ToolMissing FG0779."""
     found, _ = access(lab, name, request)
     program = shutil.which("kubectl")

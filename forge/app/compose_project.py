@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.errors import UsageError
 from forge.plan.compose_project import require_declared_owners, require_project
 from forge.plan.values import Plan
@@ -16,14 +16,14 @@ from forge.spec.compose.choice import NO_FLAGS
 from forge.state.overrides import read_overrides
 
 
-def has_other_flags(lab: Lab) -> bool:
+def has_other_flags(lab: LocatedLab) -> bool:
     """Whether the command chooses other files or profiles than the last `up`."""
     if lab.options.compose == NO_FLAGS:
         return False
     return lab.overrides().compose != read_overrides(lab.state_dir).compose
 
 
-def require_same_project(lab: Lab) -> None:
+def require_same_project(lab: LocatedLab) -> None:
     """Raise UsageError FG0405 if the lab is up as another Compose project than the command means."""
     refuse_project_variable(lab)
     if not _is_up(lab):
@@ -35,7 +35,7 @@ def require_same_project(lab: Lab) -> None:
         require_project(running, lab.load().compose_name, "run a plain `down` first")
 
 
-def refuse_project_variable(lab: Lab) -> None:
+def refuse_project_variable(lab: LocatedLab) -> None:
     """Raise UsageError FG0405 if the shell's COMPOSE_PROJECT_NAME names another project than the lab's.
 
     It reads no Compose file, so `up` and `down` still work after an edit of the project's name.
@@ -46,12 +46,12 @@ def refuse_project_variable(lab: Lab) -> None:
         require_project(read_overrides(lab.state_dir).project, wanted, "unset COMPOSE_PROJECT_NAME")
 
 
-def _is_up(lab: Lab) -> bool:
+def _is_up(lab: LocatedLab) -> bool:
     state = replace(lab, is_for_teardown=True).store.read()  # a moved folder is for the command to judge
     return state is not None and bool(state.resources)
 
 
-def require_services_in_files(lab: Lab, plan: Plan) -> None:
+def require_services_in_files(lab: LocatedLab, plan: Plan) -> None:
     """Raise UsageError FG0405 if `down` would delete the data of a service that the chosen files lack."""
     if has_other_flags(lab):
         with_on_demand = replace(lab, is_for_teardown=False)
@@ -59,7 +59,7 @@ def require_services_in_files(lab: Lab, plan: Plan) -> None:
         require_declared_owners((action.change.key for action in plan.actions), declared)
 
 
-def refuse_file_variable(lab: Lab) -> None:
+def refuse_file_variable(lab: LocatedLab) -> None:
     """Raise UsageError FG0405 if COMPOSE_FILE may name other files than those whose volumes would go."""
     if os.environ.get("COMPOSE_FILE") and not lab.options.compose.files:
         raise UsageError(

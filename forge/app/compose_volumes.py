@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.errors import ForgeError, UsageError
 from forge.plan.compose_volumes import second_name_refusal, sharing_warning
 from forge.plan.data import UNKNOWN_NAME, is_named_volume
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from forge.spec.load import Loaded
 
 
-def held_names(lab: Lab, observed: Mapping[Key, Observed]) -> dict[str, set[str]]:
+def held_names(lab: LocatedLab, observed: Mapping[Key, Observed]) -> dict[str, set[str]]:
     """Return, for each existing named volume, the names of the Compose volumes whose data it holds."""
     earlier = kept_data.read(lab.state_dir)
     in_this_lab = {}
@@ -47,7 +47,7 @@ def held_names(lab: Lab, observed: Mapping[Key, Observed]) -> dict[str, set[str]
 
 
 def volume_under_second_name(
-    lab: Lab, loaded: Loaded, observed: Mapping[Key, Observed], note: Callable[[str], None]
+    lab: LocatedLab, loaded: Loaded, observed: Mapping[Key, Observed], note: Callable[[str], None]
 ) -> UsageError | None:
     """Return the error FG0961 if a run would use a volume under a second name. Warns about shared volumes."""
     meant = loaded.compose_volume_names
@@ -64,7 +64,7 @@ def volume_under_second_name(
     return None
 
 
-def require_recorded_names(lab: Lab) -> None:
+def require_recorded_names(lab: LocatedLab) -> None:
     """Raise UsageError FG0961 if the running lab mounts a volume under another name than the command means.
 
     This is for a test that uses the lab as it is, without the `up` that would check the names.
@@ -79,7 +79,7 @@ def require_recorded_names(lab: Lab) -> None:
 
 
 def record_names(
-    lab: Lab, meant: Mapping[str, str], planned: Collection[Key], observed: Mapping[Key, Observed]
+    lab: LocatedLab, meant: Mapping[str, str], planned: Collection[Key], observed: Mapping[Key, Observed]
 ) -> dict[str, set[str]]:
     """Return the names that the *planned* volumes hold once a run has used them under the *meant* names.
 
@@ -97,7 +97,9 @@ def record_names(
     return names
 
 
-def names_to_remember(lab: Lab, kept: Mapping[Key, Observed], *, is_down_v: bool) -> dict[str, set[str]]:
+def names_to_remember(
+    lab: LocatedLab, kept: Mapping[Key, Observed], *, is_down_v: bool
+) -> dict[str, set[str]]:
     """Return the names to record for the volumes that a `down` keeps."""
     held = held_names(lab, kept)
     if not is_down_v:
@@ -107,7 +109,7 @@ def names_to_remember(lab: Lab, kept: Mapping[Key, Observed], *, is_down_v: bool
     return {volume: remaining[volume] or names for volume, names in held.items()}
 
 
-def names_after_down_v(lab: Lab, observed: Mapping[Key, Observed]) -> dict[str, set[str]]:
+def names_after_down_v(lab: LocatedLab, observed: Mapping[Key, Observed]) -> dict[str, set[str]]:
     """Return, for each named volume, the names whose data this `down -v` must not delete.
 
     Raises ConfigErrors if the lab's files do not load.
@@ -139,7 +141,7 @@ def _volumes_with_name(loaded: Loaded) -> set[str]:
     return names
 
 
-def _without_overruled_variables(lab: Lab) -> Lab:
+def _without_overruled_variables(lab: LocatedLab) -> LocatedLab:
     """Return the lab with its variables as Compose would read them: the shell wins over an
     earlier `--set`.
     """

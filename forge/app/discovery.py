@@ -6,12 +6,12 @@ import shlex
 from collections.abc import Collection
 from pathlib import Path
 
-from forge.app.lab import Lab, LabOptions, find
+from forge.app.lab import LabOptions, LocatedLab, find
 from forge.errors import ForgeError, UsageError
 from forge.state import registry
 
 
-def discover(lab: Lab, names: Collection[str]) -> Lab:
+def discover(lab: LocatedLab, names: Collection[str]) -> LocatedLab:
     """Return the one running lab with resources of all these names, or *lab* if none has them.
 
     A lab selected by a flag or the working directory always wins. Raises UsageError FG0401 if several match.
@@ -35,7 +35,7 @@ def discover(lab: Lab, names: Collection[str]) -> Lab:
     return matches[0] if matches else lab
 
 
-def _has_resources(lab: Lab, names: Collection[str]) -> bool:
+def _has_resources(lab: LocatedLab, names: Collection[str]) -> bool:
     try:
         recorded = {key.name for key in lab.state().resources}
     except ForgeError:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from forge.app import lab as labs
 from forge.app.adapters import tool_images
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
 from forge.app.reconcile.held_ports import held_ports
 from forge.app.run_options import RunOptions
@@ -51,7 +51,7 @@ class DoctorReport:
 
 
 def doctor(
-    lab: Lab, note: Callable[[str], None], open_host: labs.HostFactory = labs.open_host
+    lab: LocatedLab, note: Callable[[str], None], open_host: labs.HostFactory = labs.open_host
 ) -> DoctorReport:
     """Check the host and, if it exists, forge.yaml. Changes nothing."""
     desired_state, error = None, None
@@ -88,7 +88,7 @@ def doctor(
     return DoctorReport(runtime, diagnose(_with_engine_machine(facts, host), needs), error)
 
 
-def _kind_nodes(lab: Lab, runtime: str) -> int:
+def _kind_nodes(lab: LocatedLab, runtime: str) -> int:
     """Count the lab's KIND nodes from forge.yaml alone, so that this works without an engine."""
     if traits_of(runtime).driver is not Driver.KIND:
         return 0
@@ -130,7 +130,7 @@ def _observe(
         return {}
 
 
-def _facts(lab: Lab, host: Host, desired_state: DesiredState | None) -> HostFacts:
+def _facts(lab: LocatedLab, host: Host, desired_state: DesiredState | None) -> HostFacts:
     engine, engine_error = _engine(host)
     node_images, kind_error = _check_kind(desired_state) if engine and desired_state else ((), "")
     return HostFacts(
@@ -162,7 +162,7 @@ def _engine(host: Host) -> tuple[str | None, str]:
         return None, error.why or error.what
 
 
-def _missing_programs(lab: Lab, desired_state: DesiredState | None) -> dict[str, str] | None:
+def _missing_programs(lab: LocatedLab, desired_state: DesiredState | None) -> dict[str, str] | None:
     """Return the service programs that the embedded runtime would not find."""
     if desired_state is None or traits_of(desired_state.runtime).runs_images:
         return None

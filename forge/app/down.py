@@ -24,7 +24,7 @@ from forge.app.compose_project import (
 )
 from forge.app.compose_volumes import names_to_remember
 from forge.app.journal import Journal
-from forge.app.lab import DIRECTORY, NAMED_LABS, Lab, now
+from forge.app.lab import DIRECTORY, NAMED_LABS, LocatedLab, now
 from forge.app.live_services import services_to_remove
 from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.desired import RuntimeFactories
@@ -78,7 +78,7 @@ class _Removal:
 
 
 def down(
-    lab: Lab,
+    lab: LocatedLab,
     listener: RunListener,
     cancel: Cancel,
     *,
@@ -143,7 +143,7 @@ def down(
         return plan, outcome
 
 
-def _state(lab: Lab, retention: Retention) -> State | None:
+def _state(lab: LocatedLab, retention: Retention) -> State | None:
     state = lab.store.read()
     if state is None and retention.deletes_declared:
         return state_of_kept(lab)
@@ -154,11 +154,11 @@ def _one_offs(state: State, factories: RuntimeFactories) -> Sequence[Observed]:
     return factories.host(state.runtime).one_offs(state.owner) if state.runtime else ()
 
 
-def _with_all_volumes(lab: Lab, state: State) -> State:
+def _with_all_volumes(lab: LocatedLab, state: State) -> State:
     return with_earlier_data(lab, _with_moved_volumes(lab, state))
 
 
-def _former_root(lab: Lab, state: State, home: Path) -> Path:
+def _former_root(lab: LocatedLab, state: State, home: Path) -> Path:
     """Return the folder that a moved lab's forge.yaml was in.
 
     Early releases recorded only its state's *home*.
@@ -171,7 +171,7 @@ def _former_root(lab: Lab, state: State, home: Path) -> Path:
     return lab.root
 
 
-def _with_moved_volumes(lab: Lab, state: State) -> State:
+def _with_moved_volumes(lab: LocatedLab, state: State) -> State:
     """Update the paths of the embedded runtime's volumes in the state, if the state directory has moved."""
     if location.former_home(state, lab.state_dir) is None:
         return state
@@ -182,7 +182,7 @@ def _with_moved_volumes(lab: Lab, state: State) -> State:
 
 
 def plan_cluster_deletion(
-    lab: Lab, name: str, request: RunOptions = DEFAULTS
+    lab: LocatedLab, name: str, request: RunOptions = DEFAULTS
 ) -> tuple[Plan, dict[Key, Observed]]:
     """Plan the removal of one cluster. Raises UsageError FG0784 if the lab has no such cluster."""
     state = lab.state()
@@ -198,7 +198,7 @@ def plan_cluster_deletion(
 
 
 def delete_cluster(
-    lab: Lab, name: str, listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS
+    lab: LocatedLab, name: str, listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS
 ) -> tuple[Plan, RunOutcome]:
     """Remove one cluster and its records. Its addresses stay allocated for the next `up`."""
     with lab.locked(
@@ -217,7 +217,7 @@ def delete_cluster(
 
 
 def remove_services(
-    lab: Lab,
+    lab: LocatedLab,
     names: Sequence[str],
     listener: RunListener,
     cancel: Cancel,
@@ -258,7 +258,7 @@ def remove_services(
 
 
 def _plan(
-    lab: Lab,
+    lab: LocatedLab,
     state: State,
     factories: RuntimeFactories,
     is_part: Callable[[Key], bool] = lambda _: True,
@@ -300,7 +300,7 @@ def _with_keys_kept(changes: Sequence[Change], observed: Mapping[Key, Observed])
             yield change
 
 
-def _announce(lab: Lab, state: State, plan: Plan, listener: RunListener, retention: Retention) -> None:
+def _announce(lab: LocatedLab, state: State, plan: Plan, listener: RunListener, retention: Retention) -> None:
     if retention.deletes_declared:
         _announce_remembered_choice(lab, plan, listener.note)
     listener.plan(plan)
@@ -315,7 +315,7 @@ def _announce(lab: Lab, state: State, plan: Plan, listener: RunListener, retenti
             listener.note(f"{path} is deleted with the state")
 
 
-def _announce_remembered_choice(lab: Lab, plan: Plan, note: Callable[[str], None]) -> None:
+def _announce_remembered_choice(lab: LocatedLab, plan: Plan, note: Callable[[str], None]) -> None:
     """Say which volumes `down -v` deletes, if the flags of an earlier command have chosen them.
 
     Compose remembers no flags, so after `up --env-file ci.env` its users expect other volumes to go.
@@ -339,7 +339,7 @@ def _observed_state(state: State, factories: RuntimeFactories) -> ObservedState:
 
 
 def _run(
-    lab: Lab,
+    lab: LocatedLab,
     state: State,
     plan: Plan,
     observed: dict[Key, Observed],
@@ -375,7 +375,7 @@ def _run(
 
 
 def _remove(
-    lab: Lab,
+    lab: LocatedLab,
     journal: Journal,
     plan: Plan,
     observed: dict[Key, Observed],
@@ -409,7 +409,7 @@ def _remove(
     return outcome
 
 
-def remove_empty_state_dir(lab: Lab) -> None:
+def remove_empty_state_dir(lab: LocatedLab) -> None:
     """Remove the state directory if it is empty. Call after `down` has released the lock."""
     remove_if_unused(lab.state_dir)
     with suppress(OSError):  # missing, or holds other labs

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from forge import atomic
 from forge.app import lab as labs
-from forge.app.lab import Lab, now
+from forge.app.lab import LocatedLab, now
 from forge.app.live_services import observe_services
 from forge.errors import OperationFailed, UsageError
 from forge.plan.values import Observed
@@ -49,7 +49,7 @@ class ServiceChange:
     after: object
 
 
-def mark(lab: Lab, name: str, open_host: labs.HostFactory = labs.open_host) -> EvidenceMark:
+def mark(lab: LocatedLab, name: str, open_host: labs.HostFactory = labs.open_host) -> EvidenceMark:
     """Snapshot the services and save them under *name*, replacing any earlier mark."""
     taken = _snapshot_services(lab, open_host)
     path = _path(lab, name)
@@ -62,7 +62,7 @@ def mark(lab: Lab, name: str, open_host: labs.HostFactory = labs.open_host) -> E
 
 
 def diff(
-    lab: Lab, name: str, open_host: labs.HostFactory = labs.open_host
+    lab: LocatedLab, name: str, open_host: labs.HostFactory = labs.open_host
 ) -> tuple[EvidenceMark, tuple[ServiceChange, ...]]:
     """Return a saved mark and the changes since. Raises UsageError FG0411 if it is missing."""
     before = _read(lab, name)
@@ -88,7 +88,7 @@ def compare(
     return tuple(found)
 
 
-def _snapshot_services(lab: Lab, open_host: labs.HostFactory) -> EvidenceMark:
+def _snapshot_services(lab: LocatedLab, open_host: labs.HostFactory) -> EvidenceMark:
     return EvidenceMark(
         now(), {name: _snapshot(instance) for name, instance in observe_services(lab, open_host).live.items()}
     )
@@ -101,7 +101,7 @@ def _snapshot(instance: Observed) -> ServiceSnapshot:
     return ServiceSnapshot(instance.id, instance.pid, started_at, instance.restarts, instance.phase.value)
 
 
-def _path(lab: Lab, name: str) -> Path:
+def _path(lab: LocatedLab, name: str) -> Path:
     if not _NAME.fullmatch(name):
         raise UsageError(
             "FG0411", f"{name!r} is not a valid mark name", hint="use letters, digits, . _ -", changed=False
@@ -109,7 +109,7 @@ def _path(lab: Lab, name: str) -> Path:
     return lab.state_dir / "evidence" / f"{name}.json"
 
 
-def _read(lab: Lab, name: str) -> EvidenceMark:
+def _read(lab: LocatedLab, name: str) -> EvidenceMark:
     path = _path(lab, name)
     try:
         document = json.loads(path.read_text(encoding="utf-8"))

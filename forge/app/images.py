@@ -10,7 +10,7 @@ from dataclasses import replace
 from graphlib import TopologicalSorter
 
 from forge.app.journal import Journal
-from forge.app.lab import Lab, now
+from forge.app.lab import LocatedLab, now
 from forge.app.live_services import with_replicas
 from forge.app.reconcile.desired import DesiredState, load_desired_state
 from forge.app.restarts.live_updates import with_rebuilds
@@ -29,7 +29,7 @@ from forge.spec.images import declared_name, qualify
 Note = Callable[[str], None]
 
 
-def pull(lab: Lab, names: Sequence[str], note: Note, cancel: Cancel) -> list[str]:
+def pull(lab: LocatedLab, names: Sequence[str], note: Note, cancel: Cancel) -> list[str]:
     """Pull the images that the lab does not build, and return them. One failure stops no other."""
     desired_state, images = _load(lab, names, note)
     pulled = []
@@ -54,7 +54,7 @@ def pull(lab: Lab, names: Sequence[str], note: Note, cancel: Cancel) -> list[str
 
 
 def build(
-    lab: Lab, names: Sequence[str], note: Note, cancel: Cancel, *, no_cache: bool, pull_parents: bool
+    lab: LocatedLab, names: Sequence[str], note: Note, cancel: Cancel, *, no_cache: bool, pull_parents: bool
 ) -> list[str]:
     """Build the images, each after those of the lab that it is built from, and return them."""
     desired_state, images = _load(lab, names, note)
@@ -79,7 +79,7 @@ def build(
 
 
 def _build(
-    lab: Lab, engine: Engine, desired: Desired, image: ImageResource, note: Note, cancel: Cancel
+    lab: LocatedLab, engine: Engine, desired: Desired, image: ImageResource, note: Note, cancel: Cancel
 ) -> None:
     def progress(text: str) -> None:
         note(f"{image.reference}: {text}")
@@ -95,7 +95,7 @@ def _build(
         journal.mark_created(desired, ApplyResult(image_id))
 
 
-def _load(lab: Lab, names: Sequence[str], note: Note) -> tuple[DesiredState, Mapping[Key, Desired]]:
+def _load(lab: LocatedLab, names: Sequence[str], note: Note) -> tuple[DesiredState, Mapping[Key, Desired]]:
     """Return the images that *names* select, or all. Raises UsageError FG0408 for an unknown name."""
     lab = replace(lab, named=tuple(names))
     state = lab.store.read()

@@ -62,7 +62,7 @@ class LabOptions:
 
 
 @dataclass(frozen=True, slots=True)
-class Lab:
+class LocatedLab:
     """The absolute paths of a lab's forge.yaml, which need not exist, and state directory.
 
     Attributes:
@@ -297,7 +297,7 @@ def require_running(state: State, cluster: str | None = None) -> None:
         raise UsageError("FG0870", "the lab is stopped", hint="run `praxis-forge start`", changed=False)
 
 
-def find(options: LabOptions, cwd: Path | None = None) -> Lab:
+def find(options: LabOptions, cwd: Path | None = None) -> LocatedLab:
     """Return the lab that the flags select, or the nearest one in *cwd* or a parent.
 
     Directory symlinks are resolved so that fingerprints do not depend on how the lab was reached; a symlinked
@@ -314,7 +314,7 @@ def find(options: LabOptions, cwd: Path | None = None) -> Lab:
         ) from error
 
 
-def _find(options: LabOptions, cwd: Path | None) -> Lab:
+def _find(options: LabOptions, cwd: Path | None) -> LocatedLab:
     config = (options.config or _nearest_config(cwd or Path.cwd())).absolute()
     if config.is_dir():
         config /= FILE
@@ -325,11 +325,11 @@ def _find(options: LabOptions, cwd: Path | None) -> Lab:
     config = config.parent.resolve() / config.name
     attached = attachments.state_dir_of(config.parent)
     if attachments.exists(attached):
-        return Lab(config, attached, options)
+        return LocatedLab(config, attached, options)
     state_dir = options.state_dir.resolve() if options.state_dir else _state_dir(config.parent, options.name)
     if options.compose == NO_FLAGS:
         options = replace(options, compose=_flags_of_test(state_dir))
-    return Lab(config, state_dir, options)
+    return LocatedLab(config, state_dir, options)
 
 
 def _flags_of_test(state_dir: Path) -> ComposeRequest:

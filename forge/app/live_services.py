@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from forge.app import lab as labs
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.errors import ForgeError, UsageError
 from forge.plan.interfaces.host import Host
 from forge.plan.values import Observed
@@ -30,7 +30,7 @@ class LiveServices:
 
 
 def observe_services(
-    lab: Lab, open_host: labs.HostFactory = labs.open_host, *, is_quick: bool = False
+    lab: LocatedLab, open_host: labs.HostFactory = labs.open_host, *, is_quick: bool = False
 ) -> LiveServices:
     """Observe the lab's services. Raises UsageError FG0401 if the lab is not up.
 
@@ -80,7 +80,7 @@ def with_replicas(names: Sequence[str], services: Collection[str]) -> list[str]:
     return found
 
 
-def with_created_replicas(lab: Lab, names: Sequence[str], created: Collection[str]) -> list[str]:
+def with_created_replicas(lab: LocatedLab, names: Sequence[str], created: Collection[str]) -> list[str]:
     """Like `with_replicas`, but for the services that exist.
 
     This reads forge.yaml if needed, because a service called `db-2` may not be a replica of `db`.
@@ -117,7 +117,7 @@ def _scaled_up_earlier(loaded: Loaded, created: Collection[str]) -> dict[str, li
     return scaled
 
 
-def services_to_remove(lab: Lab, names: Sequence[str], created: Collection[str]) -> list[str]:
+def services_to_remove(lab: LocatedLab, names: Sequence[str], created: Collection[str]) -> list[str]:
     """Return the *created* services that *names* select. Raises UsageError FG0408 for an unknown name.
 
     A removal deletes data, so `db` selects `db-2` only if a Compose file says that this is its replica.

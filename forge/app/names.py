@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.errors import ForgeError
 
 
-def known_names(lab: Lab, cluster: str | None = None) -> set[tuple[str, str]]:
+def known_names(lab: LocatedLab, cluster: str | None = None) -> set[tuple[str, str]]:
     """Return (kind, name) pairs from forge.yaml and the state, skipping whichever is unreadable.
 
     With *cluster*, only that cluster's stacks are included.

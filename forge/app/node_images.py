@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.plan.interfaces.progress import Cancel
@@ -27,7 +27,7 @@ class CachedCluster:
 
 
 def cache_nodes(
-    lab: Lab, note: Callable[[str], None], cancel: Cancel, request: RunOptions = DEFAULTS
+    lab: LocatedLab, note: Callable[[str], None], cancel: Cancel, request: RunOptions = DEFAULTS
 ) -> list[CachedCluster]:
     """Cache a node image for each cluster that can use one. Raises UsageError FG0401 if the lab is not up."""
     environment = lab.state().owner.environment

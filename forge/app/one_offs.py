@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from forge.app import services
 from forge.app.compose_project import require_same_project
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.reconcile.desired import plan_context
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.up import plan, up
@@ -25,7 +25,7 @@ from forge.plan.values import Desired, Key, Plan
 
 
 def start_needs(
-    lab: Lab,
+    lab: LocatedLab,
     name: str,
     listener: RunListener,
     cancel: Cancel,
@@ -57,7 +57,7 @@ def start_needs(
     return up(lab, listener, cancel, request, command)
 
 
-def _escaped_faults(lab: Lab, service: Key) -> list[Fault]:
+def _escaped_faults(lab: LocatedLab, service: Key) -> list[Fault]:
     state = lab.store.read()
     if state is None:
         return []
@@ -67,13 +67,15 @@ def _escaped_faults(lab: Lab, service: Key) -> list[Fault]:
     return []  # no network fault affects a service outside the lab network, or its one-off
 
 
-def _refuse_to_escape_faults(lab: Lab, service: Key) -> None:
+def _refuse_to_escape_faults(lab: LocatedLab, service: Key) -> None:
     """Raise UsageError FG0960 if a one-off of this service would escape an active network fault."""
     if escaped := _escaped_faults(lab, service):
         raise escape_refusal(service, escaped)
 
 
-def run(lab: Lab, one_off: OneOff, request: RunOptions, note: Callable[[str], None] = lambda _: None) -> int:
+def run(
+    lab: LocatedLab, one_off: OneOff, request: RunOptions, note: Callable[[str], None] = lambda _: None
+) -> int:
     """Run the one-off and return its exit code. Call `start_needs` first."""
     lab = replace(lab, named=(one_off.service,))
     state = lab.state()

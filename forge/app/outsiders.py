@@ -18,7 +18,7 @@ from contextlib import suppress
 from functools import cache, cached_property
 
 from forge.app.faults.entrances import Endpoint, SocketTable, read_socket_table
-from forge.app.lab import Lab, open_host
+from forge.app.lab import LocatedLab, open_host
 from forge.errors import ForgeError, Unhealthy
 from forge.plan.listeners import Listener, OutsiderUse, is_test_misled
 from forge.spec.services import Service
@@ -28,7 +28,7 @@ _LOCAL_PORT = re.compile(r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1\]):(\d+)")
 _LOCALHOST = ("127.0.0.1", "::1", "localhost", "0.0.0.0")  # noqa: S104 - compared, not bound
 
 
-def refuse_held_ports(lab: Lab, *, of_labs_too: bool = False) -> None:
+def refuse_held_ports(lab: LocatedLab, *, of_labs_too: bool = False) -> None:
     """Raise Unhealthy FG0942 if another program holds an unpublished port that a service has asked for.
 
     This check precedes a user's command, because Forge cannot tell where that command connects to.
@@ -42,7 +42,7 @@ def refuse_held_ports(lab: Lab, *, of_labs_too: bool = False) -> None:
             raise Unhealthy("FG0942", what, why=_mix_up(name, listener), hint=_advice(name, listener))
 
 
-def refuse_other_copies(lab: Lab, request: str) -> None:
+def refuse_other_copies(lab: LocatedLab, request: str) -> None:
     """Raise Unhealthy FG0942 if a URL or command names a port of another lab, or of a container outside it.
 
     A program of this machine is allowed, since it may be the lab's client.
@@ -79,7 +79,7 @@ def _advice(name: str, listener: Listener) -> str:
 class OutsiderWatch:
     """Detects connections to another program on a service's port, by comparing socket tables over time."""
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: LocatedLab) -> None:
         self._lab = lab
         self._listeners: dict[str, list[Listener]] = {}  # a killed service keeps its last ones
         self._used: set[str] = set()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.errors import UsageError
 from forge.host.files import LabFiles
 from forge.spec.init import procfile_starter
@@ -22,7 +22,7 @@ from forge.spec.reuse.procfiles import procfile_document
 from forge.stack.service_env import read_text
 
 
-def find_procfile(lab: Lab, note: Callable[[str], None] = lambda _: None) -> str | None:
+def find_procfile(lab: LocatedLab, note: Callable[[str], None] = lambda _: None) -> str | None:
     found = [file for file in PROCFILES if (lab.root / file).is_file()]
     if len(found) > 1:
         note(f"reading {found[0]}, and not {found[1]}; to choose that one, add `-c {found[1]}`")
@@ -30,7 +30,7 @@ def find_procfile(lab: Lab, note: Callable[[str], None] = lambda _: None) -> str
 
 
 def lab_from_procfile(
-    lab: Lab, name: str, file: str = PROCFILE, note: Callable[[str], None] = lambda _: None
+    lab: LocatedLab, name: str, file: str = PROCFILE, note: Callable[[str], None] = lambda _: None
 ) -> str:
     """Check the Procfile, and return the text of a forge.yaml that includes it. Raises ForgeError."""
     files = LabFiles(lab.root, lab.state_dir)

@@ -1,8 +1,8 @@
 """Let Compose read a lab's project while a command still imports its code.
 
 `docker compose config` takes about as long as the import of the models and the planner, and needs neither.
-So a command starts it first, and this module must not import them. `Lab.load` then does all of its work as
-usual, and shares that run of Compose only if the files and variables are still the same.
+So a command starts it first, and this module must not import them. `LocatedLab.load` then does all of its
+work as usual, and shares that run of Compose only if the files and variables are still the same.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.errors import ForgeError
 from forge.spec.compose.choice import chosen_request
 from forge.spec.compose.project import ComposeFailed, ComposeRequest
@@ -23,8 +23,8 @@ from forge.spec.source import Document
 from forge.threads import IMPORT_LOCK
 
 
-def read_compose_ahead(lab: Lab) -> None:
-    """Start Compose in the background, if the lab includes a project. Errors are left to `Lab.load`."""
+def read_compose_ahead(lab: LocatedLab) -> None:
+    """Start Compose in the background, if the lab includes a project. Errors are left to the real load."""
     with suppress(ForgeError, ReuseError, ComposeFailed):
         request = _first_project(lab)
         if request is None:
@@ -36,7 +36,7 @@ def read_compose_ahead(lab: Lab) -> None:
         read_ahead(chosen_request(request, overrides.compose), lab.root, {**os.environ, **overrides.inputs})
 
 
-def _first_project(lab: Lab) -> ComposeRequest | None:
+def _first_project(lab: LocatedLab) -> ComposeRequest | None:
     files = FolderFiles(lab.root)
     text = files.read(lab.config.name, ".") or ""
     root = outline(text) if "include" in text else None

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from forge.app.compose_volumes import names_after_down_v
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.errors import ForgeError
 from forge.plan.data import KEEP, VolumeClaims, is_named_volume
 from forge.plan.values import Key, Observed, Plan, Recorded, RecordPhase
@@ -33,7 +33,7 @@ AS_DECLARED = Retention()
 
 
 def spared_volumes(
-    lab: Lab, state: State, observed: Mapping[Key, Observed], retention: Retention
+    lab: LocatedLab, state: State, observed: Mapping[Key, Observed], retention: Retention
 ) -> dict[Key, str]:
     """Return the named volumes that stay, each with the reason, or "" if that goes without saying."""
     volumes = {key: live for key, live in observed.items() if is_named_volume(key)}
@@ -52,7 +52,7 @@ def spared_volumes(
     return {key: reason for key, reason in reasons.items() if reason}
 
 
-def _claims(lab: Lab, state: State, observed: Mapping[Key, Observed]) -> VolumeClaims:
+def _claims(lab: LocatedLab, state: State, observed: Mapping[Key, Observed]) -> VolumeClaims:
     """Collect who declares or uses each volume.
 
     Raises ConfigErrors, as `down -v` cannot decide without files.
@@ -85,12 +85,12 @@ def _claims(lab: Lab, state: State, observed: Mapping[Key, Observed]) -> VolumeC
     )
 
 
-def _own_ids(lab: Lab, state: State) -> set[str]:
+def _own_ids(lab: LocatedLab, state: State) -> set[str]:
     earlier = kept_data.read(lab.state_dir)
     return {state.owner.environment_id, *(earlier.own_ids if earlier else ())}
 
 
-def state_of_kept(lab: Lab) -> State | None:
+def state_of_kept(lab: LocatedLab) -> State | None:
     """Return an empty state for a lab that is down, if `down` has kept some of its data."""
     earlier = kept_data.read(lab.state_dir)
     if earlier is None:
@@ -99,7 +99,7 @@ def state_of_kept(lab: Lab) -> State | None:
     return replace(state, runtime=earlier.runtime, kept=lab.store.kept())
 
 
-def with_earlier_data(lab: Lab, state: State) -> State:
+def with_earlier_data(lab: LocatedLab, state: State) -> State:
     """Add records for the data that an earlier `down` kept, and that this lab has not used since."""
     earlier = kept_data.read(lab.state_dir)
     if earlier is None or (earlier.environment, earlier.runtime) != (state.owner.environment, state.runtime):
@@ -112,7 +112,7 @@ def with_earlier_data(lab: Lab, state: State) -> State:
 
 
 def remember_kept(
-    lab: Lab,
+    lab: LocatedLab,
     state: State,
     plan: Plan,
     observed: Mapping[Key, Observed],
@@ -143,12 +143,12 @@ def remember_kept(
     kept_data.write(lab.state_dir, record)
 
 
-def existing_volumes(lab: Lab) -> frozenset[str]:
+def existing_volumes(lab: LocatedLab) -> frozenset[str]:
     """Return the names of the embedded runtime's volumes. They have no label that says who created them."""
     return frozenset(path.name.partition(".")[0] for path in lab.state_dir.glob("volumes/*"))
 
 
-def _newly_kept(lab: Lab, volumes: Collection[Key]) -> tuple[set[Key], str]:
+def _newly_kept(lab: LocatedLab, volumes: Collection[Key]) -> tuple[set[Key], str]:
     """Find the volumes that forge.yaml keeps now, although the last `up` recorded them as disposable.
 
     If the file does not load, a mere mention of `keep` or `include` keeps them all. The reason says so.

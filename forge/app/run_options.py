@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from forge.app import lab as labs
 from forge.app.adapters import Adapters, AdaptersFactory
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.reconcile.desired import (
     RuntimeFactories,
 )
@@ -69,7 +69,7 @@ class RunOptions:
     reach: Reach = WHOLE_REACH
     builds: bool = True
 
-    def factories(self, lab: Lab, owner: Owner) -> RuntimeFactories:
+    def factories(self, lab: LocatedLab, owner: Owner) -> RuntimeFactories:
         """Return factories that open each runtime's host and adapters once."""
         hosts: dict[str, Host] = {}
         adapters: dict[str, resource_kind.LabAdapters] = {}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.errors import OperationFailed, ToolMissing, UsageError
 from forge.plan.interfaces.progress import Cancel
 from forge.state.model import State
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def choose_runtime(
-    lab: Lab,
+    lab: LocatedLab,
     spec: EnvironmentSpec | None,
     state: State | None,
     note: Callable[[str], None],

@@ -8,7 +8,7 @@ from contextlib import closing
 from itertools import pairwise
 
 from forge.app.adapters import Adapters, namespaces
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.errors import ForgeError
 from forge.plan.attachment import Attachment
 from forge.plan.interfaces.kube import Kube
@@ -48,7 +48,7 @@ def local_secrets(loaded: Loaded, state: State | None, adapters: LabAdapters) ->
     return known
 
 
-def lab_secrets(lab: Lab, loaded: Loaded, state: State | None, adapters: LabAdapters) -> KnownValues:
+def lab_secrets(lab: LocatedLab, loaded: Loaded, state: State | None, adapters: LabAdapters) -> KnownValues:
     """Return `local_secrets`, and for an attachment the secrets in its containers' settings."""
     known = local_secrets(loaded, state, adapters)
     attachment = lab.attachment
@@ -89,7 +89,7 @@ def captured_secrets(state: State) -> KnownValues:
     return KnownValues({value.encode() for value in state.secret_captures})
 
 
-def all_secrets(lab: Lab, *, skip_unreachable: bool = False) -> KnownValues:
+def all_secrets(lab: LocatedLab, *, skip_unreachable: bool = False) -> KnownValues:
     """Return the local secrets and those in the lab's clusters. Raises ForgeError."""
     state = lab.store.read() or State(Owner("", ""))
     with closing(Adapters(lab, state.runtime, state.owner)) as adapters:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence
 
-from forge.app.lab import Lab, now, open_host
+from forge.app.lab import LocatedLab, now, open_host
 from forge.errors import UsageError
 from forge.plan.host_ports import port_bindings
 from forge.plan.listeners import reachable_ports
@@ -18,7 +18,7 @@ _POLL_S = 0.2
 
 
 def published_ports(
-    lab: Lab, name: str, target: str | None = None, if_unknown: str = ""
+    lab: LocatedLab, name: str, target: str | None = None, if_unknown: str = ""
 ) -> tuple[PortBinding, ...]:
     """Return a service's published ports, or those of one container port. Raises UsageError if none.
 
@@ -54,7 +54,7 @@ def _matching(ports: Sequence[PortBinding], target: str | None) -> tuple[PortBin
 
 
 def _ports_of_process(
-    lab: Lab, name: str, published: list[PortBinding], target: str | None
+    lab: LocatedLab, name: str, published: list[PortBinding], target: str | None
 ) -> list[PortBinding]:
     """Return where a service listens, or listened before it ended. Waits for one that has just started."""
     host = open_host(lab.state().runtime, lab.state_dir)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from forge.app import lab as labs
 from forge.app.journal import Journal
-from forge.app.lab import Lab, now
+from forge.app.lab import LocatedLab, now
 from forge.app.live_services import (
     LiveServices,
     observe_services,
@@ -43,14 +43,14 @@ class ServiceSummary:
     live: Observed | None
 
 
-def services(lab: Lab, open_host: labs.HostFactory = labs.open_host) -> tuple[ServiceSummary, ...]:
+def services(lab: LocatedLab, open_host: labs.HostFactory = labs.open_host) -> tuple[ServiceSummary, ...]:
     found = observe_services(lab, open_host)
     recorded = {key.name: r for key, r in found.state.resources.items() if key.kind == "service"}
     names = sorted(set(recorded) | set(found.live))
     return tuple(ServiceSummary(name, recorded.get(name), found.live.get(name)) for name in names)
 
 
-def container_ids(lab: Lab, names: Sequence[str], *, with_exited: bool) -> list[str]:
+def container_ids(lab: LocatedLab, names: Sequence[str], *, with_exited: bool) -> list[str]:
     """Return the ids of the named services' containers, or of all. Raises UsageError FG0408."""
     if lab.store.read() is None:
         return []
@@ -62,7 +62,7 @@ def container_ids(lab: Lab, names: Sequence[str], *, with_exited: bool) -> list[
 
 
 def stop(
-    lab: Lab,
+    lab: LocatedLab,
     names: Sequence[str],
     listener: RunListener,
     *,
@@ -92,7 +92,7 @@ def stop(
 
 
 def start(
-    lab: Lab,
+    lab: LocatedLab,
     names: Sequence[str],
     listener: RunListener,
     cancel: Cancel,
@@ -105,7 +105,7 @@ def start(
 
 
 def restart(
-    lab: Lab, names: Sequence[str], listener: RunListener, cancel: Cancel, request: RunOptions
+    lab: LocatedLab, names: Sequence[str], listener: RunListener, cancel: Cancel, request: RunOptions
 ) -> tuple[Plan, RunOutcome]:
     """Restart services, but not their dependencies.
 
@@ -162,7 +162,7 @@ def _note_dependents_left_running(
         )
 
 
-def _finished_one_offs(lab: Lab, request: RunOptions) -> set[Key]:
+def _finished_one_offs(lab: LocatedLab, request: RunOptions) -> set[Key]:
     """Return the services that exited with 0 and were never seen to listen.
 
     They may be jobs that seed data.
@@ -182,7 +182,7 @@ def _finished_one_offs(lab: Lab, request: RunOptions) -> set[Key]:
 
 
 def execute(
-    lab: Lab,
+    lab: LocatedLab,
     name: str,
     command: Sequence[str],
     *,
@@ -206,7 +206,7 @@ def require_users(runtime: str, settings: CommandSettings) -> None:
         raise UsageError("FG0501", "--user needs a container", why=why, hint="leave it out", changed=False)
 
 
-def unfinished(lab: Lab) -> list[str]:
+def unfinished(lab: LocatedLab) -> list[str]:
     """Return the lab's services, apart from the completed ones, which a restart would run again."""
     if lab.store.read() is None:
         return []
@@ -221,7 +221,7 @@ def unfinished(lab: Lab) -> list[str]:
     return names
 
 
-def existing(lab: Lab, names: Sequence[str]) -> list[str]:
+def existing(lab: LocatedLab, names: Sequence[str]) -> list[str]:
     """Return the names without those that forge.yaml declares but nothing has created, as Compose's `stop`
     does.
     """
@@ -234,7 +234,7 @@ def existing(lab: Lab, names: Sequence[str]) -> list[str]:
     return [name for name in with_replicas(names, declared) if name in created or name not in declared]
 
 
-def _is_ended_process(lab: Lab, found: LiveServices, instance: Observed) -> bool:
+def _is_ended_process(lab: LocatedLab, found: LiveServices, instance: Observed) -> bool:
     """Whether a service without an image has ended in a running lab, and not through a fault."""
     is_faulted = any(fault.key == instance.key for fault in found.state.faults)
     if instance.is_active or instance.phase is Phase.BROKEN or is_faulted or found.state.is_stopped:
@@ -247,7 +247,7 @@ def _is_ended_process(lab: Lab, found: LiveServices, instance: Observed) -> bool
 
 
 def running_service(
-    lab: Lab, name: str, open_host: labs.HostFactory = labs.open_host
+    lab: LocatedLab, name: str, open_host: labs.HostFactory = labs.open_host
 ) -> tuple[Host, Observed]:
     """Return a running service by its name, and its host.
 
@@ -271,7 +271,7 @@ def _require_running(instance: Observed) -> None:
         )
 
 
-def only(lab: Lab, request: RunOptions, names: Sequence[str]) -> RunOptions:
+def only(lab: LocatedLab, request: RunOptions, names: Sequence[str]) -> RunOptions:
     """Limit a run to the named services."""
     if not names:
         raise UsageError(
@@ -284,7 +284,7 @@ def only(lab: Lab, request: RunOptions, names: Sequence[str]) -> RunOptions:
 
 @contextmanager
 def _locked_services(
-    lab: Lab,
+    lab: LocatedLab,
     command: str,
     listener: RunListener,
     open_host: labs.HostFactory,
@@ -296,7 +296,7 @@ def _locked_services(
         yield found, Journal(lab.store, found.state, now)
 
 
-def service_runs(lab: Lab) -> dict[str, ServiceRun]:
+def service_runs(lab: LocatedLab) -> dict[str, ServiceRun]:
     """Observe the services of a lab, which may be down.
 
     One that Forge has stopped or is replacing is marked held.

@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.errors import ForgeError
 from forge.plan.shutdown import Dependencies, dependents_among
 from forge.plan.values import Key
@@ -70,7 +70,7 @@ class Shutdown:
                 self._errors.append(error)
 
 
-def service_dependencies(lab: Lab, state: State, existing: Collection[Key]) -> Dependencies:
+def service_dependencies(lab: LocatedLab, state: State, existing: Collection[Key]) -> Dependencies:
     """Return the dependencies that the last `up` recorded for the *existing* services.
 
     Earlier releases recorded none. In that case, they come from forge.yaml, if it loads.

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from forge.app import up as use_case
 from forge.app.cluster_survey import ClusterSurvey
-from forge.app.lab import Lab, now, require_running
+from forge.app.lab import LocatedLab, now, require_running
 from forge.app.readiness.builds import NodeBuilds
 from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.app.reconcile.desired import Note, load_desired_state
@@ -45,7 +45,7 @@ class StackSummary:
     clusters: tuple[str, ...]
 
 
-def stacks(lab: Lab) -> tuple[StackSummary, ...]:
+def stacks(lab: LocatedLab) -> tuple[StackSummary, ...]:
     """List the stacks in forge.yaml. Raises ConfigErrors."""
     spec = lab.load().environment.spec
     return tuple(
@@ -60,14 +60,14 @@ def stacks(lab: Lab) -> tuple[StackSummary, ...]:
 
 
 def plan(
-    lab: Lab, cluster: str | None, stack: str | None, note: Note, request: RunOptions = DEFAULTS
+    lab: LocatedLab, cluster: str | None, stack: str | None, note: Note, request: RunOptions = DEFAULTS
 ) -> PreparedPlan:
     """Plan the selected stacks' steps and their dependencies."""
     return use_case.plan(lab, note, _only_stacks(lab, cluster, stack, request))
 
 
 def apply(
-    lab: Lab,
+    lab: LocatedLab,
     cluster: str | None,
     stack: str | None,
     listener: RunListener,
@@ -79,7 +79,7 @@ def apply(
     return use_case.up(lab, listener, cancel, part, "stack apply")
 
 
-def _only_stacks(lab: Lab, cluster: str | None, stack: str | None, request: RunOptions) -> RunOptions:
+def _only_stacks(lab: LocatedLab, cluster: str | None, stack: str | None, request: RunOptions) -> RunOptions:
     state = lab.store.read()
     factories = request.factories(lab, state.owner if state is not None else Owner("", ""))
     desired_state, _ = load_desired_state(lab, state, factories, lambda _: None)
@@ -112,7 +112,7 @@ def stack_of(key: Key) -> str:
 
 
 def status(
-    lab: Lab, cluster: str | None, stack: str | None, request: RunOptions = DEFAULTS
+    lab: LocatedLab, cluster: str | None, stack: str | None, request: RunOptions = DEFAULTS
 ) -> tuple[ObjectStatus, ...]:
     """Return the readiness of each object that the selected stacks applied. Needs no forge.yaml.
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
-from forge.app.lab import Lab, now
+from forge.app.lab import LocatedLab, now
 from forge.app.live_services import with_replicas
 from forge.app.observed import EarlyObservation, ObservedState, begin_observing, observe_lab
 from forge.app.readiness.services import service_health
@@ -39,7 +39,7 @@ from forge.threads import IMPORT_LOCK, parallel_map
 _WORKERS = 32
 
 
-def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS) -> LabStatus:
+def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = DEFAULTS) -> LabStatus:
     """Observe the lab, probe services and check rollouts. Takes no lock and changes nothing."""
     if lab.is_attached:
         with IMPORT_LOCK:
@@ -129,7 +129,7 @@ def status(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS
     )
 
 
-def _lapses(lab: Lab, request: RunOptions) -> tuple[tuple[str, str], ...]:
+def _lapses(lab: LocatedLab, request: RunOptions) -> tuple[tuple[str, str], ...]:
     with IMPORT_LOCK:
         from forge.app.faults.checks import lapses
 
@@ -137,7 +137,7 @@ def _lapses(lab: Lab, request: RunOptions) -> tuple[tuple[str, str], ...]:
 
 
 def _try_load(
-    lab: Lab, state: State | None, note: Callable[[str], None], factories: RuntimeFactories
+    lab: LocatedLab, state: State | None, note: Callable[[str], None], factories: RuntimeFactories
 ) -> tuple[DesiredState | None, Host | None, ForgeError | None]:
     """Load the desired state. If forge.yaml is invalid, return the recorded runtime's host and the error."""
     attachment = lab.attachment
@@ -167,7 +167,7 @@ def _observe_attached(
     return observed
 
 
-def _attached_state(lab: Lab, attachment: Attachment) -> DesiredState:
+def _attached_state(lab: LocatedLab, attachment: Attachment) -> DesiredState:
     """Describe an attachment by its record, since there is no file to compare it with."""
     with IMPORT_LOCK:
         from forge.plan.attached_lab import desired_resources
@@ -185,7 +185,7 @@ def _with_changed_inputs(resource: ResourceStatus, triggers: list[RestartTrigger
 
 
 def _judge_workloads(
-    lab: Lab,
+    lab: LocatedLab,
     live_state: ObservedState,
     desired_state: DesiredState | None,
     live: Mapping[Key, Observed],

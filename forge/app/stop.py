@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping
 
 from forge import catalog
 from forge.app.journal import Journal
-from forge.app.lab import Lab, now
+from forge.app.lab import LocatedLab, now
 from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.suspension import thaw
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
@@ -25,7 +25,7 @@ _HAS_ENDED = (Phase.COMPLETED, Phase.FAILED)
 
 
 def stop(
-    lab: Lab, note: Callable[[str], None], cancel: Cancel, request: RunOptions = DEFAULTS
+    lab: LocatedLab, note: Callable[[str], None], cancel: Cancel, request: RunOptions = DEFAULTS
 ) -> tuple[Key, ...]:
     """Stop everything that runs, clusters last, and return what was running. Needs no forge.yaml.
 
@@ -97,7 +97,7 @@ def _stop_all(
 
 
 def start(
-    lab: Lab, listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS
+    lab: LocatedLab, listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS
 ) -> tuple[Plan, RunOutcome]:
     """Run `up` on an existing lab. Raises UsageError FG0401, or FG0874 if that may delete data."""
     lab.state()

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from forge.app.faults import timer
 from forge.app.journal import Journal
-from forge.app.lab import Lab, now, require_running
+from forge.app.lab import LocatedLab, now, require_running
 from forge.app.reconcile import suspension
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import OperationFailed
@@ -29,7 +29,7 @@ class Resumed:
 
 
 def suspend(
-    lab: Lab, note: Callable[[str], None], cancel: Cancel, request: RunOptions = DEFAULTS
+    lab: LocatedLab, note: Callable[[str], None], cancel: Cancel, request: RunOptions = DEFAULTS
 ) -> tuple[Key, ...]:
     """Freeze the lab's services and clusters, and return them. Needs no forge.yaml."""
     environment = lab.state().owner.environment
@@ -38,7 +38,9 @@ def suspend(
         return suspension.freeze(Journal(lab.store, state, now), request.factories(lab, state.owner))
 
 
-def resume(lab: Lab, note: Callable[[str], None], cancel: Cancel, request: RunOptions = DEFAULTS) -> Resumed:
+def resume(
+    lab: LocatedLab, note: Callable[[str], None], cancel: Cancel, request: RunOptions = DEFAULTS
+) -> Resumed:
     """Let a suspended lab run again, and wait until it serves. Applies no edits.
 
     Raises UsageError FG0870 for a stopped lab, and Unhealthy if it runs but does not recover.
@@ -59,7 +61,7 @@ def resume(lab: Lab, note: Callable[[str], None], cancel: Cancel, request: RunOp
     return Resumed(thawed.running, thawed.ended)
 
 
-def _end_due_faults(lab: Lab, request: RunOptions) -> None:
+def _end_due_faults(lab: LocatedLab, request: RunOptions) -> None:
     """End the faults that expired while the lab was suspended, without waiting for their timer."""
     due = [fault for fault in lab.state().faults if fault.until is not None and fault.until <= now()]
     try:

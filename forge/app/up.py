@@ -11,7 +11,7 @@ from forge.app.compose_project import refuse_project_variable
 from forge.app.compose_volumes import volume_under_second_name
 from forge.app.faults.ending import restore_fault
 from forge.app.journal import Journal
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.reconcile import suspension
 from forge.app.reconcile.apply_plan import apply_plan
 from forge.app.reconcile.held_ports import held_ports
@@ -33,7 +33,7 @@ from forge.threads import IMPORT_LOCK
 _TAKES_PORTS = (Verb.CREATE, Verb.START, Verb.REPLACE)
 
 
-def plan(lab: Lab, note: Callable[[str], None], request: RunOptions = DEFAULTS) -> PreparedPlan:
+def plan(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = DEFAULTS) -> PreparedPlan:
     """Compute what `up` would do, without locking or changing anything."""
     state = lab.store.read()
     if state is not None and state.suspension is not None:
@@ -55,7 +55,7 @@ def require_applicable(prepared: PreparedPlan, note: Callable[[str], None]) -> N
         raise refusal
 
 
-def _preflight(lab: Lab, prepared: PreparedPlan, note: Callable[[str], None]) -> None:
+def _preflight(lab: LocatedLab, prepared: PreparedPlan, note: Callable[[str], None]) -> None:
     spec, adapters = prepared.desired_state.spec, prepared.factories.adapters(prepared.plan.runtime)
     for warning in preflight(spec, prepared.plan, prepared.observed, prepared.state, adapters):
         note(f"warning: {warning}")
@@ -115,7 +115,7 @@ def _missing_tool(prepared: PreparedPlan) -> ForgeError | None:
 
 
 def up(
-    lab: Lab, listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS, command: str = UP
+    lab: LocatedLab, listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS, command: str = UP
 ) -> tuple[Plan, RunOutcome]:
     """Create or update the lab, journaling every action. *command* is what the user asked for.
 
@@ -154,7 +154,9 @@ def up(
         )
 
 
-def resume_if_suspended(lab: Lab, note: Callable[[str], None], cancel: Cancel, request: RunOptions) -> None:
+def resume_if_suspended(
+    lab: LocatedLab, note: Callable[[str], None], cancel: Cancel, request: RunOptions
+) -> None:
     """Resume a suspended lab. If it does not recover, the run goes on, because it may bring the fix."""
     state = lab.store.read()
     if state is None or state.suspension is None:
@@ -171,7 +173,7 @@ def resume_if_suspended(lab: Lab, note: Callable[[str], None], cancel: Cancel, r
         note(f"warning: {error.what}: {error.why}")
 
 
-def _lock_name(lab: Lab) -> str:
+def _lock_name(lab: LocatedLab) -> str:
     """Return the name to lock. A lab that has resources cannot be renamed."""
     state = lab.store.read()
     if state is not None and state.resources:
@@ -180,7 +182,7 @@ def _lock_name(lab: Lab) -> str:
 
 
 def _prepare(
-    lab: Lab,
+    lab: LocatedLab,
     state: State | None,
     note: Callable[[str], None],
     request: RunOptions,

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from forge.app.lab import Lab, LabOptions
+from forge.app.lab import LabOptions, LocatedLab
 from forge.app.live_services import observe_services
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.errors import ForgeError, UsageError
@@ -138,7 +138,7 @@ def _other_writers(prepared: PreparedPlan, paths: Sequence[Path]) -> list[Folder
             continue
         if entry.runtime == "embedded":
             with suppress(ForgeError):  # its folder is gone, or its file does not load
-                other = Lab(Path(entry.config), Path(entry.state_dir), LabOptions())
+                other = LocatedLab(Path(entry.config), Path(entry.state_dir), LabOptions())
                 writers += _embedded_writers(other, paths)
         elif overlap(str(Path(entry.config).parent), str(prepared.lab.root)):
             engines.add(entry.runtime)
@@ -151,7 +151,7 @@ def _other_writers(prepared: PreparedPlan, paths: Sequence[Path]) -> list[Folder
     return [writer for writer in writers if writer.project or writer.lab != owner]
 
 
-def _embedded_writers(other: Lab, paths: Sequence[Path]) -> list[FolderWriter]:
+def _embedded_writers(other: LocatedLab, paths: Sequence[Path]) -> list[FolderWriter]:
     """Return another embedded lab's running services that write one of these paths."""
     declared = []
     for service in other.load().environment.spec.services:

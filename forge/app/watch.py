@@ -12,7 +12,7 @@ from pathlib import Path
 
 from forge.app.adapters import Adapters
 from forge.app.input_files import InputFiles
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.up import up
 from forge.errors import OperationFailed, Unhealthy
@@ -43,7 +43,7 @@ class LabWatcher:
     clusters, nodes and images.
     """
 
-    def __init__(self, lab: Lab, options: RunOptions) -> None:
+    def __init__(self, lab: LocatedLab, options: RunOptions) -> None:
         self._files = InputFiles(lab.config, lab.state_dir)
         self._lab = replace(lab, on_read=self._track_included)
         self._included: set[Path] = set()
@@ -134,7 +134,7 @@ class LabWatcher:
     def _is_source(self, path: Path) -> bool:
         return path != self._lab.config and any(map(path.is_relative_to, self._contexts))
 
-    def _open_adapters(self, lab: Lab, runtime: str, owner: Owner) -> Adapters:
+    def _open_adapters(self, lab: LocatedLab, runtime: str, owner: Owner) -> Adapters:
         return self._adapters.setdefault((runtime, owner), Adapters(lab, runtime, owner, self._files.track))
 
     def _track(self, plan: Plan) -> None:

@@ -5,7 +5,7 @@ Any other command is refused, with a hint at the user's own tool.
 
 from __future__ import annotations
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 
 _WITHOUT_LOOKUP = (
     *("attach", "detach", "status", "ps", "fault list"),
@@ -30,7 +30,7 @@ _COMPOSE_VERBS = {
 }
 
 
-def admit(lab: Lab, command: str) -> None:
+def admit(lab: LocatedLab, command: str) -> None:
     """Check that a command may run in an attached folder, and refresh the attachment if needed.
 
     Raises UsageError FG0971 for a command that may not.

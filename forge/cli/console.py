@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.cli import streams
 from forge.cli.hints import complete_commands
 from forge.cli.options import GlobalFlags
@@ -34,7 +34,7 @@ class Console:
         self.is_live = sys.stderr.isatty() and os.environ.get("TERM") != "dumb" and not self.is_json
         self.is_quiet = False
         self._lock = threading.Lock()
-        self.lab: Lab | None = None
+        self.lab: LocatedLab | None = None
 
     def hint(self, text: str) -> str:
         """Return *text* with this lab's flags added to each `praxis-forge` command in it."""

@@ -8,7 +8,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 
 _PROGRAM = "praxis-forge"
 # A command in parentheses names the holder of a lock and is not a hint.
@@ -19,7 +19,7 @@ _COMMAND = re.compile(
 )
 
 
-def complete_commands(text: str, lab: Lab | None) -> str:
+def complete_commands(text: str, lab: LocatedLab | None) -> str:
     """Add the lab's flags to each command in *text*, and the program's path if it is not on PATH."""
     if _PROGRAM not in text:
         return text

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Self
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.logs.crashes import Crash, watch_pod_crashes, watch_service_crashes
 from forge.app.logs.follow import LabLogs, LogRequest
 from forge.app.logs.pods import start_thread
@@ -30,7 +30,7 @@ class LabOutput:
     The threads print nothing once the block has been left.
     """
 
-    def __init__(self, lab: Lab, console: Console) -> None:
+    def __init__(self, lab: LocatedLab, console: Console) -> None:
         self._lab = lab
         self._console = console
         self._closed = threading.Event()

@@ -17,7 +17,7 @@ from forge.app import one_offs
 from forge.app.attach.lookup import refresh
 from forge.app.compose_project import refuse_project_variable
 from forge.app.faults.checks import lapses
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.logs.bundle import export_logs
 from forge.app.outsiders import refuse_held_ports
 from forge.app.run_options import RunListener, RunOptions
@@ -52,7 +52,7 @@ class LabTest:
         logs: The folder below which a failure's bundle is saved.
     """
 
-    lab: Lab
+    lab: LocatedLab
     console: Console
     options: RunOptions
     command: Sequence[str] | OneOff

@@ -13,11 +13,11 @@ from forge.cli.options import GlobalFlags
 from forge.errors import ForgeError, Interrupted
 
 if TYPE_CHECKING:
-    from forge.app.lab import Lab
+    from forge.app.lab import LocatedLab
     from forge.cli.console import Console
 
 
-def find_lab(flags: GlobalFlags) -> Lab:
+def find_lab(flags: GlobalFlags) -> LocatedLab:
     from forge.app.lab import LabOptions, find
     from forge.spec.compose.project import ComposeRequest
 
@@ -42,7 +42,9 @@ def _absolute(files: list[Path] | None) -> tuple[str, ...]:
 
 
 @contextmanager
-def session(flags: GlobalFlags, *, search: Collection[str] | None = None) -> Iterator[tuple[Lab, Console]]:
+def session(
+    flags: GlobalFlags, *, search: Collection[str] | None = None
+) -> Iterator[tuple[LocatedLab, Console]]:
     """Yield the lab and console. A ForgeError in the block is printed and sets the exit code.
 
     A read-only command passes *search* to fall back on the running lab with resources of those names.
@@ -69,7 +71,7 @@ def session(flags: GlobalFlags, *, search: Collection[str] | None = None) -> Ite
         raise typer.Exit(exit_code(error)) from error
 
 
-def _check_project_variable(flags: GlobalFlags, lab: Lab, console: Console) -> None:
+def _check_project_variable(flags: GlobalFlags, lab: LocatedLab, console: Console) -> None:
     """Refuse to change a lab if COMPOSE_PROJECT_NAME names another project.
 
     A read-only command only gets a warning.

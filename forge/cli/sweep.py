@@ -32,7 +32,7 @@ from forge.sweep import probes, report
 from forge.sweep.curl_flags import PLAIN_GET, RequestShape
 from forge.sweep.outcomes import Outcome, Row, SweepResult
 from forge.sweep.page import opening_html
-from forge.sweep.renewal import Renewal
+from forge.sweep.reset import ResetMethod
 from forge.sweep.rounds import Rounds
 from forge.sweep.run import Sweep, Timing, require_an_answer
 from forge.sweep.selection import Experiment, requests_for_more, select
@@ -149,7 +149,7 @@ def _read_edits(
     code = rounds.edited_code()
     newer = rounds.newer_files()
     edited = {one.service for one in newer if one.are_edits}
-    if rounds.survey.renewal is Renewal.RESTART:
+    if rounds.survey.reset_method is ResetMethod.RESTART:
         outdated = {one.service for one in newer} | code.files.keys()
         restarted = outdated - rounds.facts.tmpfs.keys() - rounds.facts.jobs
     elif edited and not rounds.lab.is_attached:
@@ -230,7 +230,7 @@ def _run_rounds(
             ]
             table = report.Table(experiments, console.out)
             announced = rounds.survey
-            for line in (report.renewal_line(announced), report.ENTRYPOINTS, "", table.heading()):
+            for line in (report.reset_line(announced), report.ENTRYPOINTS, "", table.heading()):
                 console.line(line)
             for index, row in enumerate(run.rows(experiments, ports)):
                 result.rows[index] = row
@@ -238,15 +238,15 @@ def _run_rounds(
                 for line in table.lines(row):
                     console.line(console.hint(line))
             result.final_problem = run.finish()
-            if rounds.survey.renewal is not Renewal.DISCARD:
+            if rounds.survey.reset_method is not ResetMethod.DISCARD:
                 rounds.note_late_jobs()
                 result.not_started = sorted(rounds.facts.jobs | rounds.facts.exited)
             if result.final_problem:
                 result.repair_command = rounds.repair_command()
-            if rounds.survey.renewal is not announced.renewal:
+            if rounds.survey.reset_method is not announced.reset_method:
                 status.close()
                 console.line(
-                    f"A mounted path was written during the sweep. {report.renewal_line(rounds.survey)}"
+                    f"A mounted path was written during the sweep. {report.reset_line(rounds.survey)}"
                 )
     finally:
         result.survey = rounds.survey

@@ -12,7 +12,7 @@ from typing import NoReturn
 from rich.control import Control
 from typer import Exit
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.status import status
 from forge.app.watch import LabWatcher
@@ -32,7 +32,9 @@ from forge.render.status import status_json
 _STATUS_INTERVAL_S = 2.0
 
 
-def watch_up(lab: Lab, console: Console, options: RunOptions, *, logs: bool, verbose: bool) -> NoReturn:
+def watch_up(
+    lab: LocatedLab, console: Console, options: RunOptions, *, logs: bool, verbose: bool
+) -> NoReturn:
     watcher = LabWatcher(lab, options)
     detail = Detail.VERBOSE if verbose else Detail.NORMAL
     note_once = functools.cache(console.note)
@@ -70,7 +72,7 @@ def _run_in_full(
         console.note(f"{WATCHING}; Ctrl-C leaves the lab running")
 
 
-def watch_status(lab: Lab, console: Console, *, wide: bool = False) -> NoReturn:
+def watch_status(lab: LocatedLab, console: Console, *, wide: bool = False) -> NoReturn:
     """Show the status repeatedly until a signal arrives.
 
     A terminal is redrawn at each interval. Other output gets the status only when it has changed.

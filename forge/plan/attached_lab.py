@@ -23,7 +23,7 @@ CLUSTER_FINGERPRINT: Final = "attached"
 
 
 def loaded_spec(attachment: Attachment) -> Loaded:
-    """Return what `Lab.load` gives for an attachment.
+    """Return what `LocatedLab.load` gives for an attachment.
 
     The models are not validated, because the engine runs names and images that forge.yaml would refuse.
     """

@@ -21,7 +21,7 @@ DOWN: Final = "down"
 CLUSTER_DELETE: Final = "cluster delete"
 POWER_LOSS: Final = "fault power-loss"
 SWEEP: Final = "a sweep's renewal"
-"""The policy name of a sweep's reset. The sweep deletes only what it created; see forge/sweep/renewal.py."""
+"""The policy name of a sweep's reset. The sweep deletes only what it created; see forge/sweep/reset.py."""
 _EXIST_TO_DELETE: Final = frozenset({DOWN, CLUSTER_DELETE, POWER_LOSS, SWEEP})
 
 

@@ -3,7 +3,7 @@
 targets, workloads   list the possible faults of a lab, and the data that each would delete
 selection            picks the faults that the user asked for
 probes, curl_flags   build the request, from a URL or a command
-survey, renewal      inspect the lab, and decide whether the sweep may reset it
+survey, reset        inspect the lab, and decide whether the sweep may reset it
 stale_lab            refuses a lab with a failed service or with outdated code
 rounds, discard      start the lab, and reset it between rounds
 attached_rounds      does the same job for an attachment, without changing it

@@ -8,7 +8,7 @@ from forge.api.runner import OnEvent
 from forge.app.attach.checks import refuse_running_jobs, require_working
 from forge.app.attach.lookup import mentioned_names
 from forge.plan.values import Phase, Plan
-from forge.sweep.renewal import LabFacts, LabSurvey, Renewal
+from forge.sweep.reset import LabFacts, LabSurvey, ResetMethod
 from forge.sweep.rounds import Rounds
 
 
@@ -18,7 +18,9 @@ class AttachedRounds(Rounds):
     @property
     def survey(self) -> LabSurvey:
         attachment = self.located.required_attachment()
-        return LabSurvey(Renewal.NONE, f"{attachment} is yours", (f"{attachment}, which is not restarted",))
+        return LabSurvey(
+            ResetMethod.NONE, f"{attachment} is yours", (f"{attachment}, which is not restarted",)
+        )
 
     def begin(self, on_plan: Callable[[Plan], None], on_event: OnEvent) -> None:  # noqa: ARG002 - nothing is planned
         """Check that all of the attachment's services are running. Raises Unhealthy FG0973 otherwise."""

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 
 from forge.spec.services import Service
 from forge.sweep.outcomes import Outcome, Row
-from forge.sweep.renewal import LabSurvey
+from forge.sweep.reset import LabSurvey
 from forge.sweep.selection import Experiment
 
 

@@ -9,7 +9,7 @@ from functools import partial
 from forge import delete
 from forge.app.faults import workloads
 from forge.app.faults.inject import locked_context
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.run_options import RunListener, RunOptions
 from forge.plan.deletion_policy import SWEEP, DeletionPolicy
 from forge.plan.faults import API_VERSION, FaultTarget
@@ -18,7 +18,7 @@ from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.values import Key
 from forge.retry import Deadline
 from forge.spec.services import Service
-from forge.sweep.renewal import written_volumes
+from forge.sweep.reset import written_volumes
 from forge.threads import parallel_map
 
 _COMMAND = "praxis-forge fault sweep"
@@ -26,7 +26,7 @@ _DISCARDED_POD_GRACE_S = 1
 
 
 def discard(
-    lab: Lab,
+    lab: LocatedLab,
     services: Sequence[Service],
     restarted: Collection[FaultTarget],
     listener: RunListener,
@@ -62,7 +62,11 @@ def _delete_pods(context: ApplyContext, target: FaultTarget) -> None:
 
 
 def await_workloads(
-    lab: Lab, restarted: Collection[FaultTarget], listener: RunListener, cancel: Cancel, request: RunOptions
+    lab: LocatedLab,
+    restarted: Collection[FaultTarget],
+    listener: RunListener,
+    cancel: Cancel,
+    request: RunOptions,
 ) -> None:
     """Wait until the new pods are available, as the restore of a fault does. Raises Unhealthy FG0782."""
     with locked_context(

@@ -16,7 +16,7 @@ from forge.api.evidence import Recording, missed_rate, missing_evidence
 from forge.api.observations import FaultSpan, Request
 from forge.plan.attachment import Attachment
 from forge.sweep.intervals import Interval
-from forge.sweep.renewal import LabSurvey, Renewal
+from forge.sweep.reset import LabSurvey, ResetMethod
 from forge.sweep.selection import Experiment
 
 
@@ -115,7 +115,7 @@ class SweepResult:
     @property
     def late_failures(self) -> list[Interval]:
         """The intervals between rounds in which requests failed, although nothing was restarted or broken."""
-        if self.survey.renewal is not Renewal.NONE or self.final_problem:
+        if self.survey.reset_method is not ResetMethod.NONE or self.final_problem:
             return []
         return [interval for interval in self.intervals[1:] if interval.failed]
 

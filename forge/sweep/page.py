@@ -5,7 +5,7 @@ from __future__ import annotations
 from html import escape
 
 from forge.sweep.outcomes import Outcome, Row, SweepResult
-from forge.sweep.report import failed_text, findings, latency_text, renewal_line, result_text
+from forge.sweep.report import failed_text, findings, latency_text, reset_line, result_text
 
 _HEADING = "<tr><th>Fault<th>Result<th>Failed<th>Median<th>Slowest<th>Notes</tr>"
 
@@ -14,7 +14,7 @@ def opening_html(result: SweepResult, hold_s: float) -> str:
     """Return the HTML of the findings and the table, which the report shows above its timeline."""
     parts = [f"<p><b>{escape(line)}</b></p>" for line in findings(result, hold_s)]
     parts.append(f"<table>{_HEADING}{''.join(map(_row, result.rows))}</table>")
-    parts.append(f"<p>{escape(renewal_line(result.survey))}</p>")
+    parts.append(f"<p>{escape(reset_line(result.survey))}</p>")
     parts.append("<details><summary>Requests outside the rows</summary><table><tr><th>When<th>Failed</tr>")
     for one in result.intervals:
         parts.append(f'<tr><td>{escape(one.name)}<td class="n">{one.failed}/{one.requests}</tr>')

@@ -11,7 +11,7 @@ from forge.plan.lifetimes import command_to_run
 from forge.render.edited_code import edit_warning, restart_command
 from forge.render.style import Style
 from forge.sweep.outcomes import Outcome, Row, SweepResult
-from forge.sweep.renewal import LabSurvey, Renewal
+from forge.sweep.reset import LabSurvey, ResetMethod
 from forge.sweep.selection import Experiment
 
 _RESULTS = {
@@ -76,12 +76,12 @@ def single_points_of_failure(rows: Sequence[Row]) -> list[str]:
     return list(dict.fromkeys(labels))
 
 
-def renewal_line(survey: LabSurvey) -> str:
+def reset_line(survey: LabSurvey) -> str:
     """Say what happens to the lab between rounds, and why."""
     start = "The sweep injects and restores each fault, and"
-    if survey.renewal is Renewal.DISCARD:
+    if survey.reset_method is ResetMethod.DISCARD:
         return f"{start} between rounds replaces the services, pods and volumes that it has made."
-    if survey.renewal is Renewal.RESTART:
+    if survey.reset_method is ResetMethod.RESTART:
         return f"{start} between rounds restarts the running services, except any with data in a tmpfs."
     return f"{start} restarts nothing between rounds, because {survey.reason}."
 
@@ -165,7 +165,7 @@ def sweep_json(result: SweepResult) -> dict[str, Any]:
         "passed": result.passes,
         "singlePointsOfFailure": single_points_of_failure(result.rows),
         "faults": [_row_json(row) for row in result.rows],
-        "betweenRounds": {"action": result.survey.renewal.value, "reason": renewal_line(result.survey)},
+        "betweenRounds": {"action": result.survey.reset_method.value, "reason": reset_line(result.survey)},
         "intervals": [asdict(interval) for interval in result.intervals],
         "problemAfterSweep": result.final_problem or None,
         "possibleJobs": list(result.possible_jobs),

@@ -36,7 +36,7 @@ from forge.plan.values import Key, Phase, Plan
 from forge.spec.lifetime import Lifetime
 from forge.sweep import discard
 from forge.sweep.error_lines import last_errors
-from forge.sweep.renewal import LabFacts, LabSurvey, Renewal, survey_of
+from forge.sweep.reset import LabFacts, LabSurvey, ResetMethod, survey_of
 from forge.sweep.stale_lab import failed_services_error
 from forge.sweep.survey import NewerFiles, admit, find_facts, images_with_mounted_edits, newer_files
 from forge.sweep.workloads import lasting_volumes, list_items, running_workloads, setup_obstacles
@@ -59,7 +59,7 @@ class Rounds:
         is_halted: The sweep has ended services, and has not started them again yet.
     """
 
-    def __init__(self, located: labs.Lab, options: RunOptions, *, may_restart: bool = False) -> None:
+    def __init__(self, located: labs.LocatedLab, options: RunOptions, *, may_restart: bool = False) -> None:
         self.located = located
         self._may_restart = may_restart
         self._began = time.time()
@@ -204,14 +204,14 @@ class Rounds:
             time.sleep(_POLL_S)
         return unfinished
 
-    def renew(self) -> None:
+    def reset(self) -> None:
         """Reset the lab by recreating or restarting its services, if the survey allows that."""
         self._look_at_mounts()
-        if self.survey.renewal is Renewal.RESTART:
+        if self.survey.reset_method is ResetMethod.RESTART:
             self.note_late_jobs()
             if self.servers:
                 self.restart(self.servers)
-        elif self.survey.renewal is Renewal.DISCARD:
+        elif self.survey.reset_method is ResetMethod.DISCARD:
             self._note_halt()
             self._leave_alone(())
             self._runner.change(partial(discard.discard, self.located, self.facts.services, self._workloads))

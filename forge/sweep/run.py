@@ -41,7 +41,7 @@ from forge.sweep.carryover import Layout, remembered_round, round_to_wait_out, w
 from forge.sweep.intervals import Interval, Period, count_intervals
 from forge.sweep.outcomes import Outcome, Row, judge, of_both_tries
 from forge.sweep.probes import Probe, RequestFailed
-from forge.sweep.renewal import Renewal
+from forge.sweep.reset import ResetMethod
 from forge.sweep.rounds import Rounds
 from forge.sweep.selection import Experiment
 from forge.threads import in_background
@@ -112,8 +112,8 @@ class Sweep:
         self._least_quiet_s = 0.0  # raised for good once a new lab has failed on requests that came too early
 
     @property
-    def _may_renew(self) -> bool:
-        return self._rounds.survey.renewal is not Renewal.NONE
+    def _may_reset(self) -> bool:
+        return self._rounds.survey.reset_method is not ResetMethod.NONE
 
     def intervals(self) -> list[Interval]:
         """Count the requests that were sent between rounds, and so belong to no row."""
@@ -150,7 +150,7 @@ class Sweep:
                 self._progress(f"{number} of {len(experiments)}: {experiment}")
                 try:
                     row = self._try(experiment, earlier)
-                    if self._may_renew and _deserves_second_try(row) and experiment.label not in confirmed:
+                    if self._may_reset and _deserves_second_try(row) and experiment.label not in confirmed:
                         row = self._with_second_try(row)
                         if row.outcome is Outcome.DOWN:
                             confirmed.add(experiment.label)
@@ -185,7 +185,7 @@ class Sweep:
         quiet_s = head_start_s + (self._timing.baseline_s if experiment.has_twin else 0.0)
         problem = self._prepare(f"before {name}", quiet_s)
         awaited = round_to_wait_out(experiment, earlier, self._layout)
-        if awaited and not problem and not self._may_renew:
+        if awaited and not problem and not self._may_reset:
             problem = self._await_cooldown(awaited)
         if problem:
             raise _LabDoesNotWork(problem)
@@ -224,10 +224,10 @@ class Sweep:
             return ""
         quiet_s = max(quiet_s, self._least_quiet_s)
         try:
-            problem = self._renew(interval, quiet_s)
-            if problem and self._may_renew and quiet_s < self._timing.head_start_s:
+            problem = self._reset(interval, quiet_s)
+            if problem and self._may_reset and quiet_s < self._timing.head_start_s:
                 self._least_quiet_s = self._timing.head_start_s
-                problem = self._renew(f"{interval}, after another restart", self._least_quiet_s)
+                problem = self._reset(f"{interval}, after another restart", self._least_quiet_s)
         except (Interrupted, LockHeld):
             raise
         except ForgeError as error:
@@ -236,9 +236,9 @@ class Sweep:
         self._has_met_a_fault = bool(problem)
         return problem
 
-    def _renew(self, interval: str, quiet_s: float) -> str:
-        if self._may_renew:
-            self._rounds.renew()
+    def _reset(self, interval: str, quiet_s: float) -> str:
+        if self._may_reset:
+            self._rounds.reset()
             unfinished = self._rounds.await_jobs(self._timing.recovery_s + self._timing.head_start_s)
             if unfinished:
                 return f"the job {min(unfinished)} has not completed again; raise --recovery"

@@ -1,4 +1,4 @@
-"""Inspect a lab before a sweep changes it. renewal.py then decides whether the lab may be reset."""
+"""Inspect a lab before a sweep changes it. reset.py then decides whether the lab may be reset."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from forge.plan.values import Key, Phase, RecordPhase
 from forge.spec.lifetime import Lifetime
 from forge.spec.services import NamedVolume, Service
 from forge.state import past_runs
-from forge.sweep.renewal import LabFacts, edited_programs, repeated_jobs, written_volumes
+from forge.sweep.reset import LabFacts, edited_programs, repeated_jobs, written_volumes
 from forge.sweep.stale_lab import failure_of
 from forge.sweep.workloads import losses_by_step
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.live_services import observe_services
 from forge.app.restarts.edited_code import find_edited_code
 from forge.render.edited_code import edit_warning, uptime_note
 
 
-def old_code_warning(lab: Lab, tests_began: float, say: Callable[[str], None]) -> str:
+def old_code_warning(lab: LocatedLab, tests_began: float, say: Callable[[str], None]) -> str:
     """Return the warning for the summary of the tests, or "" if no edit was found.
 
     Args:

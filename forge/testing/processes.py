@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 
-from forge.app.lab import Lab, open_host
+from forge.app.lab import LocatedLab, open_host
 from forge.app.logs.crashes import service_log
 from forge.app.outsiders import refuse_held_ports
 from forge.errors import Unhealthy
@@ -30,7 +30,7 @@ This is shorter than for `web`, because such a server may listen only on a Unix 
 """
 
 
-def await_listening(lab: Lab, note: Callable[[str], None], cancel: Cancel) -> None:
+def await_listening(lab: LocatedLab, note: Callable[[str], None], cancel: Cancel) -> None:
     """Wait until `web` listens on its PORT, and each known server on any port. Warn if `web` does not.
 
     Raises Unhealthy FG0402 if such a process exits meanwhile.
@@ -49,13 +49,13 @@ def await_listening(lab: Lab, note: Callable[[str], None], cancel: Cancel) -> No
             _await_port(service.name, "", _SERVER_PATIENCE_S, host, lab, note, cancel)
 
 
-def process_ports(lab: Lab) -> Iterator[tuple[Service, list[PortBinding]]]:
+def process_ports(lab: LocatedLab) -> Iterator[tuple[Service, list[PortBinding]]]:
     """Yield each service without an image, and where this machine reaches the ports that it has opened."""
     for service, host in _processes(lab):
         yield service, unpublished((), host.last_listeners(Key("service", service.name)) or ())
 
 
-def _processes(lab: Lab) -> Iterator[tuple[Service, Host]]:
+def _processes(lab: LocatedLab) -> Iterator[tuple[Service, Host]]:
     state = lab.state()
     for service in lab.load().environment.spec.services:
         if not service.image and Key("service", service.name) in state.resources:
@@ -63,7 +63,13 @@ def _processes(lab: Lab) -> Iterator[tuple[Service, Host]]:
 
 
 def _await_port(
-    name: str, port: str, patience_s: float, host: Host, lab: Lab, note: Callable[[str], None], cancel: Cancel
+    name: str,
+    port: str,
+    patience_s: float,
+    host: Host,
+    lab: LocatedLab,
+    note: Callable[[str], None],
+    cancel: Cancel,
 ) -> bool:
     """Wait until a running service listens on *port*, and return False if that times out.
 
@@ -93,7 +99,7 @@ def _await_port(
             return True
 
 
-def _exited_early(live: Observed, lab: Lab) -> Unhealthy:
+def _exited_early(live: Observed, lab: LocatedLab) -> Unhealthy:
     return Unhealthy(
         "FG0402",
         f"{live.key} did not come up",

@@ -37,7 +37,7 @@ def with_pytest_flags(message: str) -> str:
     return re.sub(r"--runtime (?=docker|podman|embedded)", "--forge-runtime ", message)
 
 
-def _located(lab: Lab) -> labs.Lab:
+def _located(lab: Lab) -> labs.LocatedLab:
     return find(LabOptions(lab.config, lab.state_dir, name=lab.name))
 
 

@@ -192,7 +192,7 @@ class SharedLab:
         down.remove_empty_state_dir(self._located)
 
     @property
-    def _located(self) -> labs.Lab:
+    def _located(self) -> labs.LocatedLab:
         return labs.find(labs.LabOptions(self._lab.config, self._lab.state_dir, name=self._lab.name))
 
     def _release(self) -> None:

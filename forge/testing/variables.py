@@ -13,7 +13,7 @@ from pathlib import Path
 from forge import atomic
 from forge.api.addresses import Address, address_of
 from forge.app import clusters
-from forge.app.lab import TESTED_LAB, Lab
+from forge.app.lab import TESTED_LAB, LocatedLab
 from forge.plan.host_ports import host_ports
 from forge.plan.kubeconfigs import combine_kubeconfigs
 from forge.plan.listeners import main_port
@@ -43,7 +43,7 @@ environment.
 """
 
 
-def command_environ(lab: Lab, private: Path) -> dict[str, str]:
+def command_environ(lab: LocatedLab, private: Path) -> dict[str, str]:
     """Return this process's variables with those of the lab. It writes a kubeconfig into *private*."""
     spec = lab.load().environment.spec
     kubeconfig = str(_kubeconfig(lab, spec, private))
@@ -68,7 +68,7 @@ def is_under_test(state_dir: Path) -> bool:
     return json.dumps(str(state_dir)) in os.environ.get(TESTED_LAB, "")
 
 
-def _selection(lab: Lab) -> dict[str, str]:
+def _selection(lab: LocatedLab) -> dict[str, str]:
     """Return the variables with which `praxis-forge` and pytest select this lab from any folder."""
     options = lab.options
     flags = (options.compose.files, options.compose.profiles, options.compose.env_files)
@@ -82,7 +82,7 @@ def _selection(lab: Lab) -> dict[str, str]:
     return variables
 
 
-def _kubeconfig(lab: Lab, spec: EnvironmentSpec, folder: Path) -> Path:
+def _kubeconfig(lab: LocatedLab, spec: EnvironmentSpec, folder: Path) -> Path:
     """Write a kubeconfig with only the lab's clusters into *folder*, and return its path.
 
     A lab without clusters gets an empty one, so that the user's own cluster is out of reach there too.
@@ -94,7 +94,7 @@ def _kubeconfig(lab: Lab, spec: EnvironmentSpec, folder: Path) -> Path:
     return folder / "kubeconfig"
 
 
-def _addresses(lab: Lab) -> Iterator[tuple[str, Address]]:
+def _addresses(lab: LocatedLab) -> Iterator[tuple[str, Address]]:
     """Yield each address under NAME-PORT, and the first of each resource also under NAME."""
     allocated = lab.state().allocation.ports
     named: set[str] = set()

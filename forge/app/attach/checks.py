@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 from collections.abc import Collection
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.status import status
 from forge.errors import Unhealthy
 from forge.plan.attachment import Attachment
@@ -21,7 +21,7 @@ _STARTING_S = 60.0
 """How long to wait for a container or workload that is still starting."""
 
 
-def require_working(lab: Lab) -> None:
+def require_working(lab: LocatedLab) -> None:
     """Wait until every part is ready, or is halted by a fault. Raises Unhealthy FG0973."""
     deadline = time.monotonic() + _STARTING_S
     while True:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from forge.app.attach.lookup import engine_of, looked_up, refresh
-from forge.app.lab import DIRECTORY, FILE, NAMED_LABS, Lab
+from forge.app.lab import DIRECTORY, FILE, NAMED_LABS, LocatedLab
 from forge.errors import UsageError
 from forge.host.engine import Engine, compose_containers
 from forge.host.engine.compose_containers import FoundProject
@@ -24,7 +24,9 @@ _FOR_A_SERVICE = "To attach a terminal, use `docker attach`; a service's contain
 """Advice for users who expect Compose's own `attach`, which connects a terminal to a service."""
 
 
-def attach(nearest: Lab, name: str | None, note: Callable[[str], None], *, is_cluster: bool) -> Lab:
+def attach(
+    nearest: LocatedLab, name: str | None, note: Callable[[str], None], *, is_cluster: bool
+) -> LocatedLab:
     """Attach the working directory, or the folder of `--config`, and return it as a lab.
 
     Attaching to the same system again only looks it up again. Raises UsageError FG0970.
@@ -36,7 +38,7 @@ def attach(nearest: Lab, name: str | None, note: Callable[[str], None], *, is_cl
     folder = nearest.root if nearest.options.config else Path.cwd().resolve()
     may_mean_a_service = name is not None and not is_cluster and nearest.config.exists()
     _refuse_running_lab(folder, nearest, may_mean_a_service=may_mean_a_service)
-    lab = Lab(folder / FILE, attachments.state_dir_of(folder), nearest.options)
+    lab = LocatedLab(folder / FILE, attachments.state_dir_of(folder), nearest.options)
     earlier = lab.attachment
     if earlier is not None:
         if is_cluster != earlier.is_cluster or name not in (None, earlier.name):
@@ -55,7 +57,7 @@ def attach(nearest: Lab, name: str | None, note: Callable[[str], None], *, is_cl
     return lab
 
 
-def _record(lab: Lab, new: Attachment) -> None:
+def _record(lab: LocatedLab, new: Attachment) -> None:
     """Write the state, and then the file that makes the folder an attachment. The caller holds the lock."""
     for other in attachments.of_other_folders(lab.state_dir):
         # Each of two records would remove the other's network rules, and take its faults for crashes.
@@ -80,7 +82,7 @@ def _record(lab: Lab, new: Attachment) -> None:
         raise
 
 
-def detach(lab: Lab, note: Callable[[str], None]) -> None:
+def detach(lab: LocatedLab, note: Callable[[str], None]) -> None:
     """Forget an attachment whose faults have ended. Raises UsageError FG0970 if one is still active."""
     with lab.locked(lab.state().owner.environment, "praxis-forge detach", note, if_attached=True):
         if lab.state().faults:
@@ -108,7 +110,7 @@ def _delete_files(state_dir: Path) -> None:
             path.unlink()
 
 
-def _refuse_running_lab(folder: Path, nearest: Lab, *, may_mean_a_service: bool) -> None:
+def _refuse_running_lab(folder: Path, nearest: LocatedLab, *, may_mean_a_service: bool) -> None:
     state_dirs = {folder / DIRECTORY, *(folder / DIRECTORY / NAMED_LABS).glob("*")}
     if nearest.root == folder and not nearest.is_attached:
         state_dirs.add(nearest.state_dir)

@@ -10,7 +10,7 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 
 from forge.app.adapters import Adapters
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.workloads import ref_of
 from forge.errors import ForgeError, UsageError
 from forge.host.engine import Engine, compose_containers
@@ -25,7 +25,7 @@ _LOOKUP_LOCK = "lookup.lock"
 _CONTROLLERS = ("ReplicaSet", "StatefulSet", "DaemonSet", "Job", "Node")
 
 
-def refresh(lab: Lab) -> None:
+def refresh(lab: LocatedLab) -> None:
     """Update the record of an attachment. For a lab, do nothing. Takes no lock that a command waits for.
 
     Raises UsageError FG0972 if the shell now selects another engine, or ToolMissing if that does not answer.
@@ -41,7 +41,7 @@ def refresh(lab: Lab) -> None:
             attachments.write(lab.state_dir, current)
 
 
-def looked_up(lab: Lab, known: Attachment) -> Attachment:
+def looked_up(lab: LocatedLab, known: Attachment) -> Attachment:
     """Return the attachment as the engine or the cluster shows it now."""
     engine = engine_of(known)
     if known.is_cluster:
@@ -89,7 +89,7 @@ def mentioned_names(attachment: Attachment) -> dict[str, set[str]]:
     return {by_id[container_id]: mentioned for container_id, mentioned in found.items()}
 
 
-def _names_in_faults(lab: Lab) -> set[str]:
+def _names_in_faults(lab: LocatedLab) -> set[str]:
     state = lab.store.read()
     names = set()
     for fault in state.faults if state is not None else ():
@@ -100,7 +100,7 @@ def _names_in_faults(lab: Lab) -> set[str]:
     return names
 
 
-def _with_workloads(lab: Lab, known: Attachment, engine: Engine) -> Attachment:
+def _with_workloads(lab: LocatedLab, known: Attachment, engine: Engine) -> Attachment:
     """Return the record with the cluster's current workloads, or unchanged if the cluster does not answer."""
     with IMPORT_LOCK:
         from forge.host.clusters.attached import connect
@@ -130,7 +130,7 @@ def _users_workloads(kube: Kube) -> Iterator[ObjectRef]:
 
 
 @contextmanager
-def _one_lookup_at_a_time(lab: Lab) -> Iterator[bool]:
+def _one_lookup_at_a_time(lab: LocatedLab) -> Iterator[bool]:
     """Keep a slow lookup from overwriting the result of a later one, and yield whether to look at all.
 
     A test may ask for an address in every request. All who wait can share the next lookup, so the lock's

@@ -15,7 +15,7 @@ from ipaddress import ip_address
 
 from forge.app.attach.lookup import refresh
 from forge.app.journal import Journal
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.readiness.services import ServiceTarget, await_service
 from forge.app.readiness.waits import Waits
 from forge.app.reconcile.link_sync import LinkSync
@@ -82,7 +82,7 @@ class ContainerRestore:
     """
 
     def __init__(
-        self, lab: Lab, host: AttachedHost, journal: Journal, links: LinkSync, keys: Collection[Key]
+        self, lab: LocatedLab, host: AttachedHost, journal: Journal, links: LinkSync, keys: Collection[Key]
     ) -> None:
         self._lab = lab
         self._host = host

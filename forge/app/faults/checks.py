@@ -8,13 +8,13 @@ from forge.app.faults.entrances import OwnConnections, reaches_through_relay
 from forge.app.faults.host_peer import unaffected_client_warning
 from forge.app.faults.kinds import KINDS
 from forge.app.faults.view import LabView
-from forge.app.lab import Lab, open_attached_host
+from forge.app.lab import LocatedLab, open_attached_host
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.plan.faults import HOST, Fault
 from forge.threads import IMPORT_LOCK
 
 
-def lapses(lab: Lab, request: RunOptions = DEFAULTS) -> dict[str, str]:
+def lapses(lab: LocatedLab, request: RunOptions = DEFAULTS) -> dict[str, str]:
     """Return why each fault that is recorded as active has no effect, by name."""
     view = _view(lab, request)
     if view is None:
@@ -30,7 +30,9 @@ def lapses(lab: Lab, request: RunOptions = DEFAULTS) -> dict[str, str]:
     return {name: lapse for name, lapse in found.items() if lapse}
 
 
-def missing_evidence(lab: Lab, name: str, connections: OwnConnections, request: RunOptions = DEFAULTS) -> str:
+def missing_evidence(
+    lab: LocatedLab, name: str, connections: OwnConnections, request: RunOptions = DEFAULTS
+) -> str:
     """Return why the active fault of this name has had nothing to act on, or ""."""
     view = _view(lab, request, connections)
     if view is None:
@@ -42,7 +44,11 @@ def missing_evidence(lab: Lab, name: str, connections: OwnConnections, request: 
 
 
 def unaffected_client(
-    lab: Lab, fault: Fault, addressed: Collection[str], connections: OwnConnections, request: RunOptions
+    lab: LocatedLab,
+    fault: Fault,
+    addressed: Collection[str],
+    connections: OwnConnections,
+    request: RunOptions,
 ) -> str:
     """Return a warning if this machine calls the target of a network fault that does not act on those calls.
 
@@ -65,7 +71,7 @@ def unaffected_client(
     return unaffected_client_warning(fault, state.resources)
 
 
-def failures_are_evidence(lab: Lab, name: str) -> bool:
+def failures_are_evidence(lab: LocatedLab, name: str) -> bool:
     """Return True if a failed request is enough to show that this fault affected some traffic."""
     state = lab.store.read()
     faults = state.faults if state is not None else ()
@@ -74,7 +80,7 @@ def failures_are_evidence(lab: Lab, name: str) -> bool:
     return all(KINDS[fault.mode].failures_are_evidence and not fault.pod_traffic for fault in named)
 
 
-def _view(lab: Lab, request: RunOptions, connections: OwnConnections | None = None) -> LabView | None:
+def _view(lab: LocatedLab, request: RunOptions, connections: OwnConnections | None = None) -> LabView | None:
     state = lab.store.read()
     if state is None or state.is_stopped or state.suspension:
         return None

@@ -16,7 +16,7 @@ from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, refused
 from forge.app.faults.restore import end_faults
 from forge.app.faults.targets import FaultContext, parse_target, refusal, target_type
 from forge.app.journal import Journal
-from forge.app.lab import Lab, now, open_attached_host, require_running
+from forge.app.lab import LocatedLab, now, open_attached_host, require_running
 from forge.app.reconcile.link_sync import LinkSync
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, UsageError
@@ -33,20 +33,20 @@ from forge.retry import Deadline
 from forge.threads import IMPORT_LOCK
 
 
-def active_faults(lab: Lab) -> tuple[Fault, ...]:
+def active_faults(lab: LocatedLab) -> tuple[Fault, ...]:
     """Return the active faults, oldest first."""
     state = lab.store.read()
     return tuple(sorted(state.faults, key=lambda f: f.at)) if state is not None else ()
 
 
-def missing_modules(lab: Lab, request: RunOptions = DEFAULTS) -> frozenset[str]:
+def missing_modules(lab: LocatedLab, request: RunOptions = DEFAULTS) -> frozenset[str]:
     """Return the kernel modules that network faults need, and that the lab's engine is known to lack."""
     host = request.open_host(lab.state().runtime, lab.state_dir)
     return host.missing_modules(tool_images(lab.load().environment)) or frozenset()
 
 
 def inject(  # noqa: PLR0913 - the options of every fault command
-    lab: Lab,
+    lab: LocatedLab,
     names: Sequence[str],
     how: FaultMode,
     listener: RunListener,
@@ -94,7 +94,7 @@ def inject(  # noqa: PLR0913 - the options of every fault command
             return tuple(map(record, injected) if duration_s else injected)
 
 
-def _with_containers(lab: Lab, injections: Sequence[Injection]) -> list[Injection]:
+def _with_containers(lab: LocatedLab, injections: Sequence[Injection]) -> list[Injection]:
     """Record in each fault of an attachment which container it hits."""
     with IMPORT_LOCK:
         from forge.app.faults.attached import with_container
@@ -134,7 +134,11 @@ def _require_supported_target_type(kind: FaultKind, context: FaultContext, name:
 
 
 def reinstate(
-    lab: Lab, earlier: Sequence[Fault], listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS
+    lab: LocatedLab,
+    earlier: Sequence[Fault],
+    listener: RunListener,
+    cancel: Cancel,
+    request: RunOptions = DEFAULTS,
 ) -> None:
     """Restore the earlier settings and deadlines of active faults.
 
@@ -155,7 +159,7 @@ def reinstate(
 
 
 def restore(
-    lab: Lab,
+    lab: LocatedLab,
     names: Sequence[str],
     listener: RunListener,
     cancel: Cancel,
@@ -211,7 +215,7 @@ def _find_faults(held: tuple[Fault, ...], name: str) -> tuple[Fault, ...]:
 
 @contextmanager
 def locked_context(
-    lab: Lab, command: str, listener: RunListener, cancel: Cancel, grace_s: float, request: RunOptions
+    lab: LocatedLab, command: str, listener: RunListener, cancel: Cancel, grace_s: float, request: RunOptions
 ) -> Iterator[FaultContext]:
     environment = lab.state().owner.environment
     with lab.locked(environment, command, listener.note, cancel.is_set, if_attached=True):

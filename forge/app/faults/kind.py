@@ -11,7 +11,7 @@ from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions
 from forge.app.faults.targets import FaultContext
 from forge.app.faults.view import LabView
 from forge.app.journal import Journal
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.reconcile.link_sync import LinkSync
 from forge.plan.faults import Fault, FaultMode, TargetType
 from forge.plan.interfaces.resource_kind import ApplyContext
@@ -29,7 +29,7 @@ class FaultRequest:
         whole_disk: Refuse a volume that is only a folder.
     """
 
-    lab: Lab
+    lab: LocatedLab
     names: tuple[str, ...]
     traffic: TrafficOptions = ALL_TRAFFIC
     pod: str = ""

@@ -14,7 +14,7 @@ from dataclasses import replace
 from forge.app.attach.lookup import refresh
 from forge.app.faults.ending import restore_fault
 from forge.app.journal import Journal
-from forge.app.lab import Lab, now, open_attached_host
+from forge.app.lab import LocatedLab, now, open_attached_host
 from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.link_sync import LinkSync
 from forge.app.run_options import RunListener, RunOptions
@@ -46,7 +46,7 @@ class _NewFaultError(Exception):
 
 
 def end_faults(
-    lab: Lab,
+    lab: LocatedLab,
     faults: Collection[Fault],
     listener: RunListener,
     cancel: Cancel,
@@ -86,7 +86,7 @@ def end_faults(
     return plan, outcome
 
 
-def _may_have_exited(lab: Lab, faults: Collection[Fault]) -> tuple[Key, ...]:
+def _may_have_exited(lab: LocatedLab, faults: Collection[Fault]) -> tuple[Key, ...]:
     """Return the services that may have exited because of a full disk, and that nothing else keeps down."""
     services = []
     for key in dict.fromkeys(services_with_full_disks(faults)):
@@ -97,7 +97,7 @@ def _may_have_exited(lab: Lab, faults: Collection[Fault]) -> tuple[Key, ...]:
 
 
 def _restore(
-    lab: Lab,
+    lab: LocatedLab,
     keys: tuple[Key, ...],
     listener: RunListener,
     cancel: Cancel,
@@ -140,7 +140,7 @@ def _restore(
 
 
 def _restore_attached(
-    lab: Lab,
+    lab: LocatedLab,
     keys: tuple[Key, ...],
     listener: RunListener,
     cancel: Cancel,
@@ -169,7 +169,7 @@ def _applies_an_edit(change: Change, plan: Plan, state: State) -> bool:
 class _StateRestore:
     """Starts exactly what the faults halted. The caller holds the lock."""
 
-    def __init__(self, lab: Lab, listener: RunListener, cancel: Cancel, request: RunOptions) -> None:
+    def __init__(self, lab: LocatedLab, listener: RunListener, cancel: Cancel, request: RunOptions) -> None:
         state = lab.state()
         factories = request.factories(lab, state.owner)
         self._host = factories.host(state.runtime)
@@ -240,7 +240,12 @@ class _AttachedRestore(_StateRestore):
     """Ends the faults of an attachment, without the planner. The caller holds the lock."""
 
     def __init__(
-        self, lab: Lab, listener: RunListener, cancel: Cancel, request: RunOptions, keys: Collection[Key]
+        self,
+        lab: LocatedLab,
+        listener: RunListener,
+        cancel: Cancel,
+        request: RunOptions,
+        keys: Collection[Key],
     ) -> None:
         with IMPORT_LOCK:
             from forge.app.attach.commands import is_cluster_deleted

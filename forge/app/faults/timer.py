@@ -20,7 +20,7 @@ from typing import Final
 
 import forge
 from forge.app.faults.restore import end_faults
-from forge.app.lab import Lab, LabOptions, now
+from forge.app.lab import LabOptions, LocatedLab, now
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, OperationFailed
 from forge.plan.faults import Fault
@@ -33,7 +33,7 @@ _ATTEMPTS: Final = 12
 
 
 @contextmanager
-def started(lab: Lab, names: Collection[str]) -> Iterator[None]:
+def started(lab: LocatedLab, names: Collection[str]) -> Iterator[None]:
     """Start a timer, which begins to read the state when the block or this process ends."""
     packages = filter(None, (str(Path(forge.__file__).parent.parent), os.environ.get("PYTHONPATH")))
     try:
@@ -57,7 +57,7 @@ def started(lab: Lab, names: Collection[str]) -> Iterator[None]:
         threading.Thread(target=process.communicate, daemon=True).start()  # closes its stdin, and reaps it
 
 
-def end_expired(lab: Lab, names: Collection[str], request: RunOptions = DEFAULTS) -> None:
+def end_expired(lab: LocatedLab, names: Collection[str], request: RunOptions = DEFAULTS) -> None:
     """Restore each of the named faults whose duration is over. Raises ForgeError."""
     due = [fault for fault in _timed(lab, names) if fault.until is not None and fault.until <= now()]
     if not due:
@@ -74,7 +74,7 @@ def end_expired(lab: Lab, names: Collection[str], request: RunOptions = DEFAULTS
         raise _not_ended(due, str(error))
 
 
-def _timed(lab: Lab, names: Collection[str]) -> list[Fault]:
+def _timed(lab: LocatedLab, names: Collection[str]) -> list[Fault]:
     """Return the named faults that are to end by themselves.
 
     A lab that is stopped or going down has none: `start` ends every fault.
@@ -86,7 +86,7 @@ def _timed(lab: Lab, names: Collection[str]) -> list[Fault]:
     return [fault for fault in faults if fault.name in names and fault.until is not None]
 
 
-def _is_suspended(lab: Lab) -> bool:
+def _is_suspended(lab: LocatedLab) -> bool:
     state = lab.store.read()
     return state is not None and state.suspension is not None
 
@@ -97,7 +97,7 @@ def _not_ended(faults: Collection[Fault], why: str) -> OperationFailed:
 
 def main(config: str, state_dir: str, *names: str) -> None:
     sys.stdin.read()
-    lab, failures = Lab(Path(config), Path(state_dir), LabOptions()), 0
+    lab, failures = LocatedLab(Path(config), Path(state_dir), LabOptions()), 0
     while failures < _ATTEMPTS and (faults := _timed(lab, names)):
         if _is_suspended(lab):  # faults that are due end right after `resume`
             time.sleep(_SUSPENDED_POLL_S)

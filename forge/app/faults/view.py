@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from forge.app.faults.entrances import OwnConnections, reaches
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.reconcile.desired import RuntimeFactories
 from forge.plan import links
 from forge.plan.interfaces.resource_kind import LabAdapters
@@ -23,7 +23,7 @@ class LabView:
         connections: This machine's connections since the fault began, if they are known.
     """
 
-    lab: Lab
+    lab: LocatedLab
     state: State
     factories: RuntimeFactories
     connections: OwnConnections | None = None

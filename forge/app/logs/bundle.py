@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 
 from forge.app.adapters import Adapters, namespaces
-from forge.app.lab import Lab, require_running
+from forge.app.lab import LocatedLab, require_running
 from forge.app.live_services import observe_services
 from forge.app.secrets import add_cluster_secrets, add_service_values, lab_secrets, local_secrets
 from forge.app.status import status
@@ -58,7 +58,7 @@ class LogBundle:
 
 
 def export_logs(
-    lab: Lab, directory: Path, tail: int, earlier: Mapping[str, object] | None = None
+    lab: LocatedLab, directory: Path, tail: int, earlier: Mapping[str, object] | None = None
 ) -> tuple[list[str], list[str]]:
     """Write the bundle; return its file names and problems. Raises ForgeError if nothing can be written."""
     try:
@@ -87,7 +87,7 @@ def _cut_logs(bundle: LogBundle, tail: int) -> None:
             bundle.problems.append(f"cut {name} to its last {tail} lines; `export logs --tail N` keeps more")
 
 
-def workload_logs(lab: Lab, name: str) -> dict[str, object]:
+def workload_logs(lab: LocatedLab, name: str) -> dict[str, object]:
     """Return the masked logs and status of a fault target's pods, or nothing if they cannot be read."""
     with suppress(ForgeError, ValueError):
         target, state = parse(name), lab.state()
@@ -120,7 +120,7 @@ def _write(bundle: LogBundle, directory: Path) -> tuple[list[str], list[str]]:
     return sorted(bundle.files), [redactor.text(problem) for problem in bundle.problems]
 
 
-def _collect(lab: Lab, tail: int) -> LogBundle:
+def _collect(lab: LocatedLab, tail: int) -> LogBundle:
     state = lab.state()
     adapters = Adapters(lab, state.runtime, state.owner)
     bundle = LogBundle()
@@ -188,7 +188,7 @@ def _object_state(kube: Kube, ref: ObjectRef) -> Object:
     return {**name, "exists": True, "generation": generation, "status": without_secrets(live.get("status"))}
 
 
-def _collect_services(bundle: LogBundle, lab: Lab, rows: Sequence[ResourceStatus], tail: int) -> None:
+def _collect_services(bundle: LogBundle, lab: LocatedLab, rows: Sequence[ResourceStatus], tail: int) -> None:
     services = observe_services(lab)
     layout, plain = LogStyle(0, timestamps=True, prefix=False), Style(coloured=False)
     current = {row.key: row for row in rows if _is_current(row)}

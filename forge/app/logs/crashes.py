@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.logs.exits import ExitWatch
 from forge.app.logs.follow import LabLogs, LogRequest
 from forge.app.logs.pods import watch_pods
@@ -40,7 +40,7 @@ class Crash:
     is_clean: bool = False
 
 
-def watch_pod_crashes(lab: Lab, report: Callable[[Crash], None], cancel: Cancel) -> None:
+def watch_pod_crashes(lab: LocatedLab, report: Callable[[Crash], None], cancel: Cancel) -> None:
     """Report the crashes of containers and init containers, from now until cancelled."""
     started = int(time.time())
     reported: dict[tuple[str, str], int] = {}
@@ -64,7 +64,7 @@ def watch_pod_crashes(lab: Lab, report: Callable[[Crash], None], cancel: Cancel)
     watch_pods(lab, on_pod, cancel)
 
 
-def watch_service_crashes(lab: Lab, report: Callable[[Crash], None], cancel: Cancel) -> None:
+def watch_service_crashes(lab: LocatedLab, report: Callable[[Crash], None], cancel: Cancel) -> None:
     """Report each exit of a service that no Forge command has caused, until cancelled."""
     for one in ExitWatch(lab).follow(cancel):
         if not one.is_requested:
@@ -73,14 +73,14 @@ def watch_service_crashes(lab: Lab, report: Callable[[Crash], None], cancel: Can
             report(Crash(name, one.summary, (one.live.id,), partial(service_log, lab, name), is_clean))
 
 
-def _pod_log(lab: Lab, kube: Kube, container: PodContainer) -> list[str]:
+def _pod_log(lab: LocatedLab, kube: Kube, container: PodContainer) -> list[str]:
     query = replace(container.log, tail=LOG_LINES, previous=container.is_running)
     lines = _masked(lab, (text for _, text in kube.timed_log(query)))
     # The kubelet may have started the next run since it reported the exit.
     return lines or _masked(lab, (text for _, text in kube.timed_log(replace(query, previous=True))))
 
 
-def service_log(lab: Lab, name: str) -> list[str]:
+def service_log(lab: LocatedLab, name: str) -> list[str]:
     """Return the last lines of a service's log, masked."""
 
     def lines() -> Iterator[str]:
@@ -90,7 +90,7 @@ def service_log(lab: Lab, name: str) -> list[str]:
     return _masked(lab, lines())
 
 
-def _masked(lab: Lab, log: Iterable[str]) -> list[str]:
+def _masked(lab: LocatedLab, log: Iterable[str]) -> list[str]:
     masker = Masker()
     with suppress(ForgeError):
         lines = list(log)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from forge.app import lab as labs
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.live_services import LiveServices, observe_services
 from forge.errors import ForgeError
 from forge.plan.exits import exits
@@ -36,7 +36,7 @@ class ServiceExit:
 class ExitWatch:
     """Reports the exits that happen after it was created."""
 
-    def __init__(self, lab: Lab, open_host: labs.HostFactory = labs.open_host) -> None:
+    def __init__(self, lab: LocatedLab, open_host: labs.HostFactory = labs.open_host) -> None:
         self._lab = lab
         self._open_host = open_host
         self._last = self._look()

@@ -15,7 +15,7 @@ from operator import attrgetter
 
 from forge.app import lab as labs
 from forge.app.adapters import Adapters, namespaces
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.live_services import observe_services, replicas_of, select_services
 from forge.app.logs.exits import ExitWatch
 from forge.app.logs.pod_logs import MAX_FAILURES, ContainerFollower, stream_stored
@@ -71,7 +71,7 @@ class LabLogs:
 
     def __init__(
         self,
-        lab: Lab,
+        lab: LocatedLab,
         request: LogRequest,
         note: Callable[[str], None] = lambda _: None,
         open_host: labs.HostFactory = labs.open_host,

@@ -8,7 +8,7 @@ from functools import partial
 from threading import Thread, main_thread
 
 from forge.app.adapters import Adapters, namespaces
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.errors import ForgeError
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
@@ -30,7 +30,7 @@ def running_clusters(state: State) -> list[str]:
     return names if state.suspension is None else []
 
 
-def states(lab: Lab, cancel: Cancel, pause_s: float = POLL_S) -> Iterator[State]:
+def states(lab: LocatedLab, cancel: Cancel, pause_s: float = POLL_S) -> Iterator[State]:
     """Yield the lab's state at intervals, until cancelled. While the lab is down, the state is empty."""
     while not cancel.is_set():
         with suppress(ForgeError):
@@ -51,7 +51,7 @@ def start_thread(call: Callable[[], None]) -> Thread:
     return thread
 
 
-def watch_pods(lab: Lab, on_pod: PodCallback, cancel: Cancel) -> None:
+def watch_pods(lab: LocatedLab, on_pod: PodCallback, cancel: Cancel) -> None:
     """Report every pod and its changes until cancelled. After a lost connection, pods are reported again."""
     watches: dict[tuple[str, str], Thread] = {}
     known: dict[tuple[str, str], dict[str, Object]] = {}

@@ -7,7 +7,7 @@ from contextlib import closing
 from dataclasses import dataclass
 
 from forge.app.adapters import Adapters
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.monitor.clusters import KINDS
 from forge.app.run_options import RunOptions
 from forge.app.status import status
@@ -36,7 +36,7 @@ class Drift:
     edited: tuple[Edit, ...]
 
 
-def read_drift(lab: Lab, state: State) -> Drift:
+def read_drift(lab: LocatedLab, state: State) -> Drift:
     with closing(Adapters(lab, state.runtime, state.owner)) as adapters:
         report = status(lab, lambda _: None, RunOptions(open_adapters=lambda *_: adapters))
         edited = tuple(_edited(report, adapters))

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from forge.app.adapters import Adapters
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.masker import Masker
 from forge.app.secrets import lab_secrets
 from forge.errors import ForgeError
@@ -30,7 +30,7 @@ class WatchedFiles:
     unknown.
     """
 
-    def __init__(self, lab: Lab, masker: Masker) -> None:
+    def __init__(self, lab: LocatedLab, masker: Masker) -> None:
         self._lab = lab
         self._masker = masker
         self._attachment_file = lab.state_dir / attachments.FILE

@@ -19,7 +19,7 @@ from typing import Any, TypeVar
 
 from forge.app.adapters import Adapters
 from forge.app.attach.lookup import refresh
-from forge.app.lab import Lab, open_host
+from forge.app.lab import LocatedLab, open_host
 from forge.app.masker import Masker
 from forge.app.monitor import timeline
 from forge.app.monitor.clusters import LOG_LINES, ClusterReader, Workload
@@ -60,7 +60,7 @@ _WITHHELD = "Logs and events are hidden until it is fixed, because its secrets c
 class _Session:
     """The readers of one lab from its `up` to its `down`."""
 
-    def __init__(self, lab: Lab, state: State, masker: Masker) -> None:
+    def __init__(self, lab: LocatedLab, state: State, masker: Masker) -> None:
         self.identity = state.owner, state.runtime
         self.adapters = Adapters(lab, state.runtime, state.owner)
         self.host = open_host(state.runtime, lab.state_dir)
@@ -78,7 +78,7 @@ class _Session:
 class Monitor:
     """A live view of a lab, from `lab.monitor()`. It takes no lock and changes nothing. Thread-safe."""
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: LocatedLab) -> None:
         self._lab = lab
         self._lock = threading.Lock()
         self._masker = Masker()

@@ -12,7 +12,7 @@ from typing import Protocol
 from forge import catalog
 from forge.app.compose_volumes import record_names
 from forge.app.journal import Journal
-from forge.app.lab import Lab, now
+from forge.app.lab import LocatedLab, now
 from forge.app.live_services import with_replicas
 from forge.app.readiness.waits import Waits
 from forge.app.reconcile.awaiting import RunWaits
@@ -202,7 +202,7 @@ class LateValues:
         return catalog.resolve(desired_state.spec, context, desired)
 
 
-def _register(lab: Lab, owner: Owner, runtime: str) -> None:
+def _register(lab: LocatedLab, owner: Owner, runtime: str) -> None:
     register(
         RegistryEntry(owner.environment, owner.environment_id, str(lab.state_dir), str(lab.config), runtime)
     )

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 
 from forge import catalog
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.runtime_choice import choose_runtime
 from forge.errors import UsageError
 from forge.host.system.host_network import udp_port_in_use
@@ -65,7 +65,7 @@ class DesiredState:
 
 
 def load_desired_state(
-    lab: Lab,
+    lab: LocatedLab,
     state: State | None,
     factories: RuntimeFactories,
     note: Note,
@@ -114,7 +114,7 @@ def load_desired_state(
     ), host
 
 
-def note_remembered_flags(lab: Lab, note: Note) -> None:
+def note_remembered_flags(lab: LocatedLab, note: Note) -> None:
     flags = lab.overrides().compose
     if lab.options.compose == NO_FLAGS and flags != NO_FLAGS:
         note(f"from an earlier `up`, until `down`: {shlex.join(as_arguments(flags))}")
@@ -126,7 +126,7 @@ def _may_have_resources(state: State) -> bool:
 
 
 def plan_context(
-    lab: Lab,
+    lab: LocatedLab,
     spec: Environment,
     runtime: str,
     allocation: Allocation,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 
-from forge.app.lab import Lab, now
+from forge.app.lab import LocatedLab, now
 from forge.app.observed import ObservedState, begin_observing, observe_lab
 from forge.app.reconcile.changes import plan_changes
 from forge.app.reconcile.desired import (
@@ -55,7 +55,7 @@ class PreparedPlan:
     that have succeeded before; for these and `is_whole_up`, see forge/plan/lifetimes.py.
     """
 
-    lab: Lab
+    lab: LocatedLab
     desired_state: DesiredState
     host: Host
     factories: RuntimeFactories
@@ -79,7 +79,7 @@ class PreparedPlan:
 
 
 def prepare(  # noqa: PLR0913 - independent options
-    lab: Lab,
+    lab: LocatedLab,
     state: State | None,
     factories: RuntimeFactories,
     note: Callable[[str], None],
@@ -185,7 +185,7 @@ def _refuse_port_conflicts(desired_state: DesiredState) -> None:
         raise ConfigErrors(loaded.file, conflicts)
 
 
-def _warn_of_a_lost_key(lab: Lab, state: State, note: Callable[[str], None]) -> None:
+def _warn_of_a_lost_key(lab: LocatedLab, state: State, note: Callable[[str], None]) -> None:
     if any(has_other_key(record, state.key) for record in state.resources.values()):
         note(
             f"warning: the key in {lab.store.key_path} was lost, so `up` replaces services and reruns steps; "

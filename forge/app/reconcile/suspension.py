@@ -13,7 +13,7 @@ from functools import partial
 from typing import TypeVar
 
 from forge.app.journal import Journal
-from forge.app.lab import Lab, now, require_running
+from forge.app.lab import LocatedLab, now, require_running
 from forge.app.observed import ObservedState, observe_lab
 from forge.app.readiness.services import ServiceTarget, await_service
 from forge.app.readiness.waits import Waits
@@ -117,7 +117,7 @@ def thaw(journal: Journal, factories: RuntimeFactories) -> Thawed | None:
 
 
 def await_serving(
-    lab: Lab,
+    lab: LocatedLab,
     journal: Journal,
     factories: RuntimeFactories,
     thawed: Thawed,

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.host import git_files
 from forge.host.code_snapshots import CodeSnapshots
 from forge.host.source_folders import SourceFolders, is_in_a_database
@@ -47,7 +47,9 @@ class EditedCode:
     unchecked: dict[str, float] = field(default_factory=dict)
 
 
-def record_code(lab: Lab, state: State, host: Host, services: Sequence[Service], run_began: float) -> None:
+def record_code(
+    lab: LocatedLab, state: State, host: Host, services: Sequence[Service], run_began: float
+) -> None:
     """After a run that has started services, remember the tracked files as they are now."""
     by_repository: dict[Path, dict[str, float]] = {}
     folders = {service.name: _folder_of(service, lab) for service in services if _needs_a_guess(service)}
@@ -67,7 +69,7 @@ def record_code(lab: Lab, state: State, host: Host, services: Sequence[Service],
         snapshots.record(started, run_began, is_restore=bool(state.faults))
 
 
-def find_edited_code(lab: Lab, live: Mapping[str, Observed], started_before: float) -> EditedCode:
+def find_edited_code(lab: LocatedLab, live: Mapping[str, Observed], started_before: float) -> EditedCode:
     """Compare the files with those that the running services started with. Jobs are left out.
 
     Args:
@@ -102,7 +104,7 @@ def find_edited_code(lab: Lab, live: Mapping[str, Observed], started_before: flo
     return found
 
 
-def _edited_sources(lab: Lab, service: Service, started_at: float) -> Iterator[Path]:
+def _edited_sources(lab: LocatedLab, service: Service, started_at: float) -> Iterator[Path]:
     """Yield the edits under `restartOnChange`. They remain if no `up` was run, as on a lab with a fault."""
     folders = SourceFolders(lab.state_dir)
     for source in service.restart_on_change or ():
@@ -117,7 +119,7 @@ class _TrackedCode:
         lab_files: The files and folders that define the lab, such as a chart. `up` has applied their edits.
     """
 
-    def __init__(self, lab: Lab, lab_files: Collection[Path]) -> None:
+    def __init__(self, lab: LocatedLab, lab_files: Collection[Path]) -> None:
         self._lab = lab
         self._lab_files = lab_files
         self._by_folder: dict[Path, CodeSnapshots | None] = {}
@@ -169,7 +171,7 @@ def _needs_a_guess(service: Service) -> bool:
     return is_application(service.name) or not runs_a_server(service.shell_line)
 
 
-def _folder_of(service: Service, lab: Lab) -> Path:
+def _folder_of(service: Service, lab: LocatedLab) -> Path:
     return (lab.root / (service.working_dir or "")).resolve()
 
 

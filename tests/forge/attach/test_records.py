@@ -1,6 +1,7 @@
 """The decisions about an attachment that need no engine: names, jobs, opt-in faults, and what is refused."""
 
 import inspect
+import re
 from dataclasses import replace
 
 import pytest
@@ -9,6 +10,7 @@ from forge.api import open_lab
 from forge.app import lab as labs
 from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS
+from forge.cli.attached import _COMPOSE_VERBS, _WITH_LOOKUP, _WITHOUT_LOOKUP
 from forge.cli.command_table import CommandTable
 from forge.cli.main import run
 from forge.errors import UsageError
@@ -20,6 +22,7 @@ from forge.state import attachments
 from forge.state.model import State
 from forge.state.store import StateStore
 from forge.sweep.selection import Experiment, OptIn, requests_for_more, select
+from tests import reference
 
 
 def container(service, number=1, **fields):
@@ -209,5 +212,5 @@ def test_detach_without_a_fault_needs_no_engine(attached):
 
 def test_every_command_that_an_attached_folder_knows_exists():
     commands = re.findall(r"(?m)^## praxis-forge (.+)$", reference.page("commands"))
-    known = {*attached._WITHOUT_LOOKUP, *attached._WITH_LOOKUP, *attached._COMPOSE_VERBS}
+    known = {*_WITHOUT_LOOKUP, *_WITH_LOOKUP, *_COMPOSE_VERBS}
     assert known - set(commands) == set()

@@ -6,7 +6,7 @@ from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 
-from forge.app.lab import Lab
+from forge.app.lab import LocatedLab
 from forge.app.up import RunOptions
 from forge.errors import OperationFailed
 from forge.host.clusters.job_history import StoredJobHistory
@@ -32,7 +32,7 @@ class FakeAdapters:
     """Fake adapters with a separate in-memory API for each cluster."""
 
     def __init__(
-        self, lab: Lab, fleet: Fleet, apis: dict[str, FakeCluster], shelf: Shelf | None = None
+        self, lab: LocatedLab, fleet: Fleet, apis: dict[str, FakeCluster], shelf: Shelf | None = None
     ) -> None:
         self._lab, self._fleet, self._apis = lab, fleet, apis
         self._shelf = shelf or Shelf()
@@ -92,7 +92,7 @@ class FakeClusterLab(FakeLab):
         self.apis: dict[str, FakeCluster] = {}
         self.shelf = Shelf()
 
-    def adapters(self, lab: Lab, runtime: str, owner: Owner) -> resource_kind.LabAdapters:
+    def adapters(self, lab: LocatedLab, runtime: str, owner: Owner) -> resource_kind.LabAdapters:
         return FakeAdapters(lab, self.fleet, self.apis, self.shelf)
 
     @property

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from forge.app import down as down_case
 from forge.app import up as up_case
-from forge.app.lab import Lab, LabOptions, find
+from forge.app.lab import LabOptions, LocatedLab, find
 from forge.app.up import RunListener, RunOptions
 from forge.plan.interfaces.host import Host
 from forge.plan.reports.run import ActionEvent, RunOutcome
@@ -53,7 +53,7 @@ class FakeLab:
     parallel: int = 8
 
     @property
-    def lab(self) -> Lab:
+    def lab(self) -> LocatedLab:
         return find(LabOptions(config=self.folder / "forge.yaml", lock_timeout_s=0.2))
 
     def write(self, text: str) -> None:

@@ -1,4 +1,4 @@
-"""A lab of two replicas behind a proxy, with its traffic and its renewals, on a virtual clock."""
+"""A lab of two replicas behind a proxy, with its traffic and its resets, on a virtual clock."""
 
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ from forge.plan.reports.status import Health
 from forge.plan.values import Key, Observed, Phase
 from forge.spec.services import Service
 from forge.sweep import run
-from forge.sweep.renewal import LabFacts, LabSurvey
+from forge.sweep.reset import LabFacts, LabSurvey
 
 SECRET = "hunter22"
 TIMING = run.Timing(hold_s=4, rest_s=2, recovery_s=6, rate=4)
@@ -98,8 +98,8 @@ class ScriptedLab:
         self.row = status_row()
         self.completed = set()
         self.unfinished = set()
-        self.after_renewal = lambda: None
-        self.renewed_at = []
+        self.after_reset = lambda: None
+        self.reset_at = []
         self.kept_logs = []
         monkeypatch.setenv("FORGE_MIN_UPTIME", "4")
         monkeypatch.setattr(run, "time", self.traffic)
@@ -129,11 +129,11 @@ class ScriptedLab:
         if effect.restore_error:
             raise effect.restore_error
 
-    def renew(self):
-        self.renewed_at.append(self.traffic.now)
+    def reset(self):
+        self.reset_at.append(self.traffic.now)
         self.traffic.fail_for(0)
         self.row = status_row()
-        self.after_renewal()
+        self.after_reset()
 
     def status(self):
         return SimpleNamespace(rows=[status_row(kind="network", phase=Phase.FAILED), self.row])

@@ -21,7 +21,7 @@ from forge.plan.values import (
 from forge.spec.services import Service
 from forge.sweep.carryover import Layout, remembered_round, with_carryover_judged
 from forge.sweep.outcomes import Outcome, Row
-from forge.sweep.renewal import (
+from forge.sweep.reset import (
     LabFacts,
     repeated_jobs,
     survey_of,
@@ -54,7 +54,7 @@ def shop(*older, may_restart=False, **found):
     return survey_of(LabFacts(SHOP, list(map(Key.parse, older)), **found), may_restart=may_restart)
 
 
-RENEWALS = {
+RESET_METHODS = {
     "a new lab": (shop(jobs={"a"}, tmpfs={"db": "/d"}), "discard", ""),
     "a new lab needs no restart": (shop(may_restart=True), "discard", ""),
     "an older service": (shop("service/a"), "none", "it did not make service/a"),
@@ -65,9 +65,9 @@ RENEWALS = {
 }
 
 
-@pytest.mark.parametrize(("survey", "renewal", "reason"), RENEWALS.values(), ids=RENEWALS)
-def test_what_happens_between_rounds(survey, renewal, reason):
-    assert (survey.renewal, survey.reason) == (renewal, reason)
+@pytest.mark.parametrize(("survey", "reset_method", "reason"), RESET_METHODS.values(), ids=RESET_METHODS)
+def test_what_happens_between_rounds(survey, reset_method, reason):
+    assert (survey.reset_method, survey.reason) == (reset_method, reason)
 
 
 @pytest.mark.parametrize(

@@ -14,8 +14,8 @@ from forge.render.style import Style
 from forge.sweep.intervals import Interval, Period, count_intervals
 from forge.sweep.outcomes import Outcome, Row, SweepResult, judge, of_both_tries, sweep_passes
 from forge.sweep.page import opening_html
-from forge.sweep.renewal import LabSurvey, Renewal
 from forge.sweep.report import Table, findings, junit_xml, result_text, summary_lines, sweep_json
+from forge.sweep.reset import LabSurvey, ResetMethod
 from forge.sweep.selection import Experiment, select
 from forge.sweep.workloads import loss_when_scaled_down, loss_with_memory
 
@@ -217,9 +217,9 @@ def test_a_fault_with_nothing_to_act_on_is_skipped_unless_requests_failed(reques
     assert (row.outcome, row.notes[0]) == (outcome, "it hit one of 3 pods")
 
 
-@pytest.mark.parametrize(("renewal", "late"), [(Renewal.RESTART, []), (Renewal.NONE, ["rest"])])
-def test_failures_between_rounds_are_named_unless_a_restart_explains_them(renewal, late):
-    survey = LabSurvey(renewal, "it is older", ("volume rows",))
+@pytest.mark.parametrize(("reset_method", "late"), [(ResetMethod.RESTART, []), (ResetMethod.NONE, ["rest"])])
+def test_failures_between_rounds_are_named_unless_a_restart_explains_them(reset_method, late):
+    survey = LabSurvey(reset_method, "it is older", ("volume rows",))
     intervals = [Interval("baseline", 9, 1), Interval("rest", 9, 1), Interval("end", 9, 0)]
     assert [each.name for each in SweepResult([], survey, intervals).late_failures] == late
     assert "volume rows" in Row(KILL, Outcome.DOWN, carried_data=survey.carried_data).all_notes[0]
@@ -268,5 +268,5 @@ def test_a_summary_names_what_did_not_run_again_and_how_to_mend_the_lab():
 @pytest.mark.parametrize(("final_problem", "is_advised"), [("", True), ("status 500", False)])
 def test_a_longer_rest_is_not_advised_for_a_lab_that_stays_broken(final_problem, is_advised):
     intervals = [Interval("the baseline", 9, 0), Interval("after the last round", 9, 9)]
-    result = SweepResult([], LabSurvey(Renewal.NONE), intervals, final_problem)
+    result = SweepResult([], LabSurvey(ResetMethod.NONE), intervals, final_problem)
     assert ("raise --rest" in " ".join(findings(result, 5))) == is_advised

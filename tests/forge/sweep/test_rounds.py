@@ -13,7 +13,7 @@ from forge.plan.faults import FaultTarget, TargetType
 from forge.plan.folders import FolderWriter
 from forge.plan.values import Key
 from forge.sweep.discard import discard
-from forge.sweep.renewal import Renewal
+from forge.sweep.reset import ResetMethod
 from forge.sweep.rounds import Rounds
 from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_adapters import FakeClusterLab
@@ -132,7 +132,7 @@ def test_a_running_lab_is_restarted_only_on_request(lab, may_restart):
     lab.declare(db=SERVER, seed=SEED, cache=SERVER | {"tmpfs": ["/data"]})
     lab.up()
     rounds = lab.begin(may_restart=may_restart)
-    assert lab.changes_by(rounds.renew) == ({"stop_service db", "start_service db"} if may_restart else set())
+    assert lab.changes_by(rounds.reset) == ({"stop_service db", "start_service db"} if may_restart else set())
     assert rounds.repair_command() == "`praxis-forge service restart db`"
 
 
@@ -142,7 +142,7 @@ def test_a_seed_that_ends_after_the_baseline_is_not_restarted(lab):
     rounds = lab.begin(may_restart=True)
     for name in ("seed", "worker"):
         lab.machine.containers[f"lab-{name}"].has_exited = True
-    assert lab.changes_by(rounds.renew) == {"stop_service web", "start_service web", "start_service worker"}
+    assert lab.changes_by(rounds.reset) == {"stop_service web", "start_service web", "start_service worker"}
     assert rounds.repair_command() == "`praxis-forge service restart web worker`"
 
 
@@ -264,23 +264,23 @@ def test_only_the_data_that_the_sweep_made_is_discarded(lab):
     lab.declare(db=DB, seed=ONE_OFF)
     rounds = lab.begin()
     assert (rounds.facts.jobs, rounds.await_jobs(0)) == ({"seed"}, set())
-    assert {"remove_volume rows", "create_service db", "create_service seed"} <= lab.changes_by(rounds.renew)
+    assert {"remove_volume rows", "create_service db", "create_service seed"} <= lab.changes_by(rounds.reset)
     assert not rounds.is_halted
     rounds.facts.jobs.add("db")
     assert rounds.await_jobs(0) == {"db"}
 
-    assert lab.changes_by(lab.begin().renew) == set()
+    assert lab.changes_by(lab.begin().reset) == set()
     lab.down()
     assert "seed is a job, and may reach volume rows" in lab.refusal()
 
 
-def test_a_written_folder_ends_the_renewals(lab):
+def test_a_written_folder_ends_the_resets(lab):
     write_files(lab.folder, {"out/README": ""})
     lab.declare(db=SERVER | {"volumes": ["rows:/data", "./out:/out"]})
     rounds = lab.begin()
-    assert rounds.survey.renewal is Renewal.DISCARD
+    assert rounds.survey.reset_method is ResetMethod.DISCARD
     (lab.folder / "out/saved").touch()
-    assert lab.changes_by(rounds.renew) == set()
+    assert lab.changes_by(rounds.reset) == set()
 
 
 def test_a_lab_that_does_not_restart_is_mended_by_up(lab):
@@ -290,7 +290,7 @@ def test_a_lab_that_does_not_restart_is_mended_by_up(lab):
     lab.machine.containers["lab-db"].exits_with = 1
     assert rounds.repair_command() == "`praxis-forge service restart db`"
     with pytest.raises(Unhealthy):
-        rounds.renew()
+        rounds.reset()
     assert rounds.repair_command() == "`praxis-forge up`"
 
 
@@ -350,7 +350,7 @@ def test_only_the_pods_of_the_workloads_are_discarded(lab, monkeypatch):
     assert deleted == {"web": 1}
 
 
-def test_a_renewal_leaves_another_labs_container_of_the_same_name(lab):
+def test_a_reset_leaves_another_labs_container_of_the_same_name(lab):
     lab.declare(db=SERVER)
     services = lab.begin().facts.services
     container = lab.machine.containers["lab-db"]

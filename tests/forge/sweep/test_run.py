@@ -9,7 +9,7 @@ import pytest
 from forge.errors import Interrupted, LockHeld, OperationFailed, ToolMissing, Unhealthy, UsageError
 from forge.plan.values import Phase
 from forge.sweep.probes import RequestFailed
-from forge.sweep.renewal import LabSurvey, Renewal
+from forge.sweep.reset import LabSurvey, ResetMethod
 from forge.sweep.run import require_an_answer
 from forge.sweep.selection import Experiment
 from tests.forge.sweep.scripted_lab import SECRET, TIMING, Effect, ScriptedLab, status_row
@@ -18,7 +18,7 @@ A, B, DB = (Experiment("kill", f"service/{name}", name) for name in ("a", "b", "
 TWIN = replace(A, has_twin=True)
 HARMLESS = Effect()
 OUTAGE = Effect(outage_s=4)
-NEVER_RENEWED = LabSurvey(Renewal.NONE, "it is older", ("the whole lab",))
+NEVER_RESET = LabSurvey(ResetMethod.NONE, "it is older", ("the whole lab",))
 
 
 @pytest.fixture
@@ -73,11 +73,11 @@ def outcomes(rows):
         (Effect(refusal=ToolMissing("FG0784", "no tc")), "not-judged", "no tc"),
     ],
 )
-def test_a_round_and_the_next_on_a_renewed_lab(lab, effect, outcome, said):
+def test_a_round_and_the_next_on_a_reset_lab(lab, effect, outcome, said):
     first, second = swept(lab, [A, B], [effect, HARMLESS])
     assert (first.outcome, second.outcome, second.notes) == (outcome, "unaffected", ())
     assert said in first.errors + "".join(first.notes)
-    assert len(lab.renewed_at) == (0 if effect.refusal else 1)
+    assert len(lab.reset_at) == (0 if effect.refusal else 1)
     assert lab.kept_logs == ([] if effect.refusal or outcome == "unaffected" else ["kill:a"])
     assert lab.sweep.finish() == ""
 
@@ -97,27 +97,27 @@ def test_skipped_faults_and_a_fault_on_one_pod(lab):
         pytest.param(LabSurvey(), [TWIN], [OUTAGE, HARMLESS], "not-judged", id="two tries disagree"),
         pytest.param(LabSurvey(), [replace(TWIN, is_outage_expected=True)], [OUTAGE], "down", id="expected"),
         pytest.param(LabSurvey(), [TWIN, B], [HARMLESS, OUTAGE], "unaffected down", id="forgotten"),
-        pytest.param(NEVER_RENEWED, [A, B], [HARMLESS, OUTAGE], "unaffected not-judged", id="remembered"),
-        pytest.param(NEVER_RENEWED, [TWIN], [OUTAGE], "down", id="no second try"),
-        pytest.param(NEVER_RENEWED, [A, B, A], [Effect(900)], "broken not-judged not-judged", id="it lasts"),
+        pytest.param(NEVER_RESET, [A, B], [HARMLESS, OUTAGE], "unaffected not-judged", id="remembered"),
+        pytest.param(NEVER_RESET, [TWIN], [OUTAGE], "down", id="no second try"),
+        pytest.param(NEVER_RESET, [A, B, A], [Effect(900)], "broken not-judged not-judged", id="it lasts"),
     ],
 )
 def test_an_outage(lab, survey, experiments, effects, expected):
     lab.survey = survey
     assert outcomes(swept(lab, experiments, effects)) == expected
     assert bool(lab.sweep.finish()) == ("broken" in expected)
-    assert bool(lab.renewed_at) == (survey is not NEVER_RENEWED)
+    assert bool(lab.reset_at) == (survey is not NEVER_RESET)
 
 
 @pytest.mark.parametrize(
     ("survey", "experiments", "effects", "waits"),
     [
-        pytest.param(NEVER_RENEWED, [A, B], [HARMLESS, HARMLESS], 1, id="after a failover"),
-        pytest.param(NEVER_RENEWED, [A, B], [OUTAGE, HARMLESS], 1, id="after timeouts on the other replica"),
-        pytest.param(NEVER_RENEWED, [B, A, B], [OUTAGE, HARMLESS, HARMLESS], 2, id="it was down before"),
-        pytest.param(NEVER_RENEWED, [DB, B], [OUTAGE, HARMLESS], 1, id="after an undeclared dependency"),
-        pytest.param(NEVER_RENEWED, [A, DB], [HARMLESS, OUTAGE], 0, id="nothing could take over"),
-        pytest.param(NEVER_RENEWED, [A, A], [HARMLESS, HARMLESS], 0, id="only it was hit"),
+        pytest.param(NEVER_RESET, [A, B], [HARMLESS, HARMLESS], 1, id="after a failover"),
+        pytest.param(NEVER_RESET, [A, B], [OUTAGE, HARMLESS], 1, id="after timeouts on the other replica"),
+        pytest.param(NEVER_RESET, [B, A, B], [OUTAGE, HARMLESS, HARMLESS], 2, id="it was down before"),
+        pytest.param(NEVER_RESET, [DB, B], [OUTAGE, HARMLESS], 1, id="after an undeclared dependency"),
+        pytest.param(NEVER_RESET, [A, DB], [HARMLESS, OUTAGE], 0, id="nothing could take over"),
+        pytest.param(NEVER_RESET, [A, A], [HARMLESS, HARMLESS], 0, id="only it was hit"),
         pytest.param(LabSurvey(), [A, B], [HARMLESS, HARMLESS], 0, id="the proxy is new"),
     ],
 )
@@ -128,16 +128,16 @@ def test_a_replicas_fault_waits_out_a_proxys_cooldown(lab, survey, experiments, 
 
 
 def test_later_rounds_name_older_data_and_give_replicas_time_to_join(lab):
-    lab.survey = LabSurvey(Renewal.RESTART, "it is older", ("volume rows",))
+    lab.survey = LabSurvey(ResetMethod.RESTART, "it is older", ("volume rows",))
     rows = swept(lab, [A, A, TWIN], [HARMLESS, HARMLESS, OUTAGE, OUTAGE])
     assert [row.carried_data for row in rows] == [(), ("volume rows",), ("volume rows",)]
-    ages_s = [span.at - at for span, at in zip(lab.traffic.spans[1:], lab.renewed_at, strict=True)]
+    ages_s = [span.at - at for span, at in zip(lab.traffic.spans[1:], lab.reset_at, strict=True)]
     assert ages_s == pytest.approx([2, 5, 15], abs=0.2)
     assert lab.kept_logs == ["kill:a", "kill:a again"]
 
 
 @pytest.mark.parametrize(
-    ("after_renewal", "renewals", "said"),
+    ("after_reset", "resets", "said"),
     [
         (lambda lab: lab.traffic.fail_for(9), 2, ""),
         (lambda lab: lab.traffic.fail_for(90), 2, "requests fail"),
@@ -145,17 +145,17 @@ def test_later_rounds_name_older_data_and_give_replicas_time_to_join(lab):
         (raising(Unhealthy("FG0782", "late", hint=SECRET)), 1, "late; ***"),
     ],
 )
-def test_a_lab_that_does_not_come_back(lab, after_renewal, renewals, said):
-    lab.after_renewal = lambda: after_renewal(lab)
+def test_a_lab_that_does_not_come_back(lab, after_reset, resets, said):
+    lab.after_reset = lambda: after_reset(lab)
     _, row = swept(lab, [A, B], [HARMLESS] * (1 if said else 2))
-    assert (row.outcome, len(lab.renewed_at)) == ("not-judged" if said else "unaffected", renewals)
+    assert (row.outcome, len(lab.reset_at)) == ("not-judged" if said else "unaffected", resets)
     problem = lab.sweep.finish()
-    assert (said in problem, bool(problem), len(lab.renewed_at)) == (True, bool(said), renewals + 1)
+    assert (said in problem, bool(problem), len(lab.reset_at)) == (True, bool(said), resets + 1)
 
 
 @pytest.mark.parametrize("error", [Interrupted("FG0406", "", signal_number=2), LockHeld("FG0401", "")])
-def test_an_interrupted_renewal_is_no_verdict(lab, error):
-    lab.after_renewal = raising(error)
+def test_an_interrupted_reset_is_no_verdict(lab, error):
+    lab.after_reset = raising(error)
     with pytest.raises(type(error)):
         swept(lab, [A, B], [HARMLESS])
 
@@ -204,8 +204,8 @@ def test_a_running_lab_must_answer_before_it_is_restarted(lab):
 
 
 @pytest.mark.parametrize(("second", "waits"), [(B, True), (replace(A, fault="pause"), False)])
-def test_a_lab_that_is_not_renewed_gets_over_one_replicas_fault_before_the_others(lab, second, waits):
-    lab.survey = NEVER_RENEWED
+def test_a_lab_that_is_not_reset_gets_over_one_replicas_fault_before_the_others(lab, second, waits):
+    lab.survey = NEVER_RESET
     assert outcomes(swept(lab, [A, second], [HARMLESS] * 2)) == "unaffected unaffected"
     earlier, later = lab.traffic.spans
     assert (later.at - earlier.ended_at > 4 + TIMING.recovery_s) == waits  # a restart must first last 4 s

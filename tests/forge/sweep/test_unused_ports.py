@@ -6,7 +6,7 @@ import pytest
 
 from forge.app.status import status
 from forge.plan.listeners import Listener
-from forge.sweep.renewal import LabFacts
+from forge.sweep.reset import LabFacts
 from forge.sweep.run import Sweep, Timing
 from tests.forge.kit.fake_host import FakeHost
 from tests.forge.kit.fake_lab import FakeLab, file

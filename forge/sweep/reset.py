@@ -17,7 +17,7 @@ from forge.plan.values import Key, Observed, Plan, Verb
 from forge.spec.services import Service
 
 
-class Renewal(StrEnum):
+class ResetMethod(StrEnum):
     """What happens to the lab between two rounds of a sweep."""
 
     DISCARD = "discard"  # its data is deleted, and everything runs again
@@ -66,7 +66,7 @@ class LabSurvey:
         carried_data: Descriptions of the data that survives a round, and may still reflect a failover.
     """
 
-    renewal: Renewal = Renewal.DISCARD
+    reset_method: ResetMethod = ResetMethod.DISCARD
     reason: str = ""
     carried_data: tuple[str, ...] = ()
 
@@ -79,10 +79,10 @@ def survey_of(facts: LabFacts, *, may_restart: bool) -> LabSurvey:
     if not reasons:
         return LabSurvey()
     if not may_restart or not facts.services:
-        return LabSurvey(Renewal.NONE, reasons[0], ("the whole lab, which is not restarted",))
+        return LabSurvey(ResetMethod.NONE, reasons[0], ("the whole lab, which is not restarted",))
     stores = [f"{key.kind} {key.name}" for key in facts.older if key.kind != "service"]
     stores += [f"the tmpfs of service {name}" for name in facts.tmpfs]
-    return LabSurvey(Renewal.RESTART, reasons[0], (*stores, *paths, *facts.obstacles))
+    return LabSurvey(ResetMethod.RESTART, reasons[0], (*stores, *paths, *facts.obstacles))
 
 
 def repeated_jobs(plan: Plan, jobs: Collection[str]) -> list[str]:
