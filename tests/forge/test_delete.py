@@ -19,6 +19,10 @@ DELETING = {"remove", "delete", "rmtree", "unlink", "power_switch"} | {
     f"remove_{x}" for x in ("service", "volume", "network", "one_off")
 }
 EXEMPT = {
+    "app/attach/commands.py:_delete_files": "Forge's own files about an attachment",
+    "app/attach/commands.py:detach": "the record of the attachment",
+    "app/faults/pod_network.py:_apply": "a fault's firewall rules",
+    "app/faults/pod_network.py:restore": "a fault's firewall rules",
     "app/clusters.py:unmerge": "Forge's own list of merged kubeconfigs",
     "app/environments.py:remove_orphans": "`gc`, which has no plan",
     "app/state_cleanup.py:delete_state": "Forge's own files, at the end of `down`",

@@ -128,7 +128,8 @@ def test_after_a_second_signal_during_up_the_lab_still_goes(lab):
         eventually((lab.folder / "began").exists)
         test.send_signal(signal.SIGINT)
         test.send_signal(signal.SIGTERM)
-        assert test.wait() == 143
+        # Two signals that are pending together may be handled in either order, and the later sets the code.
+        assert test.wait() in (130, 143)
     eventually(lambda: not (lab.folder / ".forge").exists())
 
 
