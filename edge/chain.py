@@ -86,7 +86,10 @@ class Chain(Hooks):
 
 
 def recheck(exchange: Exchange, chain: Chain) -> Response | None:
-    """Check the client's identity and grants again, and return the refusal if they no longer hold."""
+    """Check the client's identity and grants again, and return a refusal, or None if they still hold.
+
+    If the client now belongs to another tenant, the refusal is a 503 that asks it to retry.
+    """
     admitted_as = _take_tenant(exchange)
     try:
         for on_recheck in chain.recheck:

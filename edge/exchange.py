@@ -23,7 +23,7 @@ log = logging.getLogger("edge.chain")
 
 REFUSAL_STATUSES: Final = frozenset((*range(400, 500), 501, 503, 529))
 ERROR_STATUSES: Final = frozenset((500, 502))
-"""Server errors after which a request moves on, if its server already failed with that status."""
+"""Server error statuses that allow a failover, if the server has already failed with that status."""
 _SESSION_HEADER: Final = b"x-praxis-session-id"
 _NO_RETRY: Final = (b"x-should-retry", b"false")
 
@@ -114,7 +114,10 @@ class Exchange(RequestState):
         self._proceed = proceed
 
     def resume(self, rest: Callable[[], Response | None]) -> None:
-        """Run the *rest* of the filter that returned WAIT, then the later ones, unless the client left."""
+        """Continue a request whose body filter returned WAIT, unless the client has left.
+
+        *rest* finishes that filter's work. If it returns no response, the later filters run.
+        """
         proceed, self._proceed = self._proceed, None
         if proceed is None or self.end is not None:
             return
@@ -165,7 +168,10 @@ class Exchange(RequestState):
             proceed(WAIT)
 
     def skip_candidate(self, cause: Cause, *, is_unproven: bool = False) -> None:
-        """Fail over from a per-attempt filter. The response it returns is used if no candidate is left."""
+        """Mark the chosen candidate as skipped, so that the request fails over to the next one.
+
+        A per-attempt filter calls this and then returns a response, which is used if no candidate is left.
+        """
         self._skip_fault = RemoteFault(cause, unsent=True, is_unproven=is_unproven)
 
     def skip_paid_api(self, cause: Cause, refusal: LocalFault) -> Response:
@@ -259,7 +265,10 @@ class Exchange(RequestState):
         return upstream if checkpoint is None else self._run_body(checkpoint.start)
 
     def on_unsent(self, fault: RemoteFault) -> Response | Cluster:
-        """Fail over to the next candidate, or respond with 502, 503 or 504."""
+        """Handle an attempt that the upstream did not run: fail over, or respond with an error.
+
+        A request that `takes_back` has amended is sent to the same upstream again instead.
+        """
         if self._is_amended and self.upstream is not None:
             self._is_amended = False
             self.excerpt = b""
@@ -288,7 +297,11 @@ class Exchange(RequestState):
         return first
 
     def on_failed(self, fault: RemoteFault) -> Response:
-        """Build a 502, 503 or 504 response that reveals no topology."""
+        """Record a failed upstream request, and build a 502, 503 or 504 response that reveals no topology.
+
+        If the request was not sent, an earlier refusal for a spending limit or a long prompt is returned
+        instead.
+        """
         self.fault = fault
         self.unsent = fault.unsent
         if fault.unsent and self.spending_stop is not None:
@@ -337,7 +350,7 @@ class Exchange(RequestState):
         return [] if origin is None else [(b"access-control-allow-origin", origin)]
 
     def on_reply(self, reply: Reply) -> None:
-        """Run the reply filters in reverse order."""
+        """Record the response's status, set up usage reading, and run the reply filters, last first."""
         self._checkpoint = None  # or a long stream would keep the request body in memory
         self.reply_at = self.clock()
         self.status = reply.status
@@ -365,7 +378,7 @@ class Exchange(RequestState):
         )
 
     def on_first_event(self) -> None:
-        """Record when the first server-sent event arrived."""
+        """Record when the first server-sent event arrived, and run the filters' `on_stream` hooks."""
         self.first_event_at = now = self.clock()
         if self.active_attempt is not None:
             self.active_attempt.answered(now)
@@ -373,9 +386,10 @@ class Exchange(RequestState):
             on_stream(self)
 
     def on_end(self, end: End, sent_bytes: int, tail: bytes = b"") -> None:
-        """Run the end phase, which happens once per request.
+        """Finish the request: end its attempt, take its token usage, and run the `on_end` hooks.
 
-        *tail* is the response body, and is passed only by callers other than the engine.
+        This happens once per request. *tail* is the response body, and is passed only by callers other than
+        the engine.
         """
         self.ended_at = self.clock()
         self.end = end

@@ -113,7 +113,10 @@ def _show_version() -> int:
 
 
 def _start(args: argparse.Namespace, file: Path) -> int:
-    """Build the configuration, then check, dump or serve it. Raises ConfigRejected."""
+    """Build the configuration, then check, dump or serve it, and return the exit code.
+
+    Raises ConfigRejected.
+    """
     metrics = EdgeMetrics()
     log_writer = LogWriter(raw_stdout(), metrics.access_dropped)
     ids = RequestIdGenerator(secrets.token_hex(8))

@@ -58,7 +58,10 @@ class OverlayFile:
     _lock: Lock = field(default_factory=Lock)
 
     def reload(self, now: float) -> ReloadOutcome:
-        """Read the file and accept it if valid. *now* is Unix seconds. Blocks."""
+        """Read the overlay file, and make it the active overlay if it is valid. Blocks.
+
+        *now* is in Unix seconds.
+        """
         content, modified_at = self.read()
         return self.offer(content, now, modified_at)
 
@@ -67,7 +70,10 @@ class OverlayFile:
         return read(self.path), _modified_at(self.path)
 
     def offer(self, content: bytes | None, now: float, modified_at: float | None) -> ReloadOutcome:
-        """Accept *content* if valid. Blocks."""
+        """Make *content* the active overlay if it is valid, and return the outcome. Blocks.
+
+        *content* is None if the file could not be read.
+        """
         with self._lock:
             return self.accepted.offer(content, now, modified_at)
 
@@ -104,7 +110,10 @@ Reload = Callable[[OverlayFile, float], ReloadOutcome]
 
 
 def count_reload(metrics: EdgeMetrics, file: OverlayFile, outcome: ReloadOutcome) -> None:
-    """Count the outcome of an overlay reload."""
+    """Count the outcome of an overlay reload in the metrics.
+
+    For an accepted overlay, this also registers its models and sites as label values.
+    """
     accepted = file.accepted
     metrics.overlays.add(outcome)
     if outcome is ReloadOutcome.REJECTED and accepted.last_rejection is not None:

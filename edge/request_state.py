@@ -20,7 +20,7 @@ NextUpstream = Callable[[RemoteFault], Response | Cluster | None]
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """An attempt that failed before any byte of the request was sent."""
+    """An earlier attempt of a request, from which it failed over, with the cause of the failure."""
 
     cluster: str | None
     candidate: str | None
@@ -181,7 +181,10 @@ class RequestState(Handler):
             self.body_limit = max_bytes
 
     def balance_key(self, key_from: KeyFrom) -> bytes:
-        """Return the hash key. A missing header falls back to the path, a missing session to the address."""
+        """Return the value that `consistent_hash` load balancing hashes for this request.
+
+        A missing header falls back to the path, and a missing session to the client address.
+        """
         match key_from.source:
             case "header":
                 value = self.request.fields.get(key_from.header)

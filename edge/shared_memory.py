@@ -79,7 +79,10 @@ class SharedTable:
         self._found: dict[str, tuple[int, int]] = {}
 
     def row(self, key: str, idle: float) -> int:
-        """Find or add *key*; -1 if the table is full. A row with no value above *idle* may be reused."""
+        """Return the row of *key*, adding it if needed; -1 if the table is full.
+
+        Another key's row may be reused if no worker's value in it is above *idle*.
+        """
         row = self.find(key)
         return row if row >= 0 else self._add(key, idle)
 

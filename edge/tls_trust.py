@@ -15,7 +15,11 @@ _PEM_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIF
 
 @dataclass(frozen=True, slots=True)
 class VerifiedChain:
-    """The CA at which a peer's chain ended, in DER, and when its first certificate expires (Unix seconds)."""
+    """The facts about a TLS peer's verified chain that decide whether it is still trusted.
+
+    `anchor` is the CA at which it ended, in DER. `not_after` is its certificates' earliest expiry, in Unix
+    seconds.
+    """
 
     anchor: bytes
     not_after: float

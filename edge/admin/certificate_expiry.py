@@ -14,7 +14,10 @@ from edge.server.runtime_config import RuntimeConfig
 
 @dataclass(frozen=True, slots=True)
 class CertificateExpiry:
-    """Expiry times in Unix seconds: one group per listener, and one for all upstream client certificates."""
+    """The certificates' expiry times in Unix seconds, in groups.
+
+    There is one group for each listener, and one for all upstream client certificates.
+    """
 
     not_after: tuple[tuple[float, ...], ...] = ()
 

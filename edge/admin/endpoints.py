@@ -178,7 +178,7 @@ async def _serve(
     *,
     confined: bool = False,
 ) -> int:
-    """Start one admin server and return its port."""
+    """Start one admin server that runs until *stack* closes, and return its port."""
     opened = await admin.serve(pages, *split_address(address), tls, confined=confined)
     stack.push_async_callback(opened.close)
     return opened.port

@@ -33,7 +33,7 @@ _UNPRICED = (
 
 
 def limit_report(config: RuntimeConfig) -> LimitReport:
-    """Return the models without a price and the caps without a route, over all listeners."""
+    """Report the models without a price, and the caps and budgets that cannot apply, for all listeners."""
     idle = []
     for path, why in idle_limits(config.loaded.gateway):
         option = ".".join(map(str, path[4:]))  # what follows filter_chains[i].filters[j]
@@ -95,9 +95,10 @@ def _tariffs_of(chain: Chain, candidate: Candidate) -> Iterator[Tariff]:
 
 
 def _passes_budgets(chain: Chain, quotas: list[Quota], candidate: Candidate) -> bool:
-    """Return whether a route without a tariff uses up a tenant's budget but cannot be stopped by it.
+    """Return whether a route uses up a tenant's budget although the budget cannot stop it.
 
-    Quota prices add to the budget, but only a tariff enforces it.
+    Call this for a route without a tariff, that is, without prices in the `usage` filter. The `quota`
+    filter's prices add to the budget, but only a tariff enforces it.
     """
     usages = [step.filter for step in chain.steps if isinstance(step.filter, Usage)]
     if not any(read_budgets(usage.options).are_set for usage in usages):
@@ -116,7 +117,11 @@ def _is_unpriced_api(chain: Chain, candidate: Candidate) -> bool:
 
 
 def _caps_to_check(chain: Chain) -> Iterator[tuple[str, str]]:
-    """Yield the cluster and model of each cap, unless the routes of its model are unknown for now."""
+    """Yield the cluster and model of each spending cap that should match a route.
+
+    A cap is skipped while its model is unavailable. Nothing is yielded if the chain has no routes yet, or has
+    a `router` filter.
+    """
     snapshots = list(_snapshots(chain))
     if not any(each.routes for each in snapshots) or any(step.name == "router" for step in chain.steps):
         return

@@ -89,7 +89,10 @@ def edit_keys(args: argparse.Namespace, config: Path) -> int:
 
 
 def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> int:
-    """Record the revocation, and return 1 if a gateway is known to go on accepting the key."""
+    """Run `key revoke`: remove the keys from *file*, and share the revocation through any store.
+
+    Return 1 if a gateway is known to go on accepting the key, and otherwise 0.
+    """
     # The tenant may have keys that this file lacks.
     before = _share(file, configs, is_new=awaits_first_sync(file))
     try:

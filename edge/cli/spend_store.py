@@ -44,9 +44,9 @@ def configured_store(config: Path) -> StoreOptions | None:
 
 
 def exchange(store: StoreOptions, month: str, news: Iterable[Share | Breakdown] = ()) -> Sharing:
-    """Send *news* to the store, and return the month's other spend shares and the reservations.
+    """Send this gateway's new spend records to the store, and fetch the other gateways' for *month*.
 
-    Raises StoreUnusable.
+    The result also has their reservations for running requests. Raises StoreUnusable.
     """
     from edge.server.spend_link import SpendLink  # imports redis-py, which is slow
     from edge.store.connection import StoreFailure

@@ -84,7 +84,11 @@ def build_clusters(
     idle: int,
     upstreams: Iterable[Upstream] = (),
 ) -> ClusterSet:
-    """Build every cluster. An unchanged cluster is reused with its connections."""
+    """Build every cluster, and collect the configuration problems of those that are invalid.
+
+    An unchanged cluster in *previous* is reused with its connections. *idle* is the number of idle
+    connections to keep for each endpoint, and *upstreams* are the topology's clusters.
+    """
     found = ClusterSet()
     found.mark_unusable(loaded.dropped_names("clusters"))
     sessions = _has_affinity(loaded)

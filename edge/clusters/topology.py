@@ -70,7 +70,10 @@ class TopologyFiles:
 
 
 def read_topologies(loaded: LoadedConfig, previous: Mapping[Path, Topology]) -> TopologyFiles:
-    """Read the topology files. A file that has disappeared keeps its *previous* content."""
+    """Read the topology files, and collect a problem for each that is unreadable or invalid.
+
+    A file that has disappeared keeps its *previous* content.
+    """
     files, options = TopologyFiles(), loaded.gateway.topology
     if options is None:
         return files

@@ -100,7 +100,7 @@ class _Settings(StrictModel):
     max_key_age_secs: Annotated[int, Field(ge=2)] = 86_400
 
     def check(self, issuer: str) -> None:
-        """Raises ValueError for settings that contradict each other."""
+        """Raise ValueError if the settings for *issuer* are incomplete, unsafe or in conflict."""
         sources = [source for source in (self.discovery_url, self.jwks_url, self.jwks_file) if source]
         if not self.jwks_file:
             secure_url(self.discovery_url or self.jwks_url or issuer, allow_http=self.allow_http)

@@ -45,7 +45,7 @@ class LoadedConfig:
     warnings: tuple[ConfigProblem, ...] = ()
 
     def is_intact(self, path: Path, depth: int = 100) -> bool:
-        """Return whether nothing was dropped at *path* or up to *depth* levels below it."""
+        """Return whether validation dropped no invalid value at *path*, or up to *depth* levels below it."""
         here = self.document.origin(path)
         return not any(out[: len(here)] == here and len(out) <= len(here) + depth for out in self.dropped)
 
@@ -158,7 +158,10 @@ def _names_are_unique(gateway: Gateway) -> Iterator[tuple[Path, str]]:
 
 
 def _filter_names_are_unique(gateway: Gateway) -> Iterator[tuple[Path, str]]:
-    """Require unique filter names within a chain, because they key filter state across reloads."""
+    """Yield a problem for each filter name that is repeated within a chain.
+
+    Names must be unique because they identify a filter's state across reloads.
+    """
     for index, chain in enumerate(gateway.filter_chains):
         seen = set[str]()
         for at, entry in enumerate(chain.filters):
@@ -176,7 +179,7 @@ def _duplicates(kind: str, names: Iterable[str]) -> Iterator[tuple[Path, str]]:
 
 
 def _addresses_are_unique(gateway: Gateway) -> Iterator[tuple[Path, str]]:
-    """Reject addresses that overlap on one port, including through a wildcard address."""
+    """Yield a problem for each listening address that overlaps another, also through a wildcard."""
     seen = dict[int, list[tuple[IpAddress, str]]]()
     for path, address, name in _addresses(gateway):
         host, port = split_address(address)

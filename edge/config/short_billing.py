@@ -85,7 +85,11 @@ def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing, *, has
 
 
 def _billing(server: Server, model: str, *, has_budgets: bool) -> Billing | None:
-    """Classify the server's billing as priced, if_listed or unknown; None if it cannot bill."""
+    """Return how the `usage` filter treats the server's billing, or None if the server cannot bill.
+
+    `priced` needs a price, `if_listed` uses one if `genai-prices` lists the model, and `unknown` leaves the
+    requests unpriced.
+    """
     is_fallback = isinstance(server, Fallback)
     if server.spending is not None:
         return "priced"

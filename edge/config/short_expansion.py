@@ -137,7 +137,10 @@ def _admission(short: ShortForm) -> Iterator[Plain | Sourced]:
 
 
 def _default_models(short: ShortForm) -> dict[str, str]:
-    """Return the model for moderation requests that name none: OpenAI's default, or else the first."""
+    """Return the default model for moderation requests, by request path; empty if there is none.
+
+    That is OpenAI's default if it is configured, or else the first model with "moderation" in its name.
+    """
     found: dict[str, str] = {}
     for model in short.models:
         name = model.name_at(model.servers[0])
@@ -216,7 +219,7 @@ def _has_usage_file(short: ShortForm) -> bool:
 
 
 def _unwrap(value: object, path: Path, sources: dict[Path, Path]) -> object:
-    """Return a plain copy of *value*, and add its `Sourced` marks to *sources*."""
+    """Return a copy of *value* without its `Sourced` wrappers, and record their origins in *sources*."""
     if isinstance(value, Sourced):
         sources[path], value = value.source, value.value
     if isinstance(value, dict):

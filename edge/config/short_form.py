@@ -242,7 +242,10 @@ class ShortForm(StrictModel):
 
 
 def default_usage_file(config: str) -> str:
-    """Name the usage file after *config*, so that gateways in one directory each have their own."""
+    """Return the default name of the usage file: the stem of *config*, followed by `.usage.db`.
+
+    Gateways whose configurations are in one directory therefore each have their own file.
+    """
     return f"{PurePath(config).stem}.usage.db"
 
 

@@ -19,7 +19,10 @@ class FileSnapshot:
         self._hashes.setdefault(file, sha256(content).digest())
 
     def add_before_reading(self, files: Iterable[Path]) -> None:
-        """Record files that may not exist, or that a library reads by their path."""
+        """Record the current hash of each of *files*, unless it is already recorded.
+
+        Use this for files that may not exist, or that a library reads by their path.
+        """
         for file in files:
             if file not in self._hashes:
                 self._hashes[file] = _hash(file)

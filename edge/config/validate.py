@@ -149,7 +149,7 @@ class _Walk:
         return parts
 
     def _without_invalid(self, model: type[BaseModel], value: object, at: Path) -> object:
-        """Drop each invalid value, or replace it by the word that was meant or by a placeholder."""
+        """Report and drop each invalid value, or replace it with a close valid choice or a placeholder."""
         edits: dict[Path, object] = {}
         for detail in self._check(model, value, at, lenient=True):
             path = (*at, *_data_path(detail["loc"], value))

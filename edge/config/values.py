@@ -22,7 +22,10 @@ def _check_model_name(name: str) -> str:
 
 
 def _check_variable_name(name: str) -> str:
-    """Require capitals, so that a key pasted here is not quoted later as an unset variable."""
+    """Return *name* if it is an environment variable's name in capitals, or raise ValueError.
+
+    Capitals are required so that a key pasted here is not quoted later as an unset variable.
+    """
     if not re.fullmatch(r"[A-Z_][A-Z0-9_]{0,127}", name):
         raise ValueError("must be the name of an environment variable in capitals, such as OPENAI_API_KEY")
     return name

@@ -54,9 +54,9 @@ def find_vendor_by_alias(url: str | None) -> Provider | None:
 
 
 def find_listing(url: str | None, names: Sequence[str]) -> Listing | None:
-    """Return the entry for the first of *names* that has one.
+    """Return the `genai-prices` entry for the first of the model *names* that has one, or None.
 
-    Behind an unknown address, such as a relay's, that is the entry of the model's maker.
+    The vendor is the one at *url*. For an unknown address, such as a relay's, it is the model's maker.
     """
     from genai_prices.data_snapshot import get_snapshot
 

@@ -160,7 +160,7 @@ class FilterContext:
     environ: Mapping[str, str] = field(default_factory=dict, repr=False)
 
     def spend_counter(self) -> SpendCounter:
-        """Return the process's one counter of spend for Grid's budgets."""
+        """Return the spend counter for Grid's budgets, which all filters of this process share."""
         workers = self.state.shared.workers if self.state.shared else 1
         return self.state.get_or_create("spend", SpendCounter, lambda: SpendCounter(self.wall(), workers))
 

@@ -15,7 +15,8 @@ LIMIT_KEYS: Final = frozenset(map(fold_key, (*OUTPUT_LIMITS, "n_predict")))  # l
 def missing_defaults(defaults: Mapping[str, object], given: Iterable[str], path: bytes) -> dict[str, object]:
     """Return the default parameters that the request did not set itself.
 
-    *given* has the request's parameter names. All names of the output token limit count as one parameter.
+    *given* has the request's parameter names. All names of the output token limit count as one parameter, and
+    a default limit is given the name that the API at *path* uses.
     """
     taken = {fold_key(name) for name in given}
     limit_names = output_limit_names(path)

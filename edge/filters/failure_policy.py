@@ -84,7 +84,10 @@ def final_result(exchange: Exchange) -> Result | None:
 
 
 def has_begun_well(exchange: Exchange) -> bool:
-    """Return whether a stream began with an actual answer, rather than an error or a comment."""
+    """Return whether a stream began with an actual answer, rather than an error or a comment.
+
+    This is also true for a response that is not read as a model's answer.
+    """
     answer = _answer_so_far(exchange)
     return answer is None or (answer.has_begun and not answer.has_failed)
 

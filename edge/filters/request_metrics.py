@@ -137,7 +137,10 @@ class RequestMetrics(_FilterMetadata):
             self.metrics.trust_failures.add("upstream")
 
     def _series(self, method: bytes, status: int | None, cluster: str | None) -> RequestSeries:
-        """Look up the series. Only known methods are cached, so that clients cannot grow the cache."""
+        """Return the metric series for a request's method, status and cluster.
+
+        They are cached only for known methods, so that clients cannot grow the cache.
+        """
         metrics, name = self.metrics, cluster or "none"
         text = method.decode("latin-1")
         status_class = "none" if status is None else _CLASSES[status // 100]

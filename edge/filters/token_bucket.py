@@ -105,7 +105,11 @@ def token_buckets(context: FilterContext, name: str, rate: float, burst: float, 
 
 
 def address_key(text: str, bits: int) -> str:
-    """Return an IPv4 address, or an IPv6 prefix without its last *bits*. Invalid addresses share a key."""
+    """Return the rate limit key for a client address.
+
+    That is an IPv4 address itself, or an IPv6 address without its last *bits*. Invalid IPv6 addresses share
+    one key.
+    """
     if ":" not in text:
         return text
     address = parse(text)

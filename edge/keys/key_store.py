@@ -107,7 +107,11 @@ def first_mistake(config: Path, environ: Mapping[str, str]) -> str | None:
 
 
 def configured_models(config: Path, environ: Mapping[str, str]) -> set[str] | None:
-    """Return the models that clients can name; None if the configuration is unreadable or does not say."""
+    """Return the model names that clients can request under *config*.
+
+    Returns None if the configuration is unreadable or does not list them all, as with an overlay or a
+    `router`.
+    """
     try:
         chains = load_partial(config, environ).gateway.filter_chains
     except ConfigRejected:
@@ -225,7 +229,7 @@ def merge_names(file: Path, others: dict[str, str]) -> dict[str, str]:
 
 @contextmanager
 def _editing(file: Path) -> Iterator[tuple[list[ApiKey], set[str]]]:
-    """Yield the file's keys and the revoked hashes, and then store what has changed.
+    """Lock the key file, yield its keys and the revoked hashes for editing, and save the changes.
 
     A lock on the directory serialises edits. Revocations are written first, so a crash loses none.
     """

@@ -91,9 +91,10 @@ def known_months(database: sqlite3.Connection, since: str, until: str) -> list[s
 
 
 def is_shared(database: sqlite3.Connection, prefix: str, month: str) -> bool:
-    """Return whether the file has shares or breakdowns for *month* from the store with *prefix*.
+    """Return whether the file has any records for *month* from the store with the key *prefix*.
 
-    Charges of 0 USD have only breakdowns.
+    The records are shares (each process's spend totals) or breakdowns (their details). Charges of 0 USD have
+    only breakdowns.
     """
     query = """
         SELECT EXISTS (SELECT 1 FROM shares WHERE prefix = :prefix AND month = :month)
@@ -103,7 +104,7 @@ def is_shared(database: sqlite3.Connection, prefix: str, month: str) -> bool:
 
 
 def last_prefix(database: sqlite3.Connection) -> str | None:
-    """Return the prefix of the store with the file's latest shares; None if it never had a store."""
+    """Return the key prefix of the store that this usage file last used; None if it never had one."""
     query = "SELECT prefix FROM shares WHERE prefix != '' ORDER BY day DESC LIMIT 1"
     (prefix,) = database.execute(query).fetchone() or (None,)
     return None if prefix is None else str(prefix)

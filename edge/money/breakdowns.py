@@ -47,7 +47,10 @@ _DECODE: Final = msgspec.json.Decoder(tuple[list[_Row], list[_Charge]]).decode
 def record(
     database: sqlite3.Connection, writer: str, *booked: Entries, version_step: int = 1
 ) -> list[Breakdown]:
-    """Add what *writer* has *booked* in this file, and return the breakdowns whose charges changed."""
+    """Add the entries that *writer* has *booked* to its breakdowns, its totals by key and day.
+
+    Returns the breakdowns whose charges changed. Each updated one's version rises by *version_step*.
+    """
     whole = Entries()
     for each in booked:
         whole.add(each)
@@ -66,7 +69,7 @@ def record(
 
 
 def merge(database: sqlite3.Connection, prefix: str, received: Iterable[Share | Breakdown]) -> None:
-    """Keep the *received* breakdowns that are newer than the file's."""
+    """Save the *received* breakdowns that are newer than the file's, ignoring any shares."""
     for each in received:
         if isinstance(each, Breakdown):
             key = (*each.item[1:], each.writer)

@@ -69,7 +69,10 @@ class Claim:
         return Reservation(day, scope, self.reserved_usd, 0.0, self.arrived_at)
 
     def charge_ahead(self, entries: Entries, day: str, charge: Charge, sign: int = 1) -> None:
-        """Book the running request as an estimate. A *sign* of -1 takes that back."""
+        """Add *charge* to *entries* as the estimated cost of this running request.
+
+        A *sign* of -1 takes that estimate back.
+        """
         usage_key = self.usage_key._replace(day=day)
         tokens = (charge.input_tokens, charge.output_tokens)
         cached = (charge.cache_read_tokens, charge.cache_write_tokens)
@@ -146,7 +149,10 @@ def matching_payees(paid: Payee, configured: Collection[Payee]) -> list[Payee]:
 def paying_accounts(
     paid: Payee, configured: Mapping[Payee, str], past_accounts: Mapping[Payee, set[str]]
 ) -> list[Payer]:
-    """Return the accounts whose caps count the money that went to *paid*."""
+    """Return the vendor accounts whose caps count the money that went to the upstream *paid*.
+
+    These are the accounts that have paid it before, or else those configured for the matching upstreams.
+    """
     names = past_accounts.get(paid) or {configured[payee] for payee in matching_payees(paid, configured)}
     return [Payer("account", name) for name in names if name]
 

@@ -161,7 +161,7 @@ class UsageConnection:
 
 @contextmanager
 def writing(file: Path) -> Iterator[sqlite3.Connection]:
-    """Open the file for one transaction."""
+    """Open the usage file, and yield its connection for one write transaction."""
     connection = UsageConnection(file, leaves_log=companion(file, "-wal").exists())
     with closing(connection), connection.transaction() as database:
         yield database
@@ -188,7 +188,10 @@ def reading(file: Path) -> Iterator[sqlite3.Connection | None]:
 
 @contextmanager
 def scratch_copy(file: Path) -> Iterator[sqlite3.Connection]:
-    """Yield a temporary copy with all of this release's tables, which a report may change."""
+    """Yield a temporary copy of the usage file, which a report may change.
+
+    The copy has all of this release's tables.
+    """
     with _explaining(file):
         import sqlite3
 
@@ -263,7 +266,10 @@ def _data_version(database: sqlite3.Connection) -> int:
 
 
 def _is_set_up(database: sqlite3.Connection, file: Path) -> bool:
-    """Return whether the file has been set up. Refuse another program's or a later version's."""
+    """Return whether the usage file has been set up, or False if it is empty.
+
+    Raises UsageFileError if it belongs to another program or version.
+    """
     version, tables = database.execute(_VERSION_AND_TABLES).fetchone()
     if version == schema.VERSION:
         return True

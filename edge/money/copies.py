@@ -30,7 +30,7 @@ _SET: Final = """
 
 
 class EarlierSpend(NamedTuple):
-    """One month's shares from files of earlier releases.
+    """One month's shares of spend from usage files of 0.6.0 or earlier.
 
     Attributes:
         brought: This file's shares as it first sent them.
@@ -63,7 +63,7 @@ class EarlierSpend(NamedTuple):
         return self.has_equal(share) or (all(amounts) and share.amount < max(amounts))
 
     def may_be_copy(self) -> bool:
-        """Return whether an undeclared copy would look like this file.
+        """Return whether this usage file's spend suggests that it is an undeclared copy of another.
 
         A copy has the original's amounts on every day before it was made, and at most those on that day.
         """

@@ -262,9 +262,10 @@ def read_charges(database: sqlite3.Connection, day: str, model: str) -> Charges:
 
 
 def itemise_earlier_releases(database: sqlite3.Connection, day: str, model: str) -> None:
-    """Add charges for the totals that have none, such as those of releases before 0.6.0. No total changes.
+    """Add itemised charges for a model's totals on *day* that have none, without changing any total.
 
-    Nothing says whether those USD were reported or computed, so they all get the basis SHARE.
+    Releases before 0.6.0 wrote only totals. Nothing says whether those USD were reported or computed, so they
+    all get the basis SHARE.
     """
     rows: dict[UsageKey, Charge] = {}
     for tenant, key, is_paid, *tokens, usd in database.execute(_ROWS, (day, model)):

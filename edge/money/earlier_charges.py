@@ -41,7 +41,7 @@ def break_down_month(database: sqlite3.Connection, month: str) -> None:
 
 
 def without_breakdown(database: sqlite3.Connection, day: str) -> Entries:
-    """Return the file's charges on *day* that are in none of its breakdowns."""
+    """Return the file's charges on *day* that no breakdown (a process's record for a key) covers."""
     charges: Charges = {}
     for (model,) in database.execute("SELECT DISTINCT model FROM charges WHERE day = ?", (day,)).fetchall():
         charges |= read_charges(database, day, model)

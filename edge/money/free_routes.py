@@ -15,7 +15,11 @@ from grid.contract.overlay import Candidate
 
 
 def is_free_by_tariff(tariff: Tariff | None, cost_reporters: Container[Payee], wall: float) -> bool | None:
-    """Return whether an upstream is free by its own prices at the Unix time *wall*."""
+    """Return whether an upstream's *tariff* makes it free at the Unix time *wall*.
+
+    The result is False if the upstream is among the *cost_reporters*, which have reported a cost. Otherwise
+    it is None if there is no tariff, or its prices are unknown.
+    """
     if tariff is None:
         return None
     if tariff.payee in cost_reporters:
@@ -24,7 +28,12 @@ def is_free_by_tariff(tariff: Tariff | None, cost_reporters: Container[Payee], w
 
 
 def is_free_by_quotas(quotas: Sequence[ModelPrices], candidate: Candidate) -> bool | None:
-    """Return whether a candidate without prices of its own is free by those of a chain's *quotas*."""
+    """Return whether *candidate* is free according to the model prices in the `quota` filters.
+
+    Use this for a candidate without prices of its own. The last of *quotas* that prices its model decides:
+    the result is False if a price is above 0, and None if no quota prices the model. Prices of 0 give True,
+    or None if the candidate may still bill because it is external or has reported a cost.
+    """
     prices = last_prices(quotas, candidate.name)
     if prices is None:
         return None

@@ -29,7 +29,10 @@ class LivenessLock:
         self._lock: IO[bytes] | None = None
 
     def announce(self) -> None:
-        """Take the lock unless it is held, and remove the files of dead processes."""
+        """Take this process's lock, and remove the lock files of dead processes.
+
+        Nothing happens if the lock is already held and its file still exists.
+        """
         path = self._path(self.id)
         if self._lock is not None and path.exists():
             return

@@ -25,7 +25,7 @@ class ModelPrices:
 
 
 def last_prices(quotas: Sequence[ModelPrices], model: str) -> PriceList | None:
-    """Return the prices of *model* in the last of a chain's *quotas* that has any."""
+    """Return the prices of *model* from the last `quota` filter that prices it, or None."""
     for table in reversed(quotas):
         prices = table.of(model)
         if prices is not None:

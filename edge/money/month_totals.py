@@ -85,7 +85,12 @@ class MonthTotals:
     def of_tenant(
         self, tenant: str, detail: str, local: list[Reservation], remote: list[Reservation]
     ) -> Costs:
-        """Return a tenant's amounts without the running requests' estimates. *detail* is as in `Item`."""
+        """Return a tenant's amounts at all gateways, for today and for the month's earlier days.
+
+        *detail* selects USD, estimated USD or unpriced requests, as in `Item`. The estimates for running
+        requests are left out: *local* has the reservations in this file, and *remote* those at other
+        gateways.
+        """
         month = self._today[:7]
         today = (self._today, Payer("tenant", tenant))
         earlier = (EARLIER, Payer("tenant", tenant))

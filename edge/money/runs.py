@@ -22,7 +22,11 @@ if TYPE_CHECKING:
 
 
 def start_run(database: sqlite3.Connection, month: str, books: Mapping[Item, float]) -> None:
-    """End the last run and begin another, within the caller's transaction. Blocks."""
+    """End the usage file's last run (one start of a gateway), and begin one with a new name.
+
+    The spend in *books* that is in no share yet is credited to the last run, and old months' shares are
+    deleted. This blocks, within the caller's transaction.
+    """
     ShareTable(database, Sharing(NO_STORE), month).prune()
     credit_run(database, month, books)
     database.execute("DELETE FROM run")
@@ -30,7 +34,10 @@ def start_run(database: sqlite3.Connection, month: str, books: Mapping[Item, flo
 
 
 def credit_run(database: sqlite3.Connection, month: str, books: Mapping[Item, float]) -> None:
-    """Add the spend in *books* that is in no share yet to the last run's shares. Blocks."""
+    """Credit the spend in *books* that no share covers yet to the file's last run. Blocks.
+
+    A run is one start of a gateway, and a share is its part of a daily total.
+    """
     last = database.execute("SELECT name FROM run").fetchone()
     writer = last[0] if last else UNNAMED + secrets.token_hex(8)
     (requests,) = database.execute("SELECT total(requests) FROM usage WHERE day >= ?", (month,)).fetchone()

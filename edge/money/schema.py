@@ -23,9 +23,9 @@ VERSION: Final = 1
 WHOLE_MONTH: Final = "-total"
 """The suffix of a whole month's period in `sums`, as in `2027-01-total`. It sorts after the days."""
 CORRECTION: Final = "correction:"
-"""The start of the writer's name for the shared correction of a model."""
+"""The prefix of the writer name under which a model's correction is shared."""
 UNNAMED: Final = "unnamed-"
-"""The start of the writer's name for spend from before the file's first run."""
+"""The prefix of the writer name for spend that was booked before the file recorded its runs."""
 
 _TABLES: Final = (
     """usage (

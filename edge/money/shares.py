@@ -60,7 +60,10 @@ _PRUNE: Final = """
 _Key = TypeVar("_Key")
 
 NO_STORE: Final = ""
-"""The prefix of the shares that `edge.money.runs` keeps for a future store."""
+"""The empty key prefix, under which a file keeps its own records apart from any store's.
+
+`edge.money.runs` keeps shares under it for a future store.
+"""
 ESTIMATED: Final = "estimated"
 UNPRICED_REQUESTS: Final = "unpriced"
 PAID_THROUGH: Final = "paid_through"
@@ -98,7 +101,10 @@ def item_of(scope: Scope, day: str) -> Item:
 
 
 def gains_from(month: str, *booked: Entries) -> dict[Item, float]:
-    """Return what the *booked* entries have added to the items of *month*."""
+    """Return what the *booked* entries add to each upstream's, account's and tenant's daily totals.
+
+    Only the days of *month* count.
+    """
     gains: dict[Item, float] = defaultdict(float)
     for entries in booked:
         for (row, billed_as, account, basis), charge in entries.charges.items():
@@ -116,7 +122,10 @@ def gains_from(month: str, *booked: Entries) -> dict[Item, float]:
 
 
 class Share(NamedTuple):
-    """One writer's part of an item. It is negative if the writer found a correction in the books."""
+    """One process's part of a daily total that the gateways of a store add up.
+
+    The *writer* names the process. The amount is negative if the writer found a correction in the books.
+    """
 
     item: Item
     writer: Annotated[str, Field(min_length=1)]
@@ -125,7 +134,10 @@ class Share(NamedTuple):
 
 
 class Breakdown(NamedTuple):
-    """One writer's entries for a key and a day, in the form of a share: see `edge.money.breakdowns`."""
+    """One process's usage by model for one API key and day, encoded for the store.
+
+    It is versioned like a share: see `edge.money.breakdowns`.
+    """
 
     item: Item
     writer: Annotated[str, Field(min_length=1)]
@@ -186,7 +198,10 @@ class Sharing:
 
 
 class ShareTable:
-    """One month's shares, within the caller's transaction."""
+    """Access to one month of the `shares` table, within the caller's transaction.
+
+    A share is one process's part of a daily total that the gateways of a store add up.
+    """
 
     def __init__(self, database: sqlite3.Connection, sharing: Sharing, month: str) -> None:
         self._database = database
@@ -198,7 +213,10 @@ class ShareTable:
         return self._database.execute(_MONTH + " AND writer = '' LIMIT 1", self._key).fetchone() is not None
 
     def adopt_runs(self) -> None:
-        """Copy the shares of the file's own runs to the store's prefix, if not done for this month."""
+        """Copy the shares that this file recorded by itself into the store's set of shares.
+
+        Nothing happens if that set already has some of the file's spend for this month.
+        """
         if not self.has_own_books():
             self._database.execute(_COPY, (*self._key, NO_STORE))
 
@@ -225,7 +243,7 @@ class ShareTable:
         return self._add_to({}, f"writer GLOB '{CORRECTION}*'")
 
     def uncredited(self, books: Mapping[Item, float]) -> dict[Item, float]:
-        """Return the part of the month's whole *books* that is in no share yet."""
+        """Return the part of this file's totals for the month, *books*, that no share covers yet."""
         return self._add_to(books, "writer = ''")
 
     def uncredited_of_kind(self, kind: str, books: Mapping[Item, float]) -> dict[Item, float]:
@@ -243,7 +261,7 @@ class ShareTable:
         return sums
 
     def credit(self, gains: Mapping[Item, float]) -> list[Share]:
-        """Add *gains* to this writer's shares, and return those that changed."""
+        """Add the amounts in *gains* to this process's shares, and return the shares that changed."""
         writer = self._sharing.writer
         version = self._sharing.version
         changed = []

@@ -25,7 +25,10 @@ class SpendCounter:
         self._room = _MAX_REPORT_BYTES // workers
 
     def add(self, tenant: str, micro_usd: float) -> bool:
-        """Add a request's cost. Return False if there is no room for a new tenant."""
+        """Add a request's cost to the tenant's total.
+
+        Returns False, and adds nothing, for a new tenant if the report is full or its name is unprintable.
+        """
         if tenant not in self._micro_usd:
             if self._room <= 0 or not tenant.isprintable():
                 return False

@@ -113,7 +113,10 @@ class UsageReader(BodyObserver):
         return len(self.error) > 0
 
     def is_paid(self, is_external: bool) -> bool:
-        """Return whether somebody bills the answer."""
+        """Return whether the answer costs money.
+
+        It does if the API reported a cost, or the upstream is external or priced and not known to be free.
+        """
         if self.reported_usd:
             return True
         return (is_external or self.is_priced_upstream) and not self.is_free_upstream

@@ -110,7 +110,7 @@ def read_report(texts: Iterable[bytes], path: bytes, listing: Listing | None) ->
 
 
 def within_totals(units: Units, totals: Units) -> Units:
-    """Return *units* with these *totals* of tokens, and with no part larger than its total."""
+    """Return *units* with the token *totals* filled in, and each token count capped at its total."""
     fitted: Units = {}
     for unit, count in units.items():
         if not unit.endswith("_tokens"):

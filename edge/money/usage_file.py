@@ -155,7 +155,10 @@ def add_rows(database: sqlite3.Connection, rows: Mapping[UsageKey, Amounts]) -> 
 def read_totals(
     file: Path, since: str = "", until: str = "", *, daily: bool = False
 ) -> dict[UsageKey, Amounts]:
-    """Return the totals of the days from *since* through *until*. Each row has its first day of use."""
+    """Return the usage totals for the days from *since* through *until*.
+
+    Unless *daily* is set, the days are added up, and each row's key has its first day of use.
+    """
     with reading(file) as database:
         if database is None:
             return {}

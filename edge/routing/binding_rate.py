@@ -21,7 +21,10 @@ class BindingRate:
 
 @dataclass(slots=True)
 class BindingRateLimiter:
-    """A table of [tokens, last update time] by tenant tag, least recently used first."""
+    """A token bucket for each tenant, which limits how fast it creates session bindings.
+
+    The table has [tokens, last update time] by tenant tag, least recently used first.
+    """
 
     _rows: OrderedDict[bytes, list[float]] = field(default_factory=OrderedDict)
 

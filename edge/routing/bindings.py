@@ -69,7 +69,10 @@ class SessionBindings:
         return None if row is None or now - row.used_at >= limits.ttl_s else row
 
     def renew(self, found: Binding, key: bytes, stable_id: str, now: float) -> BindingOutcome:
-        """Renew a binding for the chosen candidate, re-keying it if it was made with the previous secret."""
+        """Mark a binding as used now, point it at *stable_id*, and return REUSED or REBOUND.
+
+        A binding that was made with the previous secret is moved to the new *key*.
+        """
         if found.key != key:
             del self._rows[found.key]
             found.key, found.shared_at = key, NEVER_SHARED

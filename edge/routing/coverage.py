@@ -29,7 +29,10 @@ def routable(
     policy: SelectionPolicy = ANYWHERE,
     kind: str = INFERENCE_MODEL,
 ) -> tuple[str, ...]:
-    """Return the sorted names of open routes, restricted to *allowed* unless that is None."""
+    """Return the sorted names of the models, or tools, that have a candidate for new requests.
+
+    They are restricted to *allowed* unless that is None.
+    """
     names = (
         route.name
         for route in snapshot.routes.values()
@@ -50,7 +53,10 @@ def coverage(
 
 
 def coverage_by_model(snapshot: Snapshot, policy: SelectionPolicy = ANYWHERE) -> tuple[Covered, ...]:
-    """Count each capability's candidates for `/status`, in overlay order, up to that page's size limit."""
+    """Count each model's or tool's candidates, in total and open to new requests, for `/status`.
+
+    They are in overlay order. If that page cannot hold them all, those that lack a cluster come first.
+    """
     routes = list(snapshot.routes.values())
     if len(routes) > MAX_CANDIDATES:  # the operator looks for those that lack a cluster
         routes = sorted(routes, key=lambda route: not route.unconfigured)[:MAX_CANDIDATES]
@@ -66,5 +72,5 @@ def coverage_by_model(snapshot: Snapshot, policy: SelectionPolicy = ANYWHERE) ->
 
 
 def is_covered(found: Coverage) -> bool:
-    """Return whether all required routes, and at least one route, are open."""
+    """Return whether all required routes, and at least one route, can take new requests."""
     return found.missing == 0 and found.open > 0

@@ -65,7 +65,11 @@ def _takes_overflow(candidate: Candidate) -> bool:
 
 
 def _groups(new: Candidates, overflow: Candidates, tiered: bool) -> Groups:
-    """Return the groups of equal candidates: open ones with their tier's overflow, then overflow alone."""
+    """Group the candidates that rank as equals, in the order in which load spills to them.
+
+    First come the groups of *new*, which admit new work, each with the *overflow* candidates of its tier. The
+    overflow candidates' own groups follow.
+    """
     open_, closed = _by_tier(new, tiered), _by_tier(overflow, tiered)
     return (*(group + closed.get(key, ()) for key, group in open_.items()), *closed.values())
 
@@ -120,9 +124,10 @@ def fresh_first(candidates: Candidates) -> Candidates:
 
 
 def ramped(candidates: Candidates, draw: int) -> Candidates:
-    """Apply the failback ramp: keep the open candidates whose `ramp_percent` exceeds *draw* (0 to 99).
+    """Keep the candidates for new work that the failback ramp lets this request use.
 
-    If there is none, keep those whose ramp is furthest along.
+    A recovered candidate gets a growing share of requests: it is kept if its `ramp_percent` exceeds *draw* (0
+    to 99). If none does, those whose ramp is furthest along are kept.
     """
     new = fresh_first(open_to_new(candidates))
     least = min(draw + 1, max(each.ramp_percent for each in new))
@@ -130,7 +135,10 @@ def ramped(candidates: Candidates, draw: int) -> Candidates:
 
 
 def best_tier(candidates: Candidates) -> Candidates:
-    """Keep the candidates with the top-ranked one's tier and, for a logical model, its model."""
+    """Keep the candidates that rank as equals of the first one.
+
+    They have its locality tier and its model, and are paid APIs only if it is one.
+    """
     if not candidates:
         return ()
     top = candidates[0]

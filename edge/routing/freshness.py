@@ -79,5 +79,8 @@ def may_serve(snapshot: Snapshot, policy: AgePolicy, now: float) -> bool:
 
 
 def _is_past(instant: float, limit: float | None) -> bool:
-    """Compare inclusively, since `valid_until` is the first invalid instant."""
+    """Return whether *instant* has reached *limit*; False if there is no limit.
+
+    The comparison is inclusive, since `valid_until` is the first invalid instant.
+    """
     return limit is not None and instant >= limit

@@ -162,16 +162,19 @@ class ServerHealth:
 
     @property
     def holds_requests(self) -> bool:
-        """Whether requests should wait for the probe.
+        """Whether the server gets no requests until the gateway's probe has tested it.
 
-        Suspicion from clients' mistakes is too weak for that.
+        That is so while it is suspect, unless clients' own mistakes could explain the suspicion.
         """
         if self.suspicion is None:
             return False
         return self.suspicion not in (Result.ABANDONED, Result.REFUSED, Result.CIRCUIT_OPEN)
 
     def route(self, path: bytes) -> RouteRecord:
-        """Return the record of *path*. All routes that have never worked share one."""
+        """Return the record of errors and refusals at the request path *path*.
+
+        All paths that have never worked share one record.
+        """
         return self._routes.setdefault(path if path in self.good_paths else b"", RouteRecord())
 
     def refuses_another_route(self, path: bytes) -> bool:
@@ -270,7 +273,10 @@ class ServerHealth:
             self.clear("passed a probe")
 
     def refuses_everybody(self, report: AttemptReport, now: float) -> None:
-        """Mark the server as failing on a route, but keep away only the tenants that it has just refused."""
+        """Mark the server as failing at a path where it seems to refuse every request.
+
+        Only the tenants that it has just refused are kept away, so that others still try it.
+        """
         self._avoid(State.FAILING, report, now, 0.0)
         if report.wording not in self.refusals.values():
             self._note_refusal(report)
@@ -312,7 +318,10 @@ class ServerHealth:
         }
 
     def start_trial(self, now: float, tenant: str | None = None) -> None:
-        """Keep other requests away while one request tries an avoided server again."""
+        """Keep other requests away while one request tries an avoided server again.
+
+        A busy server is exempt, unless it has asked for a wait with Retry-After.
+        """
         failure = self.unconfirmed.get(tenant)
         if failure is not None:
             failure.until = max(failure.until, now + min(failure.avoid_s, _MAX_TRIAL_S))
@@ -392,7 +401,10 @@ class ServerHealth:
             self.suspicion = self.suspicion or Result.REFUSED
 
     def _probe_refused(self, failure: AttemptReport, now: float) -> None:
-        """Leave the decision to clients' requests, since this server has never accepted the probe."""
+        """Handle a probe that was refused as a bad request, by letting clients' requests decide.
+
+        The server has never accepted the probe, so the refusal says nothing about its health.
+        """
         self.suspicion = None
         self.route(failure.path).probe_refused_at = now
         if self.refuses_another_route(failure.path):
@@ -420,7 +432,11 @@ class ServerHealth:
             self._suspect(report, now, BRIEFLY_S)
 
     def _observe_open_circuit(self, report: AttemptReport, now: float) -> None:
-        """Ask for a probe now, because an open circuit hides the errors that would start one."""
+        """Mark the server as suspect when its circuit breaker is open, so that it gets probed.
+
+        An open circuit hides the errors that would start a probe. A server without errors is left alone if it
+        has recently answered or been probed.
+        """
         if not report.can_probe or self.suspicion is not None or self.state is State.FAILING:
             return
         has_recent_news = now - max(self.progress_at, self._probed_at) < _AFTER_ERRORS_S
@@ -452,7 +468,11 @@ class ServerHealth:
             self.suspicion = Result.ABANDONED
 
     def _suspect(self, report: AttemptReport, now: float, avoid_s: float) -> None:
-        """Record a failure that the request itself may have caused, and so needs confirmation."""
+        """Record a failure that the request itself may have caused, and so needs confirmation.
+
+        If a probe is possible, the server becomes suspect. Otherwise it becomes failing once the failure is
+        confirmed, for example by a second tenant. Until then only this tenant avoids it, for *avoid_s*.
+        """
         if not report.can_probe:
             self._witnesses[report.tenant] = report.cause
         is_final = (report.is_only_tenant or report.is_priced) and not report.can_probe

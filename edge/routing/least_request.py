@@ -95,10 +95,11 @@ def _with_room_or_moving_queue(
 
 
 def _with_idle_overflow(available: list[Candidate], view: LoadView) -> list[Candidate]:
-    """Keep the open candidates, and beside them the closed ones that are clearly less busy.
+    """Keep the candidates that are open to new work, and closed ones that are clearly less busy.
 
-    Grid reopens a provider long after its load has gone, and its equals carry its share until then.
-    Without an open candidate none stays: the closed ones have a group of their own, after all open groups.
+    Grid closes a provider while its load is high, and reopens it long after that load has gone. Its equals
+    carry its share until then. Without an open candidate none stays: the closed ones have a group of their
+    own, after all open groups.
     """
     open_ = [candidate for candidate in available if candidate.admission is Admission.NEW_AND_EXISTING]
     if not open_:
@@ -123,7 +124,7 @@ def _least_busy(candidates: Sequence[Candidate], view: LoadView) -> Candidate:
 
 
 def _lowest(candidates: Sequence[Candidate], costs: list[float], view: LoadView) -> Candidate:
-    """Of equally cheap candidates, take the one whose work is likely to end first.
+    """Return the candidate with the lowest cost, or among equals the one likely to be idle first.
 
     Idle ones draw lots in proportion to their weights, so that several gateways do not choose alike.
     """
@@ -141,7 +142,7 @@ def _lowest(candidates: Sequence[Candidate], costs: list[float], view: LoadView)
 
 
 def _keyed(candidates: Sequence[Candidate], view: LoadView, key: bytes) -> Candidate:
-    """Hash *key* over the candidates that are not much busier than the least busy one."""
+    """Choose by a hash of *key*, among the candidates that are not much busier than the least busy."""
     pressures = [view.pressure(candidate) for candidate in candidates]
     bound = _KEYED_FACTOR * min(pressures)
     near = [

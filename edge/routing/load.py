@@ -83,9 +83,10 @@ class Backend:
         return any(attempt.streams_for == stable_id for attempt in self.open)
 
     def has_proven_queue(self, now: float, slow_after_s: float) -> bool:
-        """Return whether a second stream, the canary, is late too.
+        """Return whether a second stream is late too, which shows that the backend has a queue.
 
-        One late stream may just have a long prompt.
+        One late stream may just have a long prompt. The second one, sent while the first was late, is called
+        the canary.
         """
         canary = self.current_canary(now)
         return canary is not None and now - canary.sent_at > slow_after_s
@@ -139,7 +140,7 @@ class Load:
         return backend.prefill.tokens
 
     def publish_tokens(self, backend: Backend) -> None:
-        """Tell other workers that the backend's queued tokens have changed."""
+        """Tell other workers that the backend's queued tokens have changed; a no-op in this class."""
 
     def has_work_from_before(self, backend: Backend, moment: float) -> bool:
         """Return whether a client may still wait for a request from before *moment*, in any worker."""
@@ -192,7 +193,10 @@ class ActiveAttempt:
         self._load.count(self._model_count, 1)
 
     def count_prompt(self, estimate: PromptEstimate) -> None:
-        """Add the prompt's uncached tokens to the backend's prefill queue, until the first event arrives."""
+        """Record that the prompt goes to this backend, and add its uncached tokens to the prefill queue.
+
+        They count until the first event arrives. A short prompt is not added.
+        """
         backend = self._backend
         held = estimate.send_to(backend.key)
         if estimate.size < _MIN_COUNTED_BYTES:
@@ -219,7 +223,10 @@ class ActiveAttempt:
         return self._load.in_flight(backend) > backend.in_flight or next(iter(backend.open), self) is not self
 
     def answered(self, now: float) -> None:
-        """Record the first event. Earlier streams that still wait are slow by themselves, and not queued."""
+        """Record a stream's first event, and learn the backend's usual wait from it.
+
+        Earlier streams that still wait no longer count as queued, since they must be slow by themselves.
+        """
         backend = self._backend
         backend.answered_at = now
         self._answered_at = now

@@ -55,14 +55,17 @@ class LoadView:
         return self._is_below_limits(candidate, backend) and not backend.is_backed_up(self.now, slow_after_s)
 
     def may_have_room(self, candidate: Candidate, slow_after_s: float) -> bool:
-        """Like `has_room`, but a queue counts only if a second stream is late too."""
+        """Return whether the candidate has room, counting a queue only if a second stream is late too."""
         backend = self.backend(candidate)
         return self._is_below_limits(candidate, backend) and not backend.has_proven_queue(
             self.now, slow_after_s
         )
 
     def advances(self, candidate: Candidate, slow_after_s: float) -> bool:
-        """Like `has_room`, but a queue does not count as long as first tokens keep arriving."""
+        """Return whether the candidate is below its limits and its queue is moving.
+
+        That means that a stream got its first event there within the last *slow_after_s* seconds.
+        """
         backend = self.backend(candidate)
         if not self._is_below_limits(candidate, backend):
             return False

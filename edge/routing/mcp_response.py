@@ -51,7 +51,7 @@ class ResponseReader:
 
 
 def listed_tools(response: Json) -> list[Json] | None:
-    """Return the named tools of a `tools/list` response, or None if it is not one."""
+    """Return the tools in a `tools/list` response that have a name, or None if it has no such list."""
     result = response.get("result")
     tools = result.get("tools") if isinstance(result, dict) else None
     if not isinstance(tools, list):

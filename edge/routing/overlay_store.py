@@ -70,7 +70,10 @@ class OverlayStore:
     _views: WeakSet[OverlayView] = field(default_factory=WeakSet)
 
     def view(self, clusters: Container[str], sites: Mapping[str, str] | None = None) -> OverlayView:
-        """Create a view that is updated for as long as it is referenced."""
+        """Create a view of the overlay for a configuration's *clusters*, which follows each new overlay.
+
+        It is updated for as long as it is referenced.
+        """
         view = OverlayView(clusters, self._index(clusters, sites), sites)
         self._views.add(view)
         return view

@@ -53,7 +53,10 @@ class Session:
         self._key: bytes | None = None
 
     def affinity_key(self, rules: PlacementRules, kind: str, name: str) -> bytes:
-        """Return the affinity key for the current secret. Cached, since a request has one capability."""
+        """Return the hash that identifies this session for the model or tool *name*.
+
+        It uses the current secret, and is cached, since a request asks for only one model or tool.
+        """
         key = self._key
         if key is None:
             key = self._key = session_key(rules.secrets[0], self.tenant, self.id, kind, name)

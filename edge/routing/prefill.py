@@ -15,7 +15,10 @@ _OVERDUE_SHARE: Final = 0.25
 
 
 class PrefillQueue:
-    """The prompts that this process has sent to a backend, until their first token. tokens: their sum."""
+    """The prompts that this process has sent to a backend, and that still await their first token.
+
+    `tokens` is the sum of their estimated uncached tokens.
+    """
 
     def __init__(self, profile: ServerProfile) -> None:
         self.tokens = 0.0

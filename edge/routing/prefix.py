@@ -21,7 +21,10 @@ _SMALL_BLOCK_DIVISOR: Final = 16
 
 
 class Prompt:
-    """A prompt's blocks. ends: the offset at which each ends. size: the whole prompt's bytes."""
+    """A prompt, cut into blocks that each have a hash in `keys`.
+
+    `ends` has the offset at which each block ends, and `size` is the whole prompt's bytes.
+    """
 
     __slots__ = ("ends", "keys", "size")
 

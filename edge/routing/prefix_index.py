@@ -49,7 +49,10 @@ class Reuse:
 
 
 class _Recent:
-    """One generation of attempts. requests: by model. uses: by block. blocks: by backend.
+    """Statistics of the prompts in one batch of recent attempts.
+
+    They are counted by model in `requests` and by block in `uses`, and `blocks` has those sent to each
+    backend.
 
     conversations: by block, the uses that did not continue an earlier prompt.
     latest_turns: the size of each conversation's latest prompt, by its last block.

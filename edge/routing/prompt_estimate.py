@@ -33,15 +33,24 @@ class PromptEstimate:
         self.trust = 0.0
 
     def send_to(self, backend: str) -> int:
-        """Note an attempt, and return the bytes that the backend holds if it has a cache."""
+        """Note that the prompt is sent to *backend*, and return how many of its bytes are cached there.
+
+        That number assumes that the backend has a prefix cache.
+        """
         return self.held.get(backend, 0)
 
     def refresh(self) -> None:
-        """Look the prompt up again after a wait in the queue, during which other prompts were sent."""
+        """Look the prompt up again after a wait in the queue, during which other prompts were sent.
+
+        This base class has nothing to look up.
+        """
 
 
 class PrefixEstimate(PromptEstimate):
-    """A request whose prompt has been matched against *index*. servers: how many serve its model."""
+    """A prompt that has been looked up in *index*, to find the servers that have its start cached.
+
+    *servers* is the number of servers for its model.
+    """
 
     def __init__(
         self, prompt: Prompt, index: PrefixIndex, model: str, servers: int, cacheless: Collection[str]

@@ -55,7 +55,11 @@ class FairQueue:
         self._flows: dict[FlowKey, list[Waiter]] = {}
 
     def admit(self, flow: FlowKey, waiter: Waiter, limit: int, now: float) -> bool:
-        """Queue a new request, or return False. At the *limit*, a longer flow may lose its newest request."""
+        """Queue a new request and return True, or return False to refuse it.
+
+        It is refused if its flow's oldest request has used half of its time. At the *limit*, it is refused
+        unless a longer flow gives up its newest request, which is then refused instead.
+        """
         own = self._flows.get(flow, [])
         if own and _has_used_half_its_time(own[0], now):
             return False

@@ -24,7 +24,7 @@ ANY_MODEL: Final = ""  # for a request that was refused before its model was rea
 
 
 class _Latest:
-    """The fields of `Outcome`.
+    """The latest result at one candidate, from which an `Outcome` for `/status` is built.
 
     listed_at: since when Grid had reported it as up, at its last failure.
     path_misses: how often it has lacked the path of its last answer since then.
@@ -40,7 +40,7 @@ class _Latest:
 
 
 class RecentOutcomes:
-    """The outcomes by stable ID, which outlive a reload."""
+    """The result of the latest requests at each candidate, by stable ID. It outlives a reload."""
 
     def __init__(self) -> None:
         self._latest: dict[str, _Latest] = {}
@@ -56,7 +56,7 @@ class RecentOutcomes:
         refusal.cause = cause
 
     def note_forwarded(self, model: str) -> None:
-        """Note that a request for *model* has reached a server."""
+        """Clear the gateway's own refusals for *model*, now that a request has reached a server."""
         if self._refusals:
             self._refusals.pop(model, None)
             self._refusals.pop(ANY_MODEL, None)
@@ -77,7 +77,10 @@ class RecentOutcomes:
         latest.path_misses = 0
 
     def note_path_miss(self, key: str) -> None:
-        """Note that a server lacks the path of its last answer. After several, its refusals are failures."""
+        """Count a "no such path" error at the path where a server last answered.
+
+        After several, its refusals count as failures.
+        """
         self._entry(key).path_misses += 1
 
     def note_no_answer(
@@ -146,7 +149,10 @@ class RecentOutcomes:
         return self._with_refusals(outcomes, candidates) if self._refusals else outcomes
 
     def _with_refusals(self, outcomes: list[Outcome], candidates: Sequence[Candidate]) -> list[Outcome]:
-        """Add the gateway's own refusals. A server's failure stays, since it may be what led to them."""
+        """Return *outcomes* with the gateway's own 5xx refusals counted against each model's candidates.
+
+        A server's own failure stays, since it may be what led to them.
+        """
         by_key = {outcome.candidate: outcome for outcome in outcomes}
         for candidate in candidates:
             key = candidate.stable_id

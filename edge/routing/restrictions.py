@@ -43,7 +43,10 @@ class RouteClass:
 
 @dataclass(frozen=True, slots=True)
 class LogicalModel:
-    """An alias for `models`, in order of preference."""
+    """A model name that stands for the real `models`, in order of preference.
+
+    `route_class` limits where they may be served.
+    """
 
     models: tuple[str, ...]
     route_class: RouteClass = field(default_factory=RouteClass)

@@ -148,7 +148,11 @@ def select(
 
 
 def _keeps_session(bound: Candidate, open_: Choices, policy: SelectionPolicy) -> bool:
-    """Return whether a session stays on its candidate. It leaves a paid API for an open own server."""
+    """Return whether a session stays on the candidate that it is *bound* to.
+
+    It leaves a paid API once an own server is open to new work, and any external provider unless the policy
+    has `holds_outside`.
+    """
     if not bound.external:
         return True
     if not policy.holds_outside:
@@ -163,22 +167,35 @@ def has_own(route: Route, without: Collection[str], policy: SelectionPolicy) -> 
 
 
 def is_authorized(asked: RouteQuery) -> bool:
-    """Step 1: check the tenant's grant first, so that a refusal does not reveal whether the model exists."""
+    """Return whether the tenant may use the requested model or tool.
+
+    This is step 1 of selection, so that a refusal does not reveal whether the model exists.
+    """
     return asked.allowed is None or asked.name in asked.allowed
 
 
 def capability(snapshot: Snapshot, asked: RouteQuery) -> Route | None:
-    """Step 2: look up the route. It holds only candidates whose cluster is configured, and so trusted."""
+    """Return the route for the requested model or tool, or None (step 2 of selection).
+
+    It holds only candidates whose cluster is configured, and so trusted.
+    """
     return snapshot.routes.get((asked.kind, asked.name))
 
 
 def bound_decision(open_: Choices, bound: str) -> Decision | None:
-    """Step 6: keep a session on its candidate, even a worse one, while that admits existing work."""
+    """Return the decision that keeps a session on its *bound* candidate (step 6 of selection).
+
+    The session stays even if a better candidate exists. Returns None if that candidate no longer admits
+    existing sessions.
+    """
     return open_.held.get(bound)
 
 
 def prefer(open_: Choices, first: Decision, asked: RouteQuery, spread: Spread, key: bytes | None) -> Decision:
-    """Step 9: choose among equal candidates by session, else by the spread policy, else by rank."""
+    """Choose among equal candidates: by the session's *key*, else by *spread*, else by rank.
+
+    This is step 9 of selection. *first* is the decision for the top-ranked candidate.
+    """
     if key is not None:
         return Decision(_hashed(key, open_), _AFFINITY, first.considered)
     if spread is _DETERMINISTIC or first.considered == 1:
@@ -199,7 +216,7 @@ def _hashed(key: bytes, open_: Choices) -> Candidate:
 
 
 def _refusal(route: Route, asked: RouteQuery, policy: SelectionPolicy) -> Reason:
-    """Return the reason of the first filter that left no candidate."""
+    """Return why no candidate is eligible: the reason of the first selection step that left none."""
     if not route.candidates:
         return route.if_empty
     allowed = resident(route.candidates, policy.sites)

@@ -74,7 +74,10 @@ class ServerProfile:
         return self._fill * math.exp(-age_s / _FILL_MEMORY_S)
 
     def begin(self, size: int, held: int, is_credited: bool, is_stream: bool, now: float) -> Prefill:
-        """Estimate the prefill of a prompt of *size* bytes, of which *held* are cached if *is_credited*."""
+        """Estimate the prefill work for a prompt of *size* bytes, and add it to the cache's `fill`.
+
+        The *held* bytes count as already cached only if *is_credited* is set.
+        """
         uncached = size - held if is_credited else size
         tokens = uncached * self.tokens_per_byte
         self._fill = self.fill(now) + tokens

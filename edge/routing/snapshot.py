@@ -24,7 +24,7 @@ Capability = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """The candidates for one capability.
+    """The candidates for one model or tool.
 
     candidates: those with a configured cluster, best first; may be empty.
     tiered: every candidate has a tier. Otherwise rank alone decides and affinity is off.
@@ -63,7 +63,10 @@ class Snapshot:
 def index(
     overlay: Overlay, clusters: Container[str], accepted_at: float, sites: Mapping[str, str] | None = None
 ) -> Snapshot:
-    """Index *overlay* for a gateway with the named *clusters*. *sites* says where they lead, if known."""
+    """Build the routing snapshot of *overlay*, for a gateway that has the named *clusters*.
+
+    *sites* maps each cluster to the site that it leads to, if that is known.
+    """
     offered: defaultdict[Capability, list[Candidate]] = defaultdict(list)
     for candidate in overlay.candidates:
         offered[candidate.kind, candidate.name].append(candidate)

@@ -39,7 +39,10 @@ _MIN_SLOWNESS: Final = 2.0
 
 
 def token_costs(candidates: Sequence[Candidate], view: LoadView, home_key: bytes | None) -> list[float]:
-    """Return each candidate's cost, in tokens."""
+    """Return each candidate's cost: about how many prompt tokens the request would wait for there.
+
+    *home_key* hashes to the server at which all edges prefer to cache this prompt, or is None.
+    """
     estimate = view.estimate
     backends = [view.backend(each) for each in candidates]
     queues = [view.load.waiting_tokens(each, view.now) for each in backends]
@@ -69,7 +72,11 @@ def token_costs(candidates: Sequence[Candidate], view: LoadView, home_key: bytes
 def _savings(
     candidates: Sequence[Candidate], backends: list[Backend], view: LoadView, home_key: bytes | None
 ) -> list[float]:
-    """Return the bytes after the popular opening that each candidate is expected to have cached."""
+    """Return how many bytes of the prompt each candidate is expected to have cached.
+
+    The popular opening, which many requests share, is not counted. The server that *home_key* hashes to may
+    get extra credit, since other edges send such prompts there.
+    """
     estimate = view.estimate
     savings = [float(max(0, _held(each, estimate) - estimate.popular)) for each in backends]
     if home_key is None:
@@ -104,9 +111,10 @@ def _is_only_sender(backends: list[Backend], now: float) -> bool:
 
 
 def _with_cache_room(home: int, candidates: Sequence[Candidate], backends: list[Backend], now: float) -> int:
-    """Return the home server, or the emptiest one if the home has had clearly more than its share of text.
+    """Return the index *home*, or the emptiest cache's if that server has had too much text lately.
 
-    Hashing is uneven, so this is needed. Most prompts keep their home, so that a second edge is soon noticed.
+    The home is the server that the prompt hashes to, and hashing is uneven. Most prompts keep their home, so
+    that a second edge is soon noticed.
     """
     fills = [backends[at].profile.fill(now) / each.weight for at, each in enumerate(candidates)]
     mean_fill = sum(fills) / len(fills)
@@ -116,9 +124,11 @@ def _with_cache_room(home: int, candidates: Sequence[Candidate], backends: list[
 
 
 def _discounted_prefix_bytes(backends: list[Backend], view: LoadView) -> list[int]:
-    """Return the bytes of the popular opening that do not count against each backend.
+    """Return, for each backend, the bytes of the prompt's popular opening that cost nothing there.
 
-    A further copy serves many later requests. If one request had to pay for it, that server would stay idle.
+    The popular opening is a prefix that many requests share. A backend gets what it has cached, or all of it
+    if a further copy is needed. That copy serves many later requests, and if one request had to pay for it,
+    that server would stay idle.
     """
     estimate = view.estimate
     held = [min(_held(each, estimate), estimate.popular) for each in backends]

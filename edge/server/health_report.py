@@ -64,7 +64,7 @@ class HealthReport:
             self._registry.mark_down(cluster.name, "failed its health checks", self._now())
 
     def states(self) -> dict[tuple[str, ...], float]:
-        """Return the samples of the gauge: how many of each cluster's models are in each state."""
+        """Return the gauge's samples: how many of each cluster's models are busy, failing or down."""
         counts: dict[tuple[str, ...], float] = {}
         for server in self._registry.troubled.values():
             if server.state is not State.SERVING:

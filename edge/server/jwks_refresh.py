@@ -29,7 +29,7 @@ def jwt_filters(config: RuntimeConfig | None) -> list[JwtAuth]:
 
 
 async def refresh_signing_keys(active: Callable[[], RuntimeConfig | None]) -> None:
-    """Keep the active configuration's keys current until cancelled."""
+    """Keep the JWT signing keys of the active configuration's issuers current, until cancelled."""
     wanted = asyncio.Event()
     issuers: list[tuple[Issuer, Callable[[], float]]] = []
     async with asyncio.TaskGroup() as group:

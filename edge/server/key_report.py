@@ -49,7 +49,7 @@ async def _answer(listener: socket.socket, current: Callable[[], RuntimeConfig])
 
 
 def _describe_unreadable(files: Iterable[Path]) -> bytes:
-    """Return a line for each file that this process cannot open. Blocks."""
+    """Return a line with the hashed path of each file that this process cannot open. Blocks."""
     return b"".join(_path_hash(file) + b"\n" for file in files if not _can_open(file))
 
 

@@ -81,7 +81,10 @@ class KeySync:
                 await self._sync(config)
 
     async def _sync(self, config: RuntimeConfig) -> None:
-        """Merge once, if *config* shares keys. A failure is logged, and leaves the last list in force."""
+        """Merge the key file with the store once, if *config* shares keys and either may have changed.
+
+        Revoked keys stop working at once. A failure is logged, and leaves the last list in force.
+        """
         plan = config.store[1] if config.store else None
         if self._shared is not None and self._shared.plan is not plan:
             await self.close()

@@ -14,7 +14,10 @@ from edge.wire.upstream import UpstreamConnection
 
 
 def retire_clients(listener: Listener, tls: ListenerTls, now: float) -> int:
-    """Retire a listener's connections from clients that it no longer trusts, and return how many."""
+    """Close a listener's connections whose client certificate is no longer trusted.
+
+    Returns how many were retired.
+    """
     count = 0
     for connection in tuple(listener.connections):
         if connection.peer.certificate is None:
@@ -29,7 +32,10 @@ def retire_clients(listener: Listener, tls: ListenerTls, now: float) -> int:
 def retire_upstreams(
     connections: Iterable[UpstreamConnection], clusters: Mapping[str, ManagedCluster], now: float
 ) -> int:
-    """Retire the connections to servers that their cluster no longer trusts, and return how many."""
+    """Close the connections to servers whose certificate their cluster no longer trusts.
+
+    Returns how many were retired.
+    """
     count = 0
     for connection in tuple(connections):
         managed = clusters.get(connection.cluster.name)

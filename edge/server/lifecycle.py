@@ -91,7 +91,10 @@ class Server:
         return self.config is not None and isinstance(self.config.loaded.document, ExpandedDocument)
 
     async def start(self, config: RuntimeConfig) -> None:
-        """Open all listeners. If an address cannot be bound, close them and raise OSError."""
+        """Start the background tasks, and activate *config*, which opens its listeners.
+
+        If an address cannot be bound, this stops everything again and raises OSError.
+        """
         await self._group.__aenter__()
         self.process.metrics.register_endpoint_gauges(
             lambda: self._endpoints(healthy_only=False),
@@ -317,7 +320,11 @@ class Server:
             descriptors -= opened.listener.close_idle(descriptors)
 
     async def _measure(self) -> None:
-        """Update the overload state from resource usage and check connections' trust, until cancelled."""
+        """Sample resource usage and update the overload state, until cancelled.
+
+        This also closes idle connections when file descriptors run short, and regularly ends connections that
+        are no longer trusted.
+        """
         while True:
             if self.config is not None:
                 connections = self._count_all("all", sum(self.connections().values()))

@@ -22,7 +22,7 @@ _BATCH_SIZE = 512
 
 
 async def export_spans(active: Callable[[], RuntimeConfig | None], done: asyncio.Event) -> None:
-    """Export every second, and once more when *done* is set."""
+    """Send queued tracing spans to their collectors every second, and a last time once *done* is set."""
     senders: dict[Collector, SpanSender] = {}
     is_last = False
     while not is_last:

@@ -70,11 +70,18 @@ class SpendSync:
 
     @property
     def is_behind(self) -> bool:
-        """Whether the store needs another exchange, even if no request comes."""
+        """Whether the store needs another exchange, even if no request comes.
+
+        That is so with unsent changes, or after a failure.
+        """
         return self._has_news or self._link.needs_all or not self._is_up
 
     async def before(self, batch: Batch, *, needs_store: bool) -> Sharing:
-        """Announce the batch's claims to the store, and return the store's data for its transaction."""
+        """Prepare a transaction on the usage file, and return what it needs to know about the store.
+
+        When needed, this first exchanges data with the store, which announces the reservations that the batch
+        asks for. With *needs_store*, those are refused while the store is down.
+        """
         now = time.monotonic()
         self._link.has_rival = False
         # A batch with charges is refreshed by the exchange that publishes them.
@@ -127,7 +134,10 @@ class SpendSync:
         self._has_news = bool(batch.claims) or self._link.has_unsent or self._held != held_before
 
     async def publish(self) -> None:
-        """Withdraw the last transaction's claims, and send its result."""
+        """Send the last transaction's result to the store, in place of the claims that it announced.
+
+        Without news, this only refreshes the data when that is due.
+        """
         if self._has_news or time.monotonic() >= self._refresh_at:
             self._has_news = False
             await self._exchange([])

@@ -42,7 +42,10 @@ class BatchModel:
         self._decoding.discard(request)
 
     def step(self) -> Step:
-        """Plan the next step. It prefills at least one token, so that no prompt starves."""
+        """Advance the batch by one step, and return what that step processes.
+
+        It prefills at least one token of a waiting prompt, so that no prompt starves.
+        """
         tokens = len(self._decoding)
         room = max(1, self.budget - tokens)
         prefilled = []

@@ -128,7 +128,10 @@ class SimulatorProcess:
         self.port = int(listener.sockets[0].getsockname()[1])
 
     def _close_listener(self) -> None:
-        """Stop accepting, and close on the loop's next turn: asyncio would leak what it has just accepted."""
+        """Stop accepting connections now, and close the listener on the event loop's next turn.
+
+        Closing it at once would make asyncio leak the connections that it has just accepted.
+        """
         if self._listener is not None:
             loop = asyncio.get_running_loop()
             for sock in self._listener.sockets:

@@ -165,7 +165,10 @@ def _duration(unit: str, text: str) -> float:
 
 
 def queue_length(text: str) -> int | None:
-    """Parse --waiting. argparse puts this function's name in its error."""
+    """Parse `--waiting` as a number, or None for `unlimited`.
+
+    argparse puts this function's name in its error.
+    """
     return None if text == "unlimited" else int(text)
 
 

@@ -83,7 +83,10 @@ class Store:
         self._following: asyncio.Task[None] | None = None
 
     def activate(self, plan: StorePlan | None, group: asyncio.TaskGroup) -> None:
-        """Switch to a configuration's plan, keeping the connections if the settings are the same."""
+        """Switch to a configuration's store settings and users, or disconnect if *plan* is None.
+
+        The connections are kept if the settings are the same.
+        """
         before, self._plan = self._plan, plan
         if plan is None or before is None or plan.settings != before.settings:
             self._disconnect()
@@ -114,7 +117,11 @@ class Store:
             self._batch_timer = asyncio.get_running_loop().call_later(interval_s, self.wake)
 
     def wait(self, then: Callable[[bool], None]) -> Waiter:
-        """Start a request's deadline. The caller finishes the Waiter when its command is done."""
+        """Return a Waiter for a request that needs the store's answer, and send the next batch now.
+
+        The caller finishes the Waiter when its command is done, or else it times out. *then* is called with
+        whether the store answered.
+        """
         waiter = Waiter(self, self._plan.settings.options.timeout_ms / 1000 if self._plan else 0, then)
         self.waiters.add(waiter)
         self.wake()
@@ -222,7 +229,10 @@ class Store:
         _check(replies, connection)
 
     async def _follow(self, plan: StorePlan) -> None:
-        """Read the change feed on a second connection, resuming after an outage where it left off."""
+        """Pass each entry of the store's change feed to the plan's followers, until cancelled.
+
+        This uses a second connection, and resumes after an outage where it left off.
+        """
         from edge.store.connection import StoreConnection, StoreFailure
 
         connection, key = StoreConnection(plan.settings), plan.feed_key

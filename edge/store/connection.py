@@ -103,7 +103,10 @@ class StoreConnection:
         self._timeout_s = options.down_after_ms / 1000
 
     async def execute(self, commands: Sequence[Arguments], blocks_s: float = 0.0) -> list[Any]:
-        """Return the replies, with None for a command that the server rejected. Raises StoreFailure."""
+        """Send *commands* in one batch and return their replies, with None for each rejected one.
+
+        *blocks_s* extends the timeout for a blocking command. Raises StoreFailure.
+        """
         is_new = self._connection is None or not self._connection.is_connected
         if is_new:
             self._renew()

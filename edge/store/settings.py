@@ -28,7 +28,10 @@ class StoreUser(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class StoreSettings:
-    """The options with their secrets read. A reload reconnects only if these change."""
+    """The store's options, together with the secrets from the files that they name.
+
+    A reload reconnects only if these change.
+    """
 
     options: StoreOptions
     password: bytes | None = field(default=None, repr=False)
@@ -55,5 +58,5 @@ class StorePlan:
 
     @property
     def feed_key(self) -> bytes:
-        """The stream of changes; each entry has one field."""
+        """The key of the store's change feed, a Redis stream in which each entry has one field."""
         return self.key("changes")

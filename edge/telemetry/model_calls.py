@@ -45,7 +45,7 @@ def output_limit_names(path: bytes) -> tuple[str, ...]:
 
 
 def api_path(request: Request) -> bytes:
-    """Return the path as a backend would route it."""
+    """Return the request's path as a backend would route it: normalised, without a trailing slash."""
     return _CHAT if request.path == _CHAT else normalise(request.path).rstrip(b"/")
 
 

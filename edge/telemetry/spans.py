@@ -36,7 +36,7 @@ class SpanQueue:
 
 @dataclass(frozen=True, slots=True)
 class Collector:
-    """Where and how spans are sent."""
+    """The address and settings of an OpenTelemetry collector, to which spans are sent."""
 
     endpoint: str
     service_name: str

@@ -78,7 +78,10 @@ class ActiveRequest(ResponseWriter):
         self._proceed(outcome)
 
     def _count_body(self, size: int) -> bool:
-        """Count *size* bytes as held by this request. Return False if its whole body would not fit."""
+        """Count this request's body as *size* bytes of the process's body memory, and return True.
+
+        Returns False, and changes nothing, if its whole body would not fit.
+        """
         if size == 0 and self.request.declared_length <= 0:
             return True
         bodies = self._downstream.listener.dispatcher.bodies
@@ -95,7 +98,10 @@ class ActiveRequest(ResponseWriter):
         self.respond(self.handler.refuse(fault))
 
     def refuse_if_unsent(self, *, only_waiting: bool) -> bool:
-        """Answer 503 unless a backend may have the request, and return whether it was answered."""
+        """Answer 503 during a drain unless a backend may have the request, and return whether it did.
+
+        With *only_waiting*, only a request that waits in a filter, such as in the queue, is answered.
+        """
         handler = self.handler
         if handler.is_forwarded or (only_waiting and not handler.is_waiting()):
             return False

@@ -44,7 +44,10 @@ class BodyMemory:
         self._by_tenant: dict[str, int] = {}
 
     def has_room(self, size: int, counted: int, tenant: str | None) -> bool:
-        """Return whether a body of *size* bytes fits, of which *counted* are part of `held` already."""
+        """Return whether a *tenant*'s body of *size* bytes fits, with room to spare for other requests.
+
+        *counted* is the part of it that is already in `held`.
+        """
         free = self.limit - self.held + counted
         if tenant is None:
             return size + _spare(size, self.limit, _MOST_SPARE_PERCENT) <= free

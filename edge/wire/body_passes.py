@@ -19,7 +19,10 @@ def observe_body(observer: BodyObserver | None, reader: ResponseParser) -> None:
 
 
 def rewrite_body(rewriter: BodyRewriter, observer: BodyObserver | None, reader: ResponseParser) -> bool:
-    """Replace the newly parsed body data. Return False if the rewriter's buffer is full."""
+    """Replace the newly parsed body data with the rewriter's output, after showing it to *observer*.
+
+    Returns False if the rewriter's buffer is full.
+    """
     received = b"".join(reader.pieces if reader.raw is None else chunk_payloads(reader.raw))
     if observer is not None:
         observer.observe(received, is_framed=False)

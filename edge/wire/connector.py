@@ -23,10 +23,10 @@ from edge.wire.upstream import UpstreamConnection
 log = logging.getLogger("edge.wire.engine")
 
 _LOG_INTERVAL_S: Final = 10.0
-"""Minimum interval between log lines about one unreachable endpoint."""
+"""The shortest time in seconds between log lines about one unreachable endpoint."""
 
 _LOCAL_ERRNOS: Final = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM))
-"""Local shortages of descriptors or memory, which do not count as upstream failures."""
+"""The errno values for a local shortage of descriptors or memory, which is no upstream failure."""
 
 
 class ConnectCallbacks(Protocol):

@@ -67,9 +67,10 @@ def is_address(host: str) -> bool:
 async def connect_first(
     addresses: Sequence[str], connect: Callable[[str], Awaitable[T]], timeout_s: float
 ) -> T:
-    """Try each address in turn, giving it half of the time left, so a silent one cannot hide the rest.
+    """Connect to each address in turn, and return the first connection that succeeds.
 
-    The caller enforces *timeout_s* as a whole. Raises OSError.
+    Each but the last gets half of the time left, so a silent one cannot hide the rest. The caller enforces
+    *timeout_s* as a whole. Raises OSError.
     """
     for address in addresses[:-1]:
         timeout_s /= 2

@@ -245,7 +245,10 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
     # Called by the listener.
 
     def drain(self, keepalive_s: float) -> None:
-        """Shorten the idle timer from the old *keepalive_s*. Busy connections close after responding."""
+        """Make an idle or closing connection time out sooner, because the listener is draining.
+
+        *keepalive_s* is the idle timeout from before the drain. Busy connections close after responding.
+        """
         if self._closing and not self.buffered:
             self._arm(_TLS_CLOSE_S)
         elif self.is_idle:
@@ -261,7 +264,7 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
         )
 
     def retire(self) -> None:
-        """Serve no further request. One in progress gets its whole response."""
+        """Close the connection once any request in progress has got its whole response."""
         self._is_retired = True
         if self._active is None and not self._closing:
             self._close(linger=False)
@@ -319,7 +322,10 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
                 self._await_body()
 
     def _await_head(self) -> None:
-        """Start the idle or head timer on a state change. Trickled bytes do not restart it."""
+        """Wait for the next request: resume reading, and start the idle or the head timer.
+
+        The timer starts only when the state changes, so trickled bytes do not restart it.
+        """
         limits, in_head = self.listener.limits, self._parser.head_bytes > 0
         if self._reading_paused:
             self._pause_reading(pause=False)

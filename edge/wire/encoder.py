@@ -27,7 +27,10 @@ def host_line(authority: str) -> bytes:
 
 
 def request_head(request: Request, prefix: bytes, withheld: bytes = b"") -> bytes:
-    """Encode an upstream request head. *prefix* is the cluster's `host_line`."""
+    """Encode an upstream request head, without the header named *withheld*.
+
+    *prefix* is the cluster's `host_line`.
+    """
     fields = request.fields
     if withheld:
         fields = {name: value for name, value in fields.items() if name != withheld}

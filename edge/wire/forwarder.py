@@ -302,7 +302,10 @@ class Forwarder(UpstreamRequest):
             self._give_up(cause)
 
     def _give_up(self, cause: Cause, *, is_limited: bool = False) -> None:
-        """Leave this cluster: fail over if nothing was sent, otherwise respond with an error."""
+        """Give up on this cluster: fail over to another, or respond with an error.
+
+        Failover needs a request that was not sent, and attempts and time left.
+        """
         handler = self._writer.handler
         fault = RemoteFault(cause, not handler.is_forwarded, self._name(), is_limited)
         if handler.is_forwarded or self._is_exhausted():
@@ -338,7 +341,7 @@ class Forwarder(UpstreamRequest):
         self._start_over(handler.on_unsent(RemoteFault(Cause.BUSY, unsent=True, endpoint=endpoint)))
 
     def _end_refused(self, reader: ResponseParser) -> None:
-        """End an attempt whose response is not passed on, and pool its connection if that is complete.
+        """End an attempt whose response is not passed on; pool its connection if that response is whole.
 
         Such refusals are routine, so reusing the connection saves the next handshake.
         """

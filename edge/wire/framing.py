@@ -225,7 +225,11 @@ def body_framing(
 
 
 def accept_common_head(request: Request, limits: Limits) -> bool:
-    """Strip a valid head that has no connection options. For any other, return False and change nothing."""
+    """Validate a request head, and strip its framing headers if it is an ordinary one.
+
+    Returns False, and changes nothing, if it is invalid or has Expect or a hop-by-hop header other than
+    `Connection: keep-alive`.
+    """
     fields = request.fields
     options = fields.keys() & {*HOP_BY_HOP, b"expect"}
     if any((name, fields[name]) != (b"connection", b"keep-alive") for name in options):

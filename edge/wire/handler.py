@@ -98,11 +98,17 @@ class Handler:
         raise NotImplementedError
 
     def withheld_header(self) -> bytes:
-        """Return a header that filters and balancers may read, but this attempt must not send, if any."""
+        """Return the name of a header that this attempt must not send upstream; empty if there is none.
+
+        Filters and balancers may still read that header.
+        """
         return b""
 
     def body_owner(self) -> str | None:
-        """Return the tenant whose share of the memory holds the body, once `on_head` has run."""
+        """Return the tenant whose share of the body memory this request uses, or None.
+
+        This is known once `on_head` has run.
+        """
         return None
 
     def cluster_limit(self) -> int:

@@ -12,7 +12,11 @@ _LOOKS: Final = 3  # per interval; looking now and then spares each event a time
 
 
 class SilenceTimer(Timer):
-    """Calls *on_silence* whenever *sent_bytes* has not grown for about *interval_s*, and never later."""
+    """A timer that calls *on_silence* each time that a stream has been silent for *interval_s*.
+
+    Silent means that *sent_bytes* has not grown. It checks three times per interval, so a call may come up to
+    a third of that early.
+    """
 
     def __init__(
         self,

@@ -99,7 +99,10 @@ class TwoChoices:
 
 
 _CYCLE: Final = 1 << 40
-"""One cycle of virtual time; long enough that stride rounding shifts a pick once in 2**24 cycles."""
+"""The length of one cycle in weighted round robin's virtual time.
+
+It is long enough that stride rounding shifts a pick only once in 2**24 cycles.
+"""
 
 
 @dataclass(slots=True)

@@ -30,10 +30,10 @@ class UnsafeField(ValueError):
 
 
 def check_field(name: bytes, value: bytes) -> None:
-    """Guard against header injection.
+    """Raise UnsafeField if a header must not be set, to guard against header injection.
 
-    Raises UnsafeField for a framing header, a name that is not a lower-case token, or a value with a control
-    character (RFC 9110, 5.5).
+    That is a framing header, a name that is not a lower-case token, or a value with a control character (RFC
+    9110, 5.5).
     """
     if name in FRAMING_FIELDS or not _TOKEN.fullmatch(name):
         raise UnsafeField(f"{name!r} may not be set")

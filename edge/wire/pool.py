@@ -226,7 +226,10 @@ class Cluster:
         return endpoint
 
     def give_back(self, endpoint: Endpoint, connection: Connection) -> bool:
-        """Return a reusable connection to the pool. If the pool is full, close it and return False."""
+        """Return a reusable connection to the pool, and return True.
+
+        If the pool is full or the cluster is closed, close the connection and return False.
+        """
         endpoint.in_flight -= 1
         if self._closed or len(endpoint.idle) >= self.caps.idle:
             endpoint.open -= 1
@@ -264,7 +267,10 @@ class Cluster:
             self.purge(endpoint)
 
     def _make_room(self) -> bool:
-        """Close one idle connection, so that idle ones never cause a request to be refused."""
+        """Close one idle connection to free a place under the limit; return False if none is idle.
+
+        Idle connections thus never cause a request to be refused.
+        """
         for endpoint in self.endpoints:
             if endpoint.idle:
                 endpoint.open -= 1

@@ -23,7 +23,10 @@ _V2_ADDRESS_BYTES: Final = {0x11: 4, 0x21: 16}  # TCP over IPv4 and IPv6
 
 @dataclass(frozen=True, slots=True)
 class ProxyHeader:
-    """A parsed header. `client` is None if it names no TCP client, as in a health check."""
+    """A parsed PROXY protocol header, of `length` bytes.
+
+    `client` is None if it names no TCP client, as in a health check.
+    """
 
     length: int
     client: Peer | None = None

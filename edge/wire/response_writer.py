@@ -144,7 +144,10 @@ class ResponseWriter:
         self._finish(_COMPLETE)
 
     def cancel(self, end: End) -> None:
-        """Cancel the request because the client left or is being disconnected."""
+        """End the request because the client left or is being disconnected.
+
+        The upstream request is cancelled too, unless the handler wants its response read to the end.
+        """
         self._keep_alive = False
         if self._forwarder is not None:
             if end is not End.DRAINED and self.handler.outlive_client():

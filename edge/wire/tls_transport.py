@@ -89,7 +89,7 @@ class TlsTransport(Timer):
         on_handshake: Callable[[TlsTransport, Exception | None], None],
         server_name: str | None = None,
     ) -> None:
-        """Act as a client of *server_name*, or as the server if it is None."""
+        """Set up TLS for *inner*, as a client of *server_name*, or as the server if that is None."""
         Timer.__init__(self)
         self._inner = inner
         self._wheel = wheel
@@ -378,5 +378,8 @@ def _plain_http() -> bytes:
 
 
 def as_protocol(secure: TlsTransport) -> asyncio.BaseProtocol:
-    """Cast for asyncio. TlsTransport does not inherit from BaseProtocol, so that it can be compiled."""
+    """Return *secure* typed as an asyncio protocol.
+
+    TlsTransport does not inherit from BaseProtocol, so that it can be compiled.
+    """
     return cast("asyncio.BaseProtocol", secure)

@@ -33,7 +33,10 @@ class BufferedConnection(Protocol):
 
 
 class DirectReadProtocol(asyncio.BufferedProtocol):
-    """Replace a connection's protocol during a large read, to avoid a copy. It is slower for small reads."""
+    """A protocol that reads straight into a connection's own buffer, to avoid a copy.
+
+    It replaces the connection's protocol only during a large read, since it is slower for small ones.
+    """
 
     __slots__ = ("_connection",)
 

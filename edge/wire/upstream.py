@@ -187,7 +187,7 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         )
 
     def retire(self) -> None:
-        """Carry no further request. One in progress gets its whole response."""
+        """Close the connection once any request in progress has got its whole response."""
         self._retire_at = self._dispatcher.wheel.now
         if self.active_request is None and self.used:
             self._evict()

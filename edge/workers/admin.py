@@ -29,7 +29,10 @@ _METRICS_WAIT_S = 2.0
 
 @dataclass(slots=True)
 class SupervisorEndpoints:
-    """The routes of `AdminEndpoints`, for all workers. families: the metrics of every process."""
+    """The admin endpoints of a gateway with several workers, which combine all workers' state.
+
+    `families` returns the metrics of every process.
+    """
 
     pool: WorkerPool
     reloader: ConfigReloader

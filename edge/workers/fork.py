@@ -24,7 +24,7 @@ _SUPERVISOR_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
 
 
 class InlineExecutor(ThreadPoolExecutor):
-    """Make `asyncio.to_thread` run on the calling thread."""
+    """An executor that runs each call at once, so that `asyncio.to_thread` uses no other thread."""
 
     def submit(self, fn: Callable[..., T], /, *args: Any, **kwargs: Any) -> Future[T]:
         future: Future[T] = Future()
@@ -36,7 +36,10 @@ class InlineExecutor(ThreadPoolExecutor):
 
 
 def outside_tasks(call: Callable[[], T]) -> asyncio.Future[T]:
-    """Run *call* as a loop callback. From Python 3.14, a forked child could inherit the current task."""
+    """Run *call* as an event loop callback, outside any task, and return a future for its result.
+
+    From Python 3.14, a child that is forked within a task could inherit that task.
+    """
     loop = asyncio.get_running_loop()
     future: asyncio.Future[T] = loop.create_future()
 
@@ -51,7 +54,10 @@ def outside_tasks(call: Callable[[], T]) -> asyncio.Future[T]:
 
 
 def fork(run: Callable[[], None], keep: Collection[int], stdout: int) -> int:
-    """Call *run* in a child process and return its pid. Of the sockets and pipes, it inherits only *keep*."""
+    """Call *run* in a child process, whose standard output is *stdout*, and return its pid.
+
+    Of the other sockets and pipes, it inherits only *keep*.
+    """
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SUPERVISOR_SIGNALS)
     try:
         with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # about threads

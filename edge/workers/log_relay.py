@@ -17,7 +17,10 @@ _EXIT_TIMEOUT_S = 2.0
 
 
 class LogRelay:
-    """An Output that several threads can write lines to. `dropped` counts the lines that it refused."""
+    """A log output that several threads can write lines to.
+
+    `dropped` counts the lines that could not be written.
+    """
 
     def __init__(self, output: Output) -> None:
         self.dropped = 0

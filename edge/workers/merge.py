@@ -86,7 +86,7 @@ def merge_status(statuses: Sequence[GatewayStatus], *, with_outcomes: bool = Fal
 
 
 def merge_details(first: Any, second: Any, key: str = "") -> Any:
-    """Sum connections and requests in flight, and keep the worse health."""
+    """Merge two workers' `/details`: sum connections and requests in flight, keep the worse health."""
     if isinstance(first, dict) and isinstance(second, dict):
         return first | {name: merge_details(first.get(name), value, name) for name, value in second.items()}
     if first is None or second is None:

@@ -53,7 +53,10 @@ class WorkerProcess:
             os.kill(self.pid, signal.SIGKILL)
 
     async def wait(self, usage: UsageLedger) -> int:
-        """Deliver results and *usage* until the worker exits. Return its exit code, or the negated signal."""
+        """Receive the worker's results until it exits, and return its exit code or negated signal.
+
+        The usage that it reports is added to the *usage* ledger.
+        """
         async for number, result in channel.receive(self.reader, Result):
             self.missed = 0
             if isinstance(result, Families):
@@ -85,18 +88,21 @@ class WorkerPool:
         return [worker.ask(command) for worker in self.workers]
 
     async def ask(self, command: Command) -> list[Result]:
-        """Wait for every worker's result or exit."""
+        """Send *command* to all workers, and return their results, with None for one that exits."""
         return await asyncio.gather(*self.send(command))
 
     async def poll(self, command: Command, within_s: float) -> list[Result]:
-        """Return the results that arrive within *within_s*. If none does, wait a heartbeat for the first."""
+        """Send *command* to all workers, and return the results that arrive within *within_s*.
+
+        If none does, wait up to one heartbeat longer for the first.
+        """
         futures = self.send(command)
         if futures and not (await asyncio.wait(futures, timeout=within_s))[0]:
             await asyncio.wait(futures, timeout=HEARTBEAT_S, return_when=asyncio.FIRST_COMPLETED)
         return [future.result() for future in futures if future.done()]
 
     def retire(self, worker: WorkerProcess) -> None:
-        """Keep an exited worker's last totals, so that no counter goes backwards."""
+        """Remove an exited worker, but keep its last totals, so that no counter goes backwards."""
         self.workers.remove(worker)
         self.retired = merge_families([*self.retired, *(f for f in worker.metrics if f.type != "gauge")])
 

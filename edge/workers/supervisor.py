@@ -53,7 +53,10 @@ _COUNTED_HERE = (
 
 @dataclass(slots=True)
 class Supervisor:
-    """Run `shared.workers` workers. build: as in ConfigReloader. run_worker: a worker's main function."""
+    """The parent process, which keeps `shared.workers` worker processes running.
+
+    `build` builds the next configuration, as in ConfigReloader. `run_worker` is a worker's main function.
+    """
 
     config: RuntimeConfig
     process: ProcessContext
@@ -209,7 +212,10 @@ class Supervisor:
         self.pool.send(messages.Revoke(keys))
 
     def _offer_overlay(self, file: OverlayFile, now: float) -> ReloadOutcome:
-        """Send every new content to the workers, so that all of them accept and reject the same overlays."""
+        """Reload an overlay file here, send any new content to the workers, and return the outcome.
+
+        All of them thus accept and reject the same overlays.
+        """
         content, modified_at = file.read()
         outcome = file.offer(content, now, modified_at)
         seen = hash(content), modified_at

@@ -36,7 +36,11 @@ class WorkerStart:
 
 @dataclass(slots=True)
 class SupervisorLink:
-    """Run the supervisor's commands. build, apply: as in ConfigReloader. stop: begins the shutdown."""
+    """A worker's link to the supervisor, whose commands it runs.
+
+    `build` builds a configuration and `apply` activates it, as in ConfigReloader. Setting `stop` begins the
+    shutdown.
+    """
 
     end: ChannelEnd
     server: Server

@@ -50,7 +50,7 @@ class _FilterMetadata:
 
 @dataclass(slots=True, repr=False)
 class AccessLog(_FilterMetadata):
-    """The access log filter. `logs_all` skips sampling, and `put` queues a record."""
+    """The access log filter. `logs_all` is true if no request is skipped, and `put` queues a record."""
 
     options: Options
     logs_all: bool
@@ -67,7 +67,10 @@ class AccessLog(_FilterMetadata):
         return cls(options, logs_all, context.access, context.wall)
 
     def on_end(self, exchange: Exchange) -> None:
-        """Queue the request's record. `bytes_in` is the declared length, or else the bytes read."""
+        """Queue the request's log record, unless sampling or `min_duration_ms` skips it.
+
+        `bytes_in` is the declared length, or else the bytes read.
+        """
         started_at, ended_at, reply_at = exchange.started_at, exchange.ended_at, exchange.reply_at
         if ended_at is None:
             ended_at = started_at
@@ -123,7 +126,7 @@ class AccessLog(_FilterMetadata):
         return True
 
     def second(self, second: int) -> str:
-        """Return the timestamp prefix, cached per second."""
+        """Return the start of a JSON log line, with its timestamp up to the Unix time *second*."""
         if second != self._second:
             self._second = second
             self._at = datetime.fromtimestamp(second, UTC).strftime('{"at":"%Y-%m-%dT%H:%M:%S.')

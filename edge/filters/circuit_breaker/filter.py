@@ -119,7 +119,11 @@ class CircuitBreaker(_FilterMetadata):
         return refuse(exchange, 503, "circuit_open", retry_after_s=wait_s, fields=_STATE)
 
     def _admit_probe(self, exchange: Exchange, rule: CircuitRule) -> int | None:
-        """Admit a request to an open circuit and return None, or return the seconds to wait."""
+        """Decide on a request to an open circuit: return None to admit it, or else the seconds to wait.
+
+        It is admitted as the probe, or because the circuit is open only for another tenant. A circuit that
+        has seen no request for three recovery windows is closed provisionally.
+        """
         if rule.circuit.exempts(exchange.tenant):
             return None
         circuit, now = rule.circuit, self.now()

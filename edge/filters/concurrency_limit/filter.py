@@ -20,7 +20,7 @@ _MAX_TENANTS: Final = 100_000  # with requests in flight
 
 @dataclass(slots=True)
 class InFlightRequests:
-    """The tenant of each request in flight, and counts per tenant.
+    """The requests in flight, each with its tenant, and their count for each tenant.
 
     This state survives reloads, because open streams do.
     """

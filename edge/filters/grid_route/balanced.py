@@ -253,7 +253,11 @@ class BalancedFailover(RequestFailover):
         )
 
     def _send_to(self, target: RouteTarget, now: float) -> None:
-        """Route to *target*, count the attempt as load, and send a provider gateway the load ceiling."""
+        """Route to *target*, and count the attempt as load on its server.
+
+        A trusted provider gateway is also sent the candidate's concurrency limit, if one applies, so that it
+        refuses the request when the backend is full.
+        """
         super()._send_to(target, now)
         exchange, candidate, request = self._exchange, target.candidate, self._exchange.request
         backend = self._view().backend(candidate)

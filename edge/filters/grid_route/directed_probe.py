@@ -17,9 +17,10 @@ def route_probe(
     snapshot: Snapshot,
     ticket: bytes,
 ) -> Response | None:
-    """Route a probe to the candidate that its ticket names, or return the response to send.
+    """Route a probe request to the candidate that its signed *ticket* names.
 
-    *snapshot* contains only the candidates that the tenant may use.
+    Returns None if it was routed, 204 for a valid ticket without a model, and otherwise 403. *snapshot*
+    contains only the candidates that the tenant may use.
     """
     stable_id: str | None = None
     if affinity is not None and affinity.secret_file:  # without a file, the key may be the public one

@@ -112,7 +112,10 @@ class RequestFailover:
         self._send_to(routing.target(self._snapshot, candidate), self._began_at)
 
     def pin_if_eligible(self, stable_id: str) -> bool:
-        """Pin a candidate if the request could fail over to it now, and return whether it could."""
+        """Route only to the candidate *stable_id*, if it may serve this request now.
+
+        Returns whether it may. The request then never fails over.
+        """
         routing = self._routing
         query = self._query()
         route = self._snapshot.routes.get((query.kind, self._model))
@@ -133,7 +136,11 @@ class RequestFailover:
         return self._target.candidate
 
     def _reuse_binding(self, cached: ModelTargets, session: Session) -> Reason | None:
-        """Route a bound session from the cache, falling back to full selection."""
+        """Route to the candidate that the session is bound to, and extend the binding.
+
+        Without a binding or a cached target, this runs the full selection. Returns None if the request was
+        routed, or else the reason why there is no candidate.
+        """
         routing, exchange = self._routing, self._exchange
         key = session.affinity_key(routing.rules, INFERENCE_MODEL, self._model)
         found = routing.bindings.find(key, routing.rules.limits, self._began_at)
@@ -150,7 +157,11 @@ class RequestFailover:
         return None
 
     def next(self, fault: RemoteFault) -> Response | Cluster | None:
-        """Return the next candidate's cluster, or None if candidates or attempts are exhausted."""
+        """Record the failed attempt for server health, and route to the next candidate.
+
+        Returns that candidate's cluster, or None if candidates, attempts or the retry budget are exhausted. A
+        Response is returned if the request must wait, or is refused after a reload.
+        """
         routing = self._routing
         if self._target is None:
             return None
@@ -213,7 +224,7 @@ class RequestFailover:
         return self._moves_on
 
     def _was_trial(self, exchange: Exchange, reply: Reply) -> bool:
-        """Judge an error response, and return whether it only repeats the server's known failure."""
+        """Record an error response for server health, and return whether it repeats a known failure."""
         outliers = self._routing.outliers
         if reply.status in ERROR_STATUSES:
             return outliers.repeats_error(exchange, reply)
@@ -258,7 +269,11 @@ class RequestFailover:
         return None
 
     def _adopt(self, routing: RoutingState) -> bool:
-        """Route by *routing* from now on. Return False if it needs another kind of failover."""
+        """Use the *routing* state of a reloaded configuration from now on, and return True.
+
+        Returns False instead if the reload turned `spread: least_request` on or off, which needs another
+        class.
+        """
         if (routing.balancing is None) != (self._routing.balancing is None):
             return False
         self._routing = routing

@@ -187,7 +187,11 @@ class GridRoute(_FilterMetadata):
         return self._route_by(snapshot, exchange, session)
 
     def _route_by(self, snapshot: Snapshot, exchange: Exchange, session: Session | None) -> Response | None:
-        """Route the request by *snapshot*, which contains only the candidates that the tenant may use."""
+        """Route the request by its kind: MCP, stored response, probe, model listing or inference.
+
+        Returns None if it was routed, or else a response or WAIT. *snapshot* contains only the candidates
+        that the tenant may use.
+        """
         ticket = exchange.request.fields.pop(PROBE_HEADER, None)
         if exchange.mcp is not None:
             return self.tools.route(exchange, exchange.mcp, snapshot, session)
@@ -258,7 +262,10 @@ class GridRoute(_FilterMetadata):
         return self.options.debounce_ms
 
     def _classify(self, reason: Reason, model: str) -> Reason:
-        """Report a required or recently offered model as unavailable, since clients do not retry a 404."""
+        """Return *reason*, but replace UNKNOWN with CLOSED for a required or recently offered model.
+
+        The client then gets a 503 instead of a 404, which it would not retry.
+        """
         if reason is not Reason.UNKNOWN:
             return reason
         was_offered = self.file is not None and self.file.accepted.was_offered(model, self.routing.wall())
@@ -273,7 +280,11 @@ class GridRoute(_FilterMetadata):
                 self.safe_names.add(name)
 
     def _session(self, exchange: Exchange, affinity: AffinityOptions) -> Session | None:
-        """Validate and remove the session header, which is never forwarded. Raises InvalidSessionId."""
+        """Remove the session header from the request, and return the session that it names.
+
+        Returns None without the header, or if affinity needs a tenant and the request has none. Raises
+        InvalidSessionId.
+        """
         request = exchange.request
         value = request.fields.pop(self.header, None)
         if value is None:

@@ -52,7 +52,11 @@ class ToolCatalog:
         return self._tools[candidate.stable_id]
 
     def refresh(self, candidates: Iterable[Candidate], hops: Container[str], ask: Ask) -> None:
-        """Start one fetch for each upstream with candidates that are due. Each ends within the timeout."""
+        """Start fetching the tool definitions of *candidates* that are missing or out of date.
+
+        Each upstream gets one fetch, which ends within the timeout. *hops* are the clusters that are provider
+        gateways, and *ask* fetches one candidate's tool list.
+        """
         now = self._now()
         groups: defaultdict[object, list[Candidate]] = defaultdict(list)
         for each in candidates:

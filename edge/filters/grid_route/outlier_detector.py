@@ -102,7 +102,7 @@ class OutlierDetector:
         self._record(exchange, result, fault.cause.value)
 
     def awaits_proof(self, exchange: Exchange, fault: RemoteFault) -> bool:
-        """Return whether *fault* is an open circuit whose server is not yet proven to be down.
+        """Return whether *fault* is an open circuit breaker whose server is not yet proven down.
 
         A probe, or another tenant's request, may still show that the server works.
         """
@@ -114,9 +114,10 @@ class OutlierDetector:
         return fault.cause is Cause.TENANT_CIRCUIT_OPEN and len(self.registry.tenants) > 1
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Record a failed response at its head, before the client can retry.
+        """Record a response for server health when its head arrives, before the client can retry.
 
-        A 2xx status alone does not yet count as a success.
+        Any upstream response shows that the cluster can be reached, but a 2xx status alone does not yet count
+        as a success.
         """
         if reply.local:
             if exchange.fault is not None:
@@ -131,7 +132,11 @@ class OutlierDetector:
             self._record_refusal(exchange, reply, self._result_of(exchange, reply))
 
     def _note_own_refusal(self, exchange: Exchange, status: int) -> None:
-        """Count a filter's 5xx against the models that could have served the request."""
+        """Record a 5xx from one of the gateway's own filters against the requested model, for `/status`.
+
+        For a logical model, it counts against each real model. Errors that `/status` shows in another way, or
+        that concern only one request, are left out.
+        """
         code = exchange.refusal
         snapshot = self._view.snapshot
         if snapshot is None or code in _SHOWN_AS_STATE or code in _ABOUT_ONE_REQUEST:
@@ -347,7 +352,11 @@ class OutlierDetector:
         return path if api_of(path) else b""
 
     def _may_probe(self, exchange: Exchange) -> bool:
-        """Return whether the attempt's server is one of our own, and the request has an alternative to it."""
+        """Return whether the attempt's server may be probed.
+
+        It must be one of our own servers, the request must have an alternative to it, and the cost of a paid
+        probe must be bounded.
+        """
         snapshot = self._view.snapshot
         if snapshot is None or exchange.mcp is not None:
             return False

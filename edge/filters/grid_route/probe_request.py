@@ -86,7 +86,8 @@ def api_of(path: bytes) -> bytes:
 def build_probe(target: ProbeTarget, path: bytes, now: Callable[[], float], given: Input) -> Exchange | None:
     """Build a probe's Exchange, whose filters will bill it and address it to the server.
 
-    Returns None if there is no such probe.
+    *given* selects the variant of the body. Returns None if the chain no longer routes to the server, or no
+    probe can be built for the API at *path*.
     """
     route_target = target.find()
     if route_target is None or (given is not Input.NONE and not api_of(path)):

@@ -78,7 +78,11 @@ class Prober:
         return self._timer is None and self._late is None
 
     def wake(self) -> None:
-        """Start probing if the server needs it, and no probe is running. New refusals end a pause."""
+        """Schedule a probe if the server is suspect or failing, and no probe is running.
+
+        A suspect server is probed at once, and a failing one after a growing pause. New refusals end that
+        pause.
+        """
         if self._timer is not None:
             is_running = self._current is not None or bool(self._variants)
             if is_running or self._server.suspicion is not Result.REFUSED:

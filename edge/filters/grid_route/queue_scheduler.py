@@ -18,7 +18,10 @@ _YIELD_SHARE: Final = 0.02
 
 
 class QueueScheduler:
-    """A filter's queue and its timer, which survive reloads. *draw* returns a random number from 0 to 1."""
+    """A filter's request queue, with the timer that serves it. Both survive reloads.
+
+    *draw* returns a random number from 0 to 1.
+    """
 
     def __init__(self, load: Load, now: Callable[[], float], draw: Callable[[], float]) -> None:
         self.queue = FairQueue()

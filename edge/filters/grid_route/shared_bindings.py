@@ -76,7 +76,10 @@ class SharedBindings:
     now: Callable[[], float]
 
     def missing_keys(self, session: Session, kind: str, name: str) -> list[bytes] | None:
-        """Return the keys to look up; None if the session is bound here or the store cannot be asked."""
+        """Return the keys under which to look up a session's binding in the store, one per secret.
+
+        Returns None if the session is already bound here, or the store cannot be asked.
+        """
         rules, now = self.rules, self.now()
         key = session.affinity_key(rules, kind, name)
         if self.table.find(key, rules.limits, now) is not None:
@@ -111,7 +114,11 @@ class SharedBindings:
             self.store.wake()
 
     def follow(self, key: bytes, stable_id: bytes) -> None:
-        """Apply a move from the change feed, if this edge knows the session."""
+        """Rebind a session that the store's change feed reports as moved to *stable_id*.
+
+        Unknown sessions are ignored. If this edge has an unconfirmed move of its own, it asks the store again
+        instead.
+        """
         row = self._row(key)
         if row is None:
             return

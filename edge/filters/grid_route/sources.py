@@ -23,7 +23,11 @@ _PUBLIC_KEY: Final = b"praxis-portable-affinity-v1"
 
 
 def read_secrets(options: Options, context: FilterContext) -> tuple[AffinitySecret, ...]:
-    """Read the affinity secrets, the current one first. Raises FilterConfigError."""
+    """Return the keys that hash sessions, the current one first; none if affinity is off.
+
+    Without a secret file, the key is the public one for portable affinity, or else a random one. Raises
+    FilterConfigError.
+    """
     affinity = options.enabled_affinity
     if affinity is None:
         return ()
@@ -62,7 +66,11 @@ def _accepted_keys(path: str, context: FilterContext) -> tuple[bytes, ...]:
 
 
 def overlay_file(options: Options, context: FilterContext) -> OverlayFile | None:
-    """Read the overlay, reusing its state while path and scope are unchanged. Raises FilterConfigError."""
+    """Load the overlay file, or return None if the filter has static candidates.
+
+    The file's state survives reloads while its path and scope are unchanged. Raises FilterConfigError if
+    there is no valid overlay, unless `start_unready` is set.
+    """
     if options.overlay_file is None:
         return None
     expected = options.expected_overlay_scope or OverlayScope()

@@ -125,11 +125,17 @@ class RoutingState:
         return self.restrictions.snapshot_for(snapshot, tenant, model)
 
     def serves(self, snapshot: Snapshot) -> bool:
-        """Return whether the overlay is fresh enough to route by."""
+        """Return whether requests may be routed by *snapshot*.
+
+        That is false only if its overlay has expired and the configuration rejects requests then.
+        """
         return not self.rejects or (self.age is not None and may_serve(snapshot, self.age, self.wall()))
 
     def place(self, snapshot: Snapshot, query: RouteQuery, session: Session | None, now: float) -> Placement:
-        """Select a candidate, avoiding troubled servers if another is eligible. *now* is monotonic."""
+        """Select a candidate, avoiding suspect or failing servers if another one is eligible.
+
+        *now* is in monotonic seconds.
+        """
         usable = not self.rejects or self.serves(snapshot)
         registry = self.outliers.registry
         if registry.troubled:
@@ -163,7 +169,10 @@ class RoutingState:
         return found or build_target(snapshot, candidate, self.hops, self.clusters, self.metrics)
 
     def remember(self, snapshot: Snapshot, query: RouteQuery, chosen: RouteTarget, reason: Reason) -> None:
-        """Cache a first attempt's decision, unless a server is troubled or the choice varies per request."""
+        """Cache a first attempt's routing decision for later requests.
+
+        Nothing is cached while any server is suspect or failing, or if the choice varies per request.
+        """
         if snapshot.is_derived:
             return
         if self._cache.snapshot is not snapshot:

@@ -63,7 +63,12 @@ class StoredResponses:
     def route(
         self, exchange: Exchange, snapshot: Snapshot, session: Session | None
     ) -> Response | Reason | None:
-        """Choose the provider and arrange for its IDs to be rewritten, or return why that is impossible."""
+        """Route a Responses API request, to the provider that holds the stored response if it names one.
+
+        The gateway's IDs in the request are replaced with the provider's, and the reverse is set up for the
+        response. Returns None if the request was routed, or else an error response or the reason why it was
+        not.
+        """
         named, tenant = _Named(), exchange.tenant or ""
         try:
             if not self._resolve_path(exchange, named):
@@ -143,7 +148,10 @@ class StoredResponses:
         return True
 
     def _resolve_body(self, exchange: Exchange, named: _Named) -> None:
-        """Put the provider's IDs into the body. Encoding it again drops duplicate keys."""
+        """Replace the gateway's response and item IDs in the request body with the provider's own.
+
+        They are recorded in *named*. Encoding the body again drops duplicate keys.
+        """
         members = read_members(exchange.request.body)
         previous = read_value(members, _PREVIOUS)
         if not isinstance(previous, str | None):

@@ -26,7 +26,10 @@ def is_unserved(exchange: Exchange, reply: Reply) -> bool:
 
 
 def is_too_long(exchange: Exchange, reply: Reply) -> bool:
-    """Return whether the response says that the prompt does not fit. A stream's first event may say so."""
+    """Return whether the response says that the prompt does not fit in the model's context.
+
+    For a stream, the first event is checked.
+    """
     error = exchange.excerpt if reply.status >= 300 else read_answer(first_event(exchange.excerpt)).error
     return says_prompt_is_too_long(error, exchange.request.body)
 

@@ -242,7 +242,11 @@ class JsonBodyField(_FilterMetadata):
         return None
 
     def _find(self, reader: JsonFieldReader, request: Request) -> str | None:
-        """Read the field or add its default, and drop the fields that would choose another model."""
+        """Return the field's value from a JSON body, or None if it is absent.
+
+        This may rewrite the body: it adds the path's default model, and drops the fields that would choose
+        another model.
+        """
         value = reader.find(request.body)
         if value is None and reader.name == "model" and request.path in self.default_models:
             replace_model(request, self.default_models[request.path])
@@ -261,7 +265,10 @@ def _needs_no_body(request: Request) -> bool:
 
 
 def _decompress(exchange: Exchange, limit: int) -> Response | None:
-    """Replace a gzip body with its content, so that the backend reads exactly what was checked."""
+    """Replace a gzip body with its content, so that the backend reads exactly what was checked.
+
+    Returns an error response if the content exceeds *limit* bytes or the gzip stream is invalid.
+    """
     request = exchange.request
     coding = request.fields.pop(b"content-encoding").lower()
     if coding not in (b"gzip", b"x-gzip"):

@@ -70,7 +70,10 @@ class SigningKeys:
         return not self.is_fetching and now - self.tried_at >= interval_s
 
     def wait(self, waiter: Waiter) -> bool:
-        """Ask for a fetch and call *waiter* after it, or return False if too many wait."""
+        """Ask for a fetch of the keys, and call *waiter* after it or on a timeout.
+
+        Returns False, and does neither, if too many requests are already waiting.
+        """
         if len(self.waiters) >= _MAX_WAITERS:
             return False
         self.waiters[waiter] = asyncio.get_running_loop().call_later(_WAIT_S, self.release, waiter, False)  # noqa: FBT003

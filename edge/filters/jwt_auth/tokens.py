@@ -17,7 +17,11 @@ _BY_CLAIM = {"aud": JwtRefusal.WRONG_AUDIENCE, "exp": JwtRefusal.NO_EXPIRY}
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Issuer:
-    """A trusted issuer. tls: None if its keys come from a file. environ: may name a proxy."""
+    """A trusted JWT issuer, with its settings and signing keys.
+
+    `tls` is None if the keys come from a file. `environ` holds the environment variables, which may name a
+    proxy.
+    """
 
     options: IssuerOptions
     keys: SigningKeys
@@ -44,7 +48,7 @@ class Accepted:
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """An invalid token. issuer: the configured one that it names, if any."""
+    """The reason why a token is invalid, with the configured issuer that it names, if any."""
 
     reason: JwtRefusal
     issuer: Issuer | None = None

@@ -51,7 +51,10 @@ class Mcp:
 
 
 def _read_message(request: Request, path: bytes) -> McpMessage:
-    """Parse the body and encode it again, so that the server cannot read a duplicate key differently."""
+    """Parse the request body as an MCP JSON-RPC message. Raises ValueError or RecursionError.
+
+    The body is replaced with a new encoding, so that the server cannot read a duplicate key differently.
+    """
     check_member_count(request.body)
     members = read_members(request.body)
     method, id_ = read_value(members, "method"), read_value(members, "id")

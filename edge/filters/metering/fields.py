@@ -26,7 +26,11 @@ Decoded = tuple[dict[str, object], bool]
 def read_request(
     decoded: Decoded, body: bytes | bytearray, bytes_per_token: int
 ) -> tuple[bool, int, int, int, int]:
-    """Return whether a request streams, its estimated input, output limit or 0, prompts and choices."""
+    """Return (streams, estimated input tokens, output limit, prompts, choices) for a request.
+
+    The output limit is 0 if the request sets none. The last two are the number of prompts, and of answers to
+    each prompt.
+    """
     request, is_whole = decoded
     if is_whole:
         prompt, given = text_tokens(request, bytes_per_token), request.get("prompt")

@@ -93,7 +93,7 @@ class TokenMeter(UsageReader):
         return self._answers > 0
 
     def time_events(self, clock: Callable[[], float]) -> None:
-        """Note when each event of a stream arrives, in case its cost has to be estimated."""
+        """From now on, note when a stream's latest event arrives, in case its cost must be estimated."""
         if self.streams:
             self._clock = clock
 
@@ -105,7 +105,11 @@ class TokenMeter(UsageReader):
         super().observe(data, is_framed)
 
     def begin_paid(self, request: Request, tariff: Tariff) -> dict[str, object]:
-        """Note that the attempt is billed, and return its JSON members as the upstream will get them."""
+        """Prepare to meter an attempt that *tariff* bills, and return the request's JSON members.
+
+        This works out `request_cost` and the output limit. The members include the tariff's default and fixed
+        parameters, and are empty for a multipart form.
+        """
         self.is_priced_upstream = True
         members: dict[str, object] = {}
         content_type = request.fields.get(b"content-type", _JSON)
@@ -176,7 +180,12 @@ class TokenMeter(UsageReader):
         return (0 if self.tokens is None else self.tokens[1]) + (self.unreported or 0)
 
     def _within_limit(self, output: int) -> int:
-        """Cap an output estimate at the request's token limit, unless the API visibly exceeded that limit."""
+        """Cap an estimate of *output* tokens at the request's output limit for all its answers.
+
+        A request without a limit is capped at 65,536 tokens for each answer. Some APIs ignore some names of
+        the limit. If the API may have done so, and the output seen is well over the limit, the cap rises to
+        the most output that was reserved, or to the output seen if that is higher.
+        """
         visible = self._visible_output()
         limit = self._output_for(self._paid_limit or _LONGEST_ANSWER)
         if not self._is_limit_binding and _excess(visible, limit):
@@ -184,7 +193,11 @@ class TokenMeter(UsageReader):
         return min(output, limit)
 
     def _with_output(self, output: int) -> Tokens:
-        """Return (prompt tokens, *output* tokens), raised to what the API has reported so far."""
+        """Return (prompt tokens, output tokens), given an estimate of the *output*.
+
+        The prompt count is the API's if it has reported one, and otherwise the estimate. The output is at
+        least what the API has reported.
+        """
         reported = self.tokens or (0, 0)
         return reported[0] or self._prompt, max(reported[1], output)
 
@@ -249,14 +262,20 @@ class TokenMeter(UsageReader):
         return self._is_background or not is_whole or (self.streams and not self.is_object)
 
     def _rest_of_batch(self, tokens: Tokens) -> Tokens:
-        """Estimate the rest if a report covers only one prompt or choice, as llama.cpp's does."""
+        """Estimate the (prompt, output) tokens that the report for a batch request leaves out.
+
+        llama.cpp's report covers only one of several prompts or choices.
+        """
         prompt = _excess(self._prompt, tokens[0]) if self._has_prompts or not tokens[0] else 0
         if self.is_object:
             return prompt, _excess(self.batch_output, tokens[1])
         return prompt, max(0, self.batch_output - tokens[1])
 
     def _unseen_output(self, exchange: Exchange) -> int:
-        """Estimate a response without readable text: cut short, queued, or in a server's own format."""
+        """Estimate the output tokens of a response whose text cannot be read.
+
+        The response may be cut short, queued, or in a server's own format.
+        """
         if not self.is_object:
             return 0 if self.streams else self._output
         return (

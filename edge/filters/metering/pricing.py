@@ -117,7 +117,10 @@ def total_usd(charges: dict[Basis, Charge]) -> float:
 
 
 def add_to_spend(meter: TokenMeter, tenant: str, spend: SpendCounter) -> bool:
-    """Add a priced request to Grid's counter, once. Return whether the counter has it."""
+    """Add a priced request's cost to the tenant's spend for Grid's budgets, at most once.
+
+    Returns whether the cost is now included in *spend*.
+    """
     if meter.usd is not None and not meter.is_in_spend:
         meter.is_in_spend = spend.add(tenant, meter.usd * 1e6)
     return meter.is_in_spend

@@ -74,7 +74,7 @@ class PeerIdentityTrust(_FilterMetadata):
 
 
 def peer_matches(peer: TrustedPeer, leaf: PeerIdentity) -> bool:
-    """Return whether the certificate matches every field set on *peer*."""
+    """Return whether the certificate *leaf* matches every criterion that is set on *peer*."""
     return (
         (peer.cert_digest is None or peer.cert_digest == leaf.digest)
         and (peer.spiffe_id is None or peer.spiffe_id == leaf.spiffe)

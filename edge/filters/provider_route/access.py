@@ -18,7 +18,10 @@ class AllowedCallers:
     digests: frozenset[str]
 
     def admits(self, name: str | None, certificate: bytes | None) -> bool:
-        """Check a caller by the name that `peer_identity_trust` gave it, or else by its certificate."""
+        """Return whether a caller may use the backend.
+
+        It is matched by the *name* that `peer_identity_trust` gave it, or else by its DER *certificate*.
+        """
         if name in self.sites:
             return True
         if certificate is None:

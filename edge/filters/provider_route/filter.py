@@ -207,9 +207,11 @@ class ProviderRoute(_FilterMetadata):
         return routes[0] if routes else None
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Set `x-ai-provider-unsent` if no byte reached the backend, so the edge fails over.
+        """Mark a response to a request that never reached the backend, so that the edge fails over.
 
-        A backend's own copy of that header is removed. Errors in the request itself are not marked.
+        The mark is the header `x-ai-provider-unsent`, and a failure to connect also becomes a 503. A
+        backend's own copy of that header is removed, and errors in the request itself are not marked. This
+        also adds the headers that name the backend and this gateway, if they were asked for.
         """
         reply.remove(_UNSENT)
         if exchange.unsent or (reply.local and reply.status == 503 and exchange.fault is None):
@@ -231,7 +233,10 @@ def _served(routes: Routes, route_id: str, grid: bytes) -> dict[str, BackendRout
 
 
 def _generated_routes(options: Options, generated: GeneratedRouting) -> Routes:
-    """Give each network the routes of its own topologies. Within a network, the first file wins."""
+    """Build the routes from the topology files, so that each network gets only its own.
+
+    Within a network, the first file wins. A route that several networks claim under the same IDs is left out.
+    """
     paths = frozenset(path.encode() for path in options.topology_paths)
     found: Routes = {}
     networks: dict[tuple[str, bytes | None], set[str]] = {}

@@ -60,7 +60,7 @@ class Charge:
         self.requests = self.reserved = 0
 
     def exceeded(self, usage: Usage) -> str | None:
-        """Return the limit that was used up before this request, if any."""
+        """Return "request" or "token" for the limit that was used up before this request, or None."""
         if self.requests_before + usage.other_requests >= self.allowance.requests:
             return "request"
         has_tokens = self.tokens_before + usage.other_tokens < self.allowance.tokens
@@ -126,7 +126,7 @@ class Quota(_FilterMetadata):
         return self._admit(exchange, may_ask=True)
 
     def _admit(self, exchange: Exchange, *, may_ask: bool) -> Response | None:
-        """Reserve the request's share of its quotas, or return the refusal.
+        """Admit the request and reserve its share of the quota, or return a refusal or WAIT.
 
         Args:
             may_ask: Ask the store before refusing because of other processes' reservations, which may have
@@ -162,7 +162,12 @@ class Quota(_FilterMetadata):
         return None
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Report the tenant's quota in place of the provider's own limits."""
+        """Refund a failed request, and report the tenant's quota in the `x-ratelimit-*` headers.
+
+        A response of 400 or above gives back the request and its reserved tokens, unless it is the gateway's
+        own error for a request that was already forwarded. The headers replace the provider's own, and are
+        left alone for a tenant without limits.
+        """
         charge = self.charges.get(exchange)
         if charge is None:
             return
@@ -182,7 +187,11 @@ class Quota(_FilterMetadata):
             _report(reply, b"tokens", allowance.tokens, usage.tokens + usage.other_tokens, reset)
 
     def on_end(self, exchange: Exchange) -> None:
-        """Replace the reservation with what the request used."""
+        """Replace the request's reservation with the tokens that it used, and record them.
+
+        With prices, the cost is added to the tenant's spend. A request that was neither forwarded nor
+        answered is refunded.
+        """
         charge = self.charges.pop(exchange, None)
         if charge is None:
             return
@@ -260,7 +269,11 @@ class Quota(_FilterMetadata):
             self.metrics.unpriced_tokens.add(by=used)
 
     def _meter(self, exchange: Exchange) -> TokenMeter:
-        """Attach a meter, or share that of an earlier quota in the chain."""
+        """Return the request's token meter, creating it unless an earlier quota has.
+
+        For a new meter, the upstream is asked for an uncompressed response and, with `request_usage`, for a
+        stream's usage event.
+        """
         options, request, meter = self.options, exchange.request, exchange.usage
         if isinstance(meter, TokenMeter):
             return meter

@@ -68,7 +68,11 @@ class Usage:
             self.unsynced_tokens += tokens
 
     def is_ahead(self, allowance: Allowance, times: int = 1) -> bool:
-        """Return whether *times* the unsynced amounts exceed what may be admitted without the store."""
+        """Return whether this process has admitted more than it may without the store counting it.
+
+        The unsynced amounts are multiplied by *times* first, to detect this early. The result is always true
+        before the store's first answer.
+        """
         return (
             not self.is_synced
             or self.unsynced_requests * times > allowance.request_batch

@@ -87,7 +87,7 @@ It has the Usage, the unsynced requests and tokens, the settled requests and tok
 
 
 def probe(key: bytes) -> Arguments:
-    """Return a command that runs the script on a scratch *key*."""
+    """Return a command that tests whether the store can run the quota script, on a scratch *key*."""
     return "EVAL", _SCRIPT, 1, key, "probe", 10, 0, 0
 
 
@@ -104,7 +104,7 @@ class QuotaSync:
         self._refreshed_at = 0.0
 
     def mark(self, usage: Usage) -> None:
-        """Include *usage* in the next batch."""
+        """Queue a tenant's counts for the next exchange with the store."""
         if usage.window > self._window:  # or an outage would accumulate past windows
             self._window, self._changed = usage.window, {}
         self._changed[usage] = None
@@ -127,7 +127,10 @@ class QuotaSync:
         return [self._command(window, batch) for window, batch in by_window.items()]
 
     def _due(self) -> list[Usage]:
-        """Choose tenants with waiting requests, then changed ones, then idle ones about once a second."""
+        """Return the tenants' counts to send in the next exchange with the store.
+
+        Those with waiting requests come first, then changed ones, then idle ones about once a second.
+        """
         now = self._wall()
         if not self._stale and abs(now - self._refreshed_at) >= _REFRESH_S:
             self._counts.advance(now)

@@ -73,6 +73,6 @@ def _fit_thinking_budget(members: Members, limit: int) -> None:
 
 
 def _count(members: Members, name: str) -> int:
-    """Return a member that is a whole number, or else 0."""
+    """Return the JSON member *name* if it is a whole number without a sign, or else 0."""
     text = bytes(members.get(name, b""))
     return int(text) if len(text) <= _MAX_DIGITS and text.isdigit() else 0

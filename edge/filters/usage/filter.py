@@ -63,7 +63,7 @@ class _FilterMetadata:
 
 
 class Usage(_FilterMetadata):
-    """The usage filter."""
+    """The usage filter, which records each request's tokens and cost, and enforces spending caps."""
 
     def __init__(self, options: Options, journal: Journal, wall: Callable[[], float]) -> None:
         self.options = options
@@ -170,7 +170,10 @@ class Usage(_FilterMetadata):
         return self.tariff_at("", model, candidate.external is True)
 
     def tariff_at(self, cluster: str, model: str, is_external: bool) -> Tariff | None:
-        """Return the tariff of *model* at *cluster*, or else its `paid` tariff if *is_external*."""
+        """Return the prices and caps of *model* at *cluster*, or None if it has none.
+
+        If *is_external*, the model's entry in the `paid` option is the fallback.
+        """
         tariff = self.tariffs.get((cluster, model)) if cluster else None
         if tariff is None and is_external:
             return self.tariffs.get((ANY_EXTERNAL, model))
@@ -284,7 +287,8 @@ class Usage(_FilterMetadata):
     ) -> Response | None:
         """Send or refuse an attempt once the *verdict* on its reservation is known.
 
-        The wait may have been long, so the client's key and the tariff are checked again.
+        The wait may have been long, so the client's key and the tariff are checked again. If the tariff has
+        changed, the attempt asks for a new reservation.
         """
         current = self._tariff_in_force(exchange)
         if isinstance(current, Response):

@@ -98,15 +98,19 @@ class Journal:
     def wait(
         self, exchange: Exchange, claim: Claim, wait_s: float, go_on: Callable[[Admission], None]
     ) -> None:
-        """Queue *claim* for the next transaction, and call *go_on* with the verdict.
+        """Queue *claim* for the next transaction on the usage file, and call *go_on* with the verdict.
 
-        A verdict to wait is passed on only after *wait_s* seconds, or if the tariff has changed.
+        While the verdict is to wait, the claim is tried again instead, until *wait_s* seconds have passed or
+        its tariff has changed.
         """
         self._waiting[exchange] = _Waiter(claim, exchange.clock() + wait_s, go_on)
         self._ask_to_save()
 
     def run(self, exchange: Exchange, claim: Claim, estimate: Callable[[], Charge]) -> None:
-        """Book *estimate* for a paid request with every transaction, until `release`."""
+        """Track a running paid request, so that each transaction books its current cost *estimate*.
+
+        This lasts until `release`.
+        """
         running = self._running.setdefault(exchange, _Running(claim, claim.usage_key.day, None))
         running.estimate = estimate
 

@@ -26,7 +26,9 @@ _MAX_REMEMBERED: Final = 4096
 
 
 class AttemptsRemover:
-    """A wrapper of UsageEventRemover for one attempt, unlike a quota's, which lasts for all attempts.
+    """A BodyRewriter that removes a stream's usage event, for a single attempt.
+
+    Its type tells it from a quota's UsageEventRemover, which lasts for all attempts.
 
     It is not a subclass, because a compiled class cannot be extended here.
     """
@@ -63,9 +65,11 @@ class UsageRequests:
         self._warned_at: dict[int, float] = {}
 
     def prepare(self, exchange: Exchange, *, should_ask: bool) -> None:
-        """Add `stream_options.include_usage` to the attempt's body, or remove it if the upstream refuses it.
+        """Make a stream's request ask for usage, unless its upstream is known to refuse that.
 
-        A quota may have added it already, before the upstream was known.
+        With *should_ask*, this adds `stream_options.include_usage`. A quota may have added it already, before
+        the upstream was known, so it is removed for an upstream that refuses it. Otherwise the request is set
+        up to be sent again without the field if the upstream objects now.
         """
         request = exchange.request
         body = with_usage(request.body) if should_ask else None
