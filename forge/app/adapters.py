@@ -38,7 +38,10 @@ T = TypeVar("T")
 
 
 class Adapters:
-    """The real adapters of one lab. Thread-safe."""
+    """Creates and caches the adapters through which one lab reaches clusters, images and files.
+
+    Thread-safe.
+    """
 
     def __init__(
         self, lab: LocatedLab, runtime: str, owner: Owner, on_read: Callable[[Path], None] = lambda _: None

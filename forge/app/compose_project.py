@@ -1,4 +1,4 @@
-"""Compare the Compose project under which a lab is running with the one that a command means.
+"""Check that a command selects the same Compose project as the one the lab is running under.
 
 `forge.plan.compose_project` refuses the command if they differ.
 """
@@ -24,7 +24,7 @@ def has_other_flags(lab: LocatedLab) -> bool:
 
 
 def require_same_project(lab: LocatedLab) -> None:
-    """Raise UsageError FG0405 if the lab is up as another Compose project than the command means."""
+    """Raise UsageError FG0405 if the lab runs under another Compose project than the one selected."""
     refuse_project_variable(lab)
     if not _is_up(lab):
         return
@@ -60,7 +60,10 @@ def require_services_in_files(lab: LocatedLab, plan: Plan) -> None:
 
 
 def refuse_file_variable(lab: LocatedLab) -> None:
-    """Raise UsageError FG0405 if COMPOSE_FILE may name other files than those whose volumes would go."""
+    """Raise UsageError FG0405 for a `down -v` with COMPOSE_FILE set and no `--compose-file`.
+
+    Forge does not read that variable, so it might delete other volumes than the user expects.
+    """
     if os.environ.get("COMPOSE_FILE") and not lab.options.compose.files:
         raise UsageError(
             "FG0405",

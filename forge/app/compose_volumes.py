@@ -49,7 +49,10 @@ def held_names(lab: LocatedLab, observed: Mapping[Key, Observed]) -> dict[str, s
 def volume_under_second_name(
     lab: LocatedLab, loaded: Loaded, observed: Mapping[Key, Observed], note: Callable[[str], None]
 ) -> UsageError | None:
-    """Return the error FG0961 if a run would use a volume under a second name. Warns about shared volumes."""
+    """Return the error FG0961 if the files give an existing volume a different Compose name.
+
+    Return None if no volume is refused. Warnings about volumes that are shared between names go to *note*.
+    """
     meant = loaded.compose_volume_names
     if not meant:
         return None
@@ -65,7 +68,7 @@ def volume_under_second_name(
 
 
 def require_recorded_names(lab: LocatedLab) -> None:
-    """Raise UsageError FG0961 if the running lab mounts a volume under another name than the command means.
+    """Raise UsageError FG0961 if the running lab mounts a volume whose Compose name has changed.
 
     This is for a test that uses the lab as it is, without the `up` that would check the names.
     """
@@ -81,9 +84,11 @@ def require_recorded_names(lab: LocatedLab) -> None:
 def record_names(
     lab: LocatedLab, meant: Mapping[str, str], planned: Collection[Key], observed: Mapping[Key, Observed]
 ) -> dict[str, set[str]]:
-    """Return the names that the *planned* volumes hold once a run has used them under the *meant* names.
+    """Return the Compose names whose data each *planned* volume will hold after this run.
 
-    This also updates the record of an earlier `down`, which would otherwise mislead if the state is lost.
+    *meant* maps each of the lab's volumes to the Compose name that this run uses for it. The names are also
+    saved in the record that an earlier `down` left, if there is one, which would otherwise mislead if the
+    state is lost.
     """
     used = [volume for volume in meant if Key("volume", volume) in planned]
     if not used:
@@ -100,7 +105,7 @@ def record_names(
 def names_to_remember(
     lab: LocatedLab, kept: Mapping[Key, Observed], *, is_down_v: bool
 ) -> dict[str, set[str]]:
-    """Return the names to record for the volumes that a `down` keeps."""
+    """Return the Compose names to record for each volume that a `down` keeps."""
     held = held_names(lab, kept)
     if not is_down_v:
         return held
@@ -110,7 +115,7 @@ def names_to_remember(
 
 
 def names_after_down_v(lab: LocatedLab, observed: Mapping[Key, Observed]) -> dict[str, set[str]]:
-    """Return, for each named volume, the names whose data this `down -v` must not delete.
+    """Return, for each named volume, the Compose names whose data this `down -v` must keep.
 
     Raises ConfigErrors if the lab's files do not load.
     """
@@ -142,8 +147,9 @@ def _volumes_with_name(loaded: Loaded) -> set[str]:
 
 
 def _without_overruled_variables(lab: LocatedLab) -> LocatedLab:
-    """Return the lab with its variables as Compose would read them: the shell wins over an
-    earlier `--set`.
+    """Return the lab without the remembered `--set` values of variables that the shell also sets.
+
+    The lab then reads its variables as Compose would, where the shell wins.
     """
     given = dict(lab.options.inputs)
     overruled = [name for name in lab.overrides().inputs if name in os.environ and name not in given]

@@ -291,7 +291,7 @@ def _plan(
 
 
 def _with_keys_kept(changes: Sequence[Change], observed: Mapping[Key, Observed]) -> Iterator[Change]:
-    """Keep the generated secrets and CA keys as long as a volume stays."""
+    """Yield the changes, but keep generated secrets and CA keys if any volume is kept."""
     volumes = [change.key for change in changes if change.verb is Verb.KEEP and change.key.traits.is_storage]
     for change in changes:
         if volumes and change.key.kind in _OPENS_DATA and not observed[change.key].kept:

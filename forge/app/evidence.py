@@ -33,7 +33,7 @@ class ServiceSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class EvidenceMark:
-    """Snapshots by service name, taken at `at` (Unix seconds)."""
+    """A saved snapshot of all services, by name, taken at `at` (Unix seconds)."""
 
     at: float
     services: Mapping[str, ServiceSnapshot]

@@ -56,7 +56,7 @@ def pull(lab: LocatedLab, names: Sequence[str], note: Note, cancel: Cancel) -> l
 def build(
     lab: LocatedLab, names: Sequence[str], note: Note, cancel: Cancel, *, no_cache: bool, pull_parents: bool
 ) -> list[str]:
-    """Build the images, each after those of the lab that it is built from, and return them."""
+    """Build the named images, or all, with parent images first, and return their references."""
     desired_state, images = _load(lab, names, note)
     images = with_rebuilds(images)
     spec = desired_state.spec.spec
@@ -96,7 +96,10 @@ def _build(
 
 
 def _load(lab: LocatedLab, names: Sequence[str], note: Note) -> tuple[DesiredState, Mapping[Key, Desired]]:
-    """Return the images that *names* select, or all. Raises UsageError FG0408 for an unknown name."""
+    """Return the desired state, and the images that *names* select (or all).
+
+    Raises UsageError FG0408 for an unknown name.
+    """
     lab = replace(lab, named=tuple(names))
     state = lab.store.read()
     factories = DEFAULTS.factories(lab, state.owner if state is not None else Owner("", ""))

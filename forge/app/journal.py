@@ -182,7 +182,10 @@ class Journal:
         self._change(key, lambda record: replace(record, stopped=True, ready=False, resume=False))
 
     def mark_lab_stopped(self, keys: Collection[Key], running: Collection[Key]) -> None:
-        """Record a `stop` before it acts. A second `stop` keeps the list of what the first found running."""
+        """Record that `stop` is about to halt *keys*, and which of them are running and must resume.
+
+        A second `stop` keeps the list of the resources that the first found running.
+        """
         marked = {
             key: replace(record, stopped=True, ready=False, resume=record.resume or key in running)
             for key, record in self.state.resources.items()

@@ -174,7 +174,10 @@ class LocatedLab:
     def save_overrides(
         self, *, with_compose: bool, on_demand: Iterable[str], project: str, volume_names: dict[str, set[str]]
     ) -> None:
-        """Remember the overrides, and further services of inactive profiles. The caller holds the lock."""
+        """Save the overrides, the services started on demand and the Compose names in the state folder.
+
+        The Compose flags are saved only if *with_compose* is set. The caller holds the lock.
+        """
         saved = read_overrides(self.state_dir)
         overrides = self.overrides()
         overrides.on_demand = tuple(sorted({*saved.on_demand, *on_demand}))
@@ -243,8 +246,8 @@ class LocatedLab:
     ) -> Iterator[None]:
         """Hold the lab's locks for the duration of a change.
 
-        Raises UsageError FG0870 for a suspended lab and FG0971 for an attachment, unless the caller handles
-        one and says so.
+        Raises UsageError FG0870 for a suspended lab and FG0971 for an attachment, unless *if_suspended* or
+        *if_attached* allows that case.
         """
         if not if_attached:
             self.refuse_attachment(f"run `{command.removeprefix('praxis-forge ')}`")
@@ -290,7 +293,10 @@ def require_awake(state: State) -> None:
 
 
 def require_running(state: State, cluster: str | None = None) -> None:
-    """Raise UsageError FG0870 if the lab is suspended, or `stop` has halted it or this cluster with it."""
+    """Raise UsageError FG0870 if the lab is suspended or stopped.
+
+    If *cluster* is given and that cluster is running, a stopped lab is accepted.
+    """
     require_awake(state)
     record = state.resources.get(Key("cluster", cluster or ""))
     if state.is_stopped and (record is None or record.stopped):

@@ -61,7 +61,10 @@ def select_services(found: LiveServices, names: Sequence[str]) -> tuple[Observed
 
 
 def replicas_of(name: str, services: Collection[str]) -> list[str]:
-    """Return `web-1` and `web-2` for `web`, or `my-db` for `my_db`, unless a service has that very name."""
+    """Return the services that *name* stands for: `web-1` and `web-2` for `web`, `my-db` for `my_db`.
+
+    The list is empty if a service has exactly that name, or if none matches.
+    """
     name = name.removeprefix("service/")
     if name in services:
         return []
@@ -81,7 +84,7 @@ def with_replicas(names: Sequence[str], services: Collection[str]) -> list[str]:
 
 
 def with_created_replicas(lab: LocatedLab, names: Sequence[str], created: Collection[str]) -> list[str]:
-    """Like `with_replicas`, but for the services that exist.
+    """Replace the name of each replicated service with those of its replicas that exist.
 
     This reads forge.yaml if needed, because a service called `db-2` may not be a replica of `db`.
     """

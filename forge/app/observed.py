@@ -30,7 +30,7 @@ from forge.threads import IMPORT_LOCK, in_background
 
 @dataclass(frozen=True, slots=True)
 class ObservedState:
-    """A view of one lab's live state, which `observe_lab` reads.
+    """The adapters and records with which `observe_lab` observes one lab's live resources.
 
     Attributes:
         now: Unix seconds, for expiry checks.
@@ -258,7 +258,7 @@ def _recorded_loads(loads: Iterable[Key], recorded: Mapping[Key, Recorded]) -> d
 
 
 def _with_drift(live: Observed, desired: Desired, lab: resource_kind.LabAdapters) -> Observed:
-    """Run the drift check of the resource's kind, if it has one, and mark the resource broken on drift."""
+    """Mark an otherwise up-to-date resource as broken if its kind's own check finds drift."""
     is_current = live.phase is Phase.PRESENT and live.fingerprint == desired.fingerprint
     kind: object = catalog.KINDS.get(live.key.kind)
     if (

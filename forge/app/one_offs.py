@@ -34,7 +34,9 @@ def start_needs(
     *,
     rebuilds_running: bool = True,
 ) -> tuple[Plan, RunOutcome]:
-    """Provide the service's image, network, volumes and dependencies. It deletes no data.
+    """Bring up the image, network, volumes and dependencies that `run` needs for a service.
+
+    No data is deleted.
 
     Without *rebuilds_running*, a running dependency keeps its image, as under Compose: a new container would
     run its entrypoint again, which may reset a database.
@@ -68,7 +70,7 @@ def _escaped_faults(lab: LocatedLab, service: Key) -> list[Fault]:
 
 
 def _refuse_to_escape_faults(lab: LocatedLab, service: Key) -> None:
-    """Raise UsageError FG0960 if a one-off of this service would escape an active network fault."""
+    """Raise UsageError FG0960 if an active network fault on the service would not affect a `run` of it."""
     if escaped := _escaped_faults(lab, service):
         raise escape_refusal(service, escaped)
 
@@ -76,7 +78,7 @@ def _refuse_to_escape_faults(lab: LocatedLab, service: Key) -> None:
 def run(
     lab: LocatedLab, one_off: OneOff, request: RunOptions, note: Callable[[str], None] = lambda _: None
 ) -> int:
-    """Run the one-off and return its exit code. Call `start_needs` first."""
+    """Run a service once with the given command, and return the exit code. Call `start_needs` first."""
     lab = replace(lab, named=(one_off.service,))
     state = lab.state()
     services.require_users(state.runtime, one_off.settings)

@@ -87,8 +87,9 @@ class OutsiderWatch:
         self._looked_at = time.monotonic()
 
     def look(self) -> list[str]:
-        """Return a message for each service whose port led a client to another program since
-        the last call.
+        """Return a message for each service whose port has led a client to another program.
+
+        Only connections since the last call count.
         """
         held = self.held_ports()
         if not held:

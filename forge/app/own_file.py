@@ -15,7 +15,7 @@ from forge.threads import IMPORT_LOCK
 
 
 def require_own_file(named: Path, state: State, state_dir: Path) -> None:
-    """Raise UsageError FG0405 unless the lab came from this file, or the file has the lab's name.
+    """Raise UsageError FG0405 unless the lab came from this file, or the file declares its name.
 
     The lab's own file is never read, so it may be deleted or broken.
     """

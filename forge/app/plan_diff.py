@@ -215,7 +215,11 @@ def _may_write_input(source: Desired, reader: StepResource) -> bool:
 
 
 def _manager(write: _Write, view: ClusterView) -> str:
-    """Choose the dry run's field manager. If the object changes owner, the old one shows dropped fields."""
+    """Return the field manager, Forge's or helm's, under which to dry-run this write.
+
+    If the object moves between Forge and helm, the old manager is used, so that the preview shows dropped
+    fields.
+    """
     ref, holder = ObjectRef.of(write.manifest), release_of(write.live)
     if write.release is not None:
         moves_in = write.live and has_forge_fields(write.live) and not (holder and view.inventory.has(ref))

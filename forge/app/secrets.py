@@ -58,9 +58,7 @@ def lab_secrets(lab: LocatedLab, loaded: Loaded, state: State | None, adapters: 
 
 
 def _add_container_values(known: KnownValues, attachment: Attachment) -> None:
-    """Learn the secrets in an attached project's containers: their variables, and
-    credentials in arguments.
-    """
+    """Add the secrets in the variables and arguments of an attached project's containers to *known*."""
     with IMPORT_LOCK:
         from forge.host.engine import Engine, compose_containers
 

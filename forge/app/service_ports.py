@@ -20,7 +20,9 @@ _POLL_S = 0.2
 def published_ports(
     lab: LocatedLab, name: str, target: str | None = None, if_unknown: str = ""
 ) -> tuple[PortBinding, ...]:
-    """Return a service's published ports, or those of one container port. Raises UsageError if none.
+    """Return a service's published ports, or only those for the container port *target*.
+
+    Raises UsageError FG0408 if there are none. For an unknown service, *if_unknown* is added to the hint.
 
     A service without an image is also reached where it listens, as any process of this machine is.
     """
@@ -56,7 +58,10 @@ def _matching(ports: Sequence[PortBinding], target: str | None) -> tuple[PortBin
 def _ports_of_process(
     lab: LocatedLab, name: str, published: list[PortBinding], target: str | None
 ) -> list[PortBinding]:
-    """Return where a service listens, or listened before it ended. Waits for one that has just started."""
+    """Return the ports on which a service without an image listens, or listened before it ended.
+
+    If it has just started, this waits for it to listen.
+    """
     host = open_host(lab.state().runtime, lab.state_dir)
     key = Key("service", name)
     if target is None and published:

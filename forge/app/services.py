@@ -222,8 +222,9 @@ def unfinished(lab: LocatedLab) -> list[str]:
 
 
 def existing(lab: LocatedLab, names: Sequence[str]) -> list[str]:
-    """Return the names without those that forge.yaml declares but nothing has created, as Compose's `stop`
-    does.
+    """Return the given service names, minus those that forge.yaml declares but that do not exist.
+
+    Compose's `stop` ignores such services too. A replicated service is replaced with its replicas.
     """
     state = lab.store.read()
     created = [key.name for key in state.resources if key.kind == "service"] if state else []
@@ -297,9 +298,9 @@ def _locked_services(
 
 
 def service_runs(lab: LocatedLab) -> dict[str, ServiceRun]:
-    """Observe the services of a lab, which may be down.
+    """Return the current run of each service, by name. The result is empty if the lab is down.
 
-    One that Forge has stopped or is replacing is marked held.
+    A service that Forge has stopped, has faulted or is replacing is marked as `held`.
     """
     state = lab.store.read()
     if state is None or not any(key.kind == "service" for key in state.resources):

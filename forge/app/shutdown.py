@@ -46,7 +46,10 @@ class Shutdown:
 
     @contextmanager
     def turn(self, key: Key) -> Iterator[None]:
-        """Stop a service's dependents, and hold its lock during the block. Other resources do not wait."""
+        """Stop a service's dependents, and then hold the service's lock during the block.
+
+        For any resource that this command does not end, the block simply runs.
+        """
         if key not in self._locks:
             yield
             return

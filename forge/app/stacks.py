@@ -185,7 +185,7 @@ def _excuse_deleted(lines: list[ObjectStatus], survey: ClusterSurvey) -> list[Ob
 
 
 def _object_status(lab: LabAdapters, key: Key, ref: ObjectRef, verdict: Verdict | None) -> ObjectStatus:
-    """Return one object's readiness. It follows `status`, but a missing object or address also counts."""
+    """Return one object's readiness. Unlike in `status`, a missing object or address is not ready."""
     kube = lab.kube(str(key.cluster))
     instance = kube.get(*ref.address)
     if instance is None and ref.is_self_deleting:

@@ -37,7 +37,10 @@ _GENERATED_FILES = (
     activity.FILE,
     CAPTURES,
 )
-"""Patterns of the files that Forge writes outside `runtime`, including an earlier release's cache."""
+"""Patterns of the files outside `runtime` that Forge writes and `down` deletes.
+
+They include an earlier release's cache.
+"""
 
 
 def runtime_entries(store: StateStore, kept: Collection[str]) -> list[Path]:

@@ -1,4 +1,4 @@
-"""`stop` and `start`: halt a whole lab with its data, and bring it back with an `up` that deletes none."""
+"""`stop` and `start`: halt a whole lab but keep its data, and bring it back without deleting any."""
 
 from __future__ import annotations
 
@@ -72,7 +72,8 @@ def _stop_all(
 ) -> None:
     """Stop the services, then the forwards that they may use, and then the clusters.
 
-    That includes those that already look stopped, because a cluster whose API does not answer may still run.
+    That includes resources that already look stopped, because a cluster whose API does not answer may still
+    run.
     """
 
     def stop_one(key: Key) -> None:

@@ -41,7 +41,10 @@ def suspend(
 def resume(
     lab: LocatedLab, note: Callable[[str], None], cancel: Cancel, request: RunOptions = DEFAULTS
 ) -> Resumed:
-    """Let a suspended lab run again, and wait until it serves. Applies no edits.
+    """Let a suspended lab run again, without applying edits, and end the faults that are due.
+
+    Then wait until it serves. If a process has ended meanwhile, neither is done; active faults also skip the
+    wait.
 
     Raises UsageError FG0870 for a stopped lab, and Unhealthy if it runs but does not recover.
     """

@@ -73,9 +73,7 @@ def name_that_fits(name: str, compose_file: Path) -> str:
 
 
 def is_other_input(file: Path) -> bool:
-    """Whether a file is something other than a lab file, such as a Procfile, and so must not
-    be overwritten.
-    """
+    """Whether a file is not a lab file, such as a Procfile, and so must not be overwritten."""
     try:
         if file.suffix in (".yaml", ".yml", ".json") or not file.is_file():
             return False

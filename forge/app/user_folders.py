@@ -67,7 +67,10 @@ def _is_special(path: Path) -> bool:
 def folder_in_use(
     prepared: PreparedPlan, note: Callable[[str], None], *, restarts_all: bool = False
 ) -> UsageError | None:
-    """Return the refusal of a plan that starts a second writer, or warn if the folder shows no data.
+    """Return the error FG0843 if a planned service would write another running program's data.
+
+    That program is a service of another lab, or of the user's Compose project. Otherwise return None, with a
+    warning if another lab shares a folder that shows no data.
 
     Args:
         restarts_all: The services that the plan leaves alone will start again too.

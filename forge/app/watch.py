@@ -56,7 +56,7 @@ class LabWatcher:
         self._named_files: dict[Key, set[str]] = {}
 
     def up(self, listener: RunListener, cancel: Cancel) -> tuple[Plan, RunOutcome]:
-        """Run once. If the outcome is cancelled although *cancel* is not set, a save has outdated the run."""
+        """Run `up` once. If the outcome is cancelled but *cancel* is not set, a file was saved meanwhile."""
         changed = self._files.take_changes()
         for path in self._procfiles.intersection(changed):
             if path not in self._included:
@@ -108,9 +108,7 @@ class LabWatcher:
         self._files.track(path)
 
     def _warn_once(self, service: Key, files: tuple[str, ...], listener: RunListener) -> None:
-        """Warn about files in a container's writable layer, leaving out those that an
-        earlier warning listed.
-        """
+        """Warn about the files in a container's writable layer that no earlier warning has listed."""
         named = self._named_files.setdefault(service, set())
         new = [path for path in files if path not in named]
         named.update(new)
@@ -121,7 +119,10 @@ class LabWatcher:
             )
 
     def _recall(self, changed: list[Path]) -> State | None:
-        """Return the last run's state if only sources have changed since. Otherwise forget that run."""
+        """Return the last run's state if only live-update sources have changed since.
+
+        Otherwise return None, and close the adapters that were kept from that run.
+        """
         state = self._known_state
         self._known_state = None
         if state is not None and all(map(self._is_source, changed)) and state == self._lab.store.read():

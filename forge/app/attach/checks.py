@@ -22,7 +22,10 @@ _STARTING_S = 60.0
 
 
 def require_working(lab: LocatedLab) -> None:
-    """Wait until every part is ready, or is halted by a fault. Raises Unhealthy FG0973."""
+    """Wait until every part of an attached system is ready. Raises Unhealthy FG0973.
+
+    While any fault is active, parts that are not ready are accepted, unless they have drifted.
+    """
     deadline = time.monotonic() + _STARTING_S
     while True:
         found = status(lab, lambda _: None)

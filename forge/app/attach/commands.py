@@ -83,7 +83,7 @@ def _record(lab: LocatedLab, new: Attachment) -> None:
 
 
 def detach(lab: LocatedLab, note: Callable[[str], None]) -> None:
-    """Forget an attachment whose faults have ended. Raises UsageError FG0970 if one is still active."""
+    """Delete Forge's record of an attachment. Raises UsageError FG0970 if a fault is still active."""
     with lab.locked(lab.state().owner.environment, "praxis-forge detach", note, if_attached=True):
         if lab.state().faults:
             raise _refusal(

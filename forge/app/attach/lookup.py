@@ -26,9 +26,11 @@ _CONTROLLERS = ("ReplicaSet", "StatefulSet", "DaemonSet", "Job", "Node")
 
 
 def refresh(lab: LocatedLab) -> None:
-    """Update the record of an attachment. For a lab, do nothing. Takes no lock that a command waits for.
+    """Look an attachment's containers or workloads up again, and save them in its record.
 
-    Raises UsageError FG0972 if the shell now selects another engine, or ToolMissing if that does not answer.
+    For an ordinary lab, do nothing. This does not take the lab's lock, but it waits for any other lookup.
+    Raises UsageError FG0972 if the shell now selects another engine, or ToolMissing if the engine does not
+    answer.
     """
     if not lab.is_attached:
         return
@@ -131,10 +133,11 @@ def _users_workloads(kube: Kube) -> Iterator[ObjectRef]:
 
 @contextmanager
 def _one_lookup_at_a_time(lab: LocatedLab) -> Iterator[bool]:
-    """Keep a slow lookup from overwriting the result of a later one, and yield whether to look at all.
+    """Serialize the lookups of an attachment, and yield whether the caller still has to do one.
 
-    A test may ask for an address in every request. All who wait can share the next lookup, so the lock's
-    file says when the last complete one began. The directory cannot be the lock: each atomic write takes it.
+    The lock keeps a slow lookup from overwriting the result of a later one. A test may ask for an address in
+    every request, so all callers that wait share the next lookup: the lock's file says when the last complete
+    one began. The directory cannot be the lock, because each atomic write takes it.
     """
     asked_at = time.monotonic_ns()
     try:

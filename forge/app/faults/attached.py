@@ -33,7 +33,7 @@ _POLL_S = 0.25
 
 
 def with_container(fault: Fault, containers: Mapping[Key, ContainerInfo]) -> Fault:
-    """Add the present run of the target's container to a new fault."""
+    """Return the fault with the id and start time of its target's container, if that exists."""
     container = containers.get(_target(fault))
     return fault if container is None else replace(fault, container=_run_of(container))
 
@@ -96,7 +96,10 @@ class ContainerRestore:
         """Warnings about the restored containers, such as a changed address."""
 
     def finish(self, key: Key, context: ApplyContext, timeout_s: float) -> None:
-        """End one service's fault, and wait until the service is healthy. Raises ForgeError."""
+        """End one service's fault, and wait until the service is healthy. Raises ForgeError.
+
+        The wait is skipped while other faults remain, or if Forge did not have to resume the container.
+        """
         with self._lock:
             if self._results is None:
                 self._results = self._resume_all()
@@ -108,7 +111,7 @@ class ContainerRestore:
             self._await_healthy(key, context, timeout_s)
 
     def _resume_all(self) -> dict[Key, bool | ForgeError]:
-        """Return for each service whether Forge has resumed its container, or the error."""
+        """Resume all halted containers, and return for each service whether it did so, or the error."""
         before = self._attachment()
         results: dict[Key, bool | ForgeError] = {}
         for fault in sorted(self._faults, key=lambda one: _start_order(one, before)):
@@ -130,7 +133,10 @@ class ContainerRestore:
         return self._lab.required_attachment()
 
     def _resume(self, fault: Fault) -> bool:
-        """Unpause or start the container that the fault halted, unless someone else has taken it over."""
+        """Unpause or start the container that the fault halted, and return whether that was done.
+
+        A container that someone else has removed, replaced or started meanwhile is left alone.
+        """
         containers = self._host.containers()
         if lapse(fault, containers):
             return False
@@ -156,7 +162,7 @@ class ContainerRestore:
         self._links.after(Change(Verb.START, key, ""))
 
     def _restart_sidecars(self, restored: Key) -> None:
-        """Restart the running sidecars that are still in the network namespace of their owner's last run."""
+        """Restart the sidecars whose network owner has started again, and left them a stale network."""
         containers = self._host.containers()
         for key, sidecar in containers.items():
             owner = self._network_owner(sidecar, containers)
@@ -199,7 +205,7 @@ class ContainerRestore:
 
 
 def _start_order(fault: Fault, attachment: Attachment) -> tuple[bool, int]:
-    """Start sidecars last, and the others by their old addresses.
+    """Return the sort key that starts sidecars last, and other containers by their old addresses.
 
     The engine gives each the lowest free address, so two containers would otherwise swap theirs.
     """

@@ -1,4 +1,6 @@
-"""Find where the requests of this machine enter a lab. Only a fault with the peer `host` lies on that way.
+"""Find out whether this machine's own connections lead into a service or a cluster of the lab.
+
+Only a fault with the peer `host` affects such connections.
 
 The kernel's socket table shows it for any client. A closed connection stays there for a minute.
 """

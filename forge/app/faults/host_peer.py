@@ -37,7 +37,7 @@ def require_service(how: FaultMode, target: Key) -> None:
 
 
 def require_effect(context: FaultContext, faults: Sequence[Fault]) -> None:
-    """Take new faults back and raise ToolMissing FG0991 if one misses this machine's traffic.
+    """Undo new faults and raise ToolMissing FG0991 if one does not affect this machine's traffic.
 
     Some obstacles show only when the fault is applied, such as a listener that cannot share its address.
     """

@@ -38,7 +38,7 @@ class FaultRequest:
 
 @dataclass(frozen=True, slots=True)
 class RestoreContext:
-    """What a restore may use.
+    """The journal, links and adapters with which a kind of fault is undone.
 
     Attributes:
         faults_remain: Other faults may keep its target from becoming ready.
@@ -51,7 +51,9 @@ class RestoreContext:
 
 
 class FaultKind(ABC):
-    """A kind of fault, such as `kill`. The commands, `lab.fault`, the sweep and the page all ask it.
+    """The base class of a kind of fault, such as `kill`: how to inject, check and undo it.
+
+    The commands, `lab.fault`, the sweep and the web page all use this interface.
 
     Attributes:
         mode: Its name, as the state stores it.

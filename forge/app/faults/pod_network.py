@@ -34,7 +34,11 @@ from forge.threads import IMPORT_LOCK
 def injection(
     context: FaultContext, request: FaultRequest, name: str, how: FaultMode, loss: float
 ) -> Injection:
-    """Find the pods of a target and its peers, and check that the rules will hold. Changes nothing."""
+    """Validate a fault between pods, and return it with the action that applies its rules.
+
+    This finds the pods of the target and its peers, and checks that their nodes support the rules. It changes
+    nothing.
+    """
     target, workload = _located(context, parse_target(name))
     kube = context.adapters.kube(target.cluster)
     network = _network_of(context, target, how)
@@ -114,7 +118,10 @@ def _peer_in_cluster(how: FaultMode, text: str, target: FaultTarget) -> FaultTar
 
 
 def _network_of(context: FaultContext, target: FaultTarget, how: FaultMode) -> PodNetwork:
-    """Return the nodes of the target's cluster. Raises UsageError FG0783 if a call could escape the rules."""
+    """Return the pod network of the target's cluster.
+
+    Raises UsageError FG0783 if the cluster does not support faults between pods.
+    """
     with IMPORT_LOCK:
         import yaml
 
@@ -162,7 +169,7 @@ def _place(pod: Object) -> PodPlace:
 
 
 def _api_endpoints(kube: Kube) -> Iterator[tuple[str, int]]:
-    """Yield where the Service `kubernetes` leads. The node has translated a pod's calls to these."""
+    """Yield the API server's addresses and ports, to which a node translates a pod's API calls."""
     selector = "kubernetes.io/service-name=kubernetes"
     for group in kube.find("endpointslices.discovery.k8s.io", "default", selector=selector):
         for endpoint in group.get("endpoints") or ():
@@ -176,7 +183,10 @@ def _fault_name(how: FaultMode, way: Direction, target: FaultTarget, pod: str, p
 
 
 def restore(fault: Fault, context: RestoreContext) -> None:
-    """Remove the rules, and wait until the workloads on both sides are available again."""
+    """Remove the fault's firewall rules, and remove the fault from the state.
+
+    Unless other faults remain, then wait until the workloads on both sides are available again.
+    """
     traffic = _traffic_of(fault)
     context.applying.clusters.pod_network(fault.target.cluster).remove(traffic)
     context.journal.remove_fault(fault)

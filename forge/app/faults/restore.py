@@ -38,7 +38,7 @@ _COMMAND = "fault restore"
 
 
 class _EditedError(Exception):
-    """A partial `up` would apply an edit of forge.yaml."""
+    """Raised when a restore through a partial `up` would also apply an edit of forge.yaml."""
 
 
 class _NewFaultError(Exception):
@@ -167,7 +167,7 @@ def _applies_an_edit(change: Change, plan: Plan, state: State) -> bool:
 
 
 class _StateRestore:
-    """Starts exactly what the faults halted. The caller holds the lock."""
+    """Ends faults from the state alone, without forge.yaml. The caller holds the lock."""
 
     def __init__(self, lab: LocatedLab, listener: RunListener, cancel: Cancel, request: RunOptions) -> None:
         state = lab.state()

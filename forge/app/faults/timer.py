@@ -34,7 +34,10 @@ _ATTEMPTS: Final = 12
 
 @contextmanager
 def started(lab: LocatedLab, names: Collection[str]) -> Iterator[None]:
-    """Start a timer, which begins to read the state when the block or this process ends."""
+    """Start the process that ends the named faults on time; it waits until this block has ended.
+
+    It also begins if this process dies first.
+    """
     packages = filter(None, (str(Path(forge.__file__).parent.parent), os.environ.get("PYTHONPATH")))
     try:
         (lab.state_dir / LOG).parent.mkdir(mode=0o700, exist_ok=True)

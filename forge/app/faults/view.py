@@ -17,7 +17,7 @@ from forge.state.model import State
 
 @dataclass(frozen=True)
 class LabView:
-    """A lab at one moment.
+    """A view of a lab at one moment, which observes services and links on first use.
 
     Attributes:
         connections: This machine's connections since the fault began, if they are known.

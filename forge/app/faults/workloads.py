@@ -98,7 +98,7 @@ def pause(fault: Fault, context: ApplyContext) -> None:
 
 
 def stop(fault: Fault, context: ApplyContext) -> None:
-    """End the pods gracefully, and wait for that.
+    """Scale a workload to zero, or delete the fault's one pod, and wait for a graceful shutdown.
 
     Raises Interrupted FG0406 on cancel or Unhealthy FG0782 on timeout; the fault then stays active.
     """
@@ -145,7 +145,11 @@ def _await_exit_reported(kube: Kube, fault: Fault, before: Object, context: Appl
 
 
 def resume(fault: Fault, context: ApplyContext, *, faults_remain: bool = False) -> None:
-    """End a pause, and wait until the workload is available. For *faults_remain*, see `scale_up`."""
+    """End a pause, and wait until the workload is available.
+
+    With *faults_remain*, other faults may keep its pods from becoming ready, so running pods are accepted
+    after a while.
+    """
     kube = context.kube(fault.target.cluster)
     workload = find(fault, kube)
     if workload is None:
@@ -158,7 +162,8 @@ def resume(fault: Fault, context: ApplyContext, *, faults_remain: bool = False) 
 def scale_up(fault: Fault, context: ApplyContext, *, faults_remain: bool = False) -> int | None:
     """End a stop or a kill, and wait until the workload is available.
 
-    Returns its new generation, or None if someone else changed it. A workload that was deleted or scaled up
+    Returns its new generation, or None if it was not scaled up here or someone else also changed it. A
+    workload that was deleted or scaled up
     in the meantime is left alone.
 
     Args:
@@ -351,7 +356,10 @@ def _is_late(context: ApplyContext) -> bool:
 
 
 def _await_restored(kube: Kube, fault: Fault, context: ApplyContext, *, faults_remain: bool) -> None:
-    """While faults remain, give a workload some time to become available, and then accept running pods."""
+    """Wait until a restored workload is available.
+
+    While other faults remain, pods that run but are not ready are accepted after `UNREADY_S`.
+    """
     if not faults_remain:
         await_available(fault.target, context)
         return

@@ -62,7 +62,7 @@ class ExitWatch:
         return _ENGINE_POLL_S if is_engine else _POLL_S
 
     def _look(self) -> LiveServices | None:
-        """Observe the services, or return None if the lab is down, has none, or cannot be read now."""
+        """Observe the services, or return None if the lab is down, has no services, or cannot be read now."""
         try:
             if not any(key.kind == "service" for key in self._lab.state().resources):
                 return None

@@ -89,11 +89,11 @@ class LabLogs:
         self._followers: dict[tuple[str, str], ContainerFollower] = {}
 
     def stored(self) -> list[LogLine]:
-        """Return the lines so far in the order of time. Raises UsageError FG0401 or FG0408."""
+        """Return the lines logged so far, sorted by time. Raises UsageError FG0401 or FG0408."""
         return list(self.stream())
 
     def stream(self) -> Iterator[LogLine]:
-        """As `stored`, but each log is read only as fast as the caller takes its lines."""
+        """Like `stored`, but return an iterator that reads each log only as its lines are consumed."""
         request = self._request
         found = observe_services(self._lab, self._open_host, is_quick=True)
         self._note_applied(found.state)
@@ -263,7 +263,7 @@ class LabLogs:
                 self._followers.pop(container.id, None)
 
     def _stream(self, state: State, record: Recorded, emit: Emit, cancel: Cancel) -> None:
-        """Stream one container until it is removed."""
+        """Pass each new line of one service's log to *emit*, until its container is removed."""
         since = self._read_until.get(record.key, self._floor)
         host = self._open_host(state.runtime, self._lab.state_dir)
         service = host.inspect_service(record.key, record.name)

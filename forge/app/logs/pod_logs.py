@@ -29,7 +29,7 @@ def stored_lines(kube: Kube, container: PodContainer, tail: int | None, since: f
 
 
 def stream_stored(kube: Kube, container: PodContainer, tail: int | None, since: float) -> Iterator[LogLine]:
-    """As `stored_lines`, without holding a whole log in memory."""
+    """Yield the lines of the container's last two runs, without holding a whole log in memory."""
     if tail is not None:
         yield from stored_lines(kube, container, tail, since)
         return

@@ -1,6 +1,7 @@
 """Read one cluster: its workloads, and on request their addresses, events and logs.
 
-Secrets are read after the text that may quote them. In an `existing` cluster, only the lab's namespaces are.
+Secrets are read after the text that may quote them. In an `existing` cluster, only the lab's namespaces are
+read.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ class Workload:
 
 
 class ClusterReader:
-    """Reads one cluster for the page. Its methods raise ForgeError if the cluster fails or refuses."""
+    """Reads one cluster for the web page. Its methods raise ForgeError if a request fails."""
 
     def __init__(self, name: str, adapters: LabAdapters, masker: Masker) -> None:
         self._name = name
@@ -179,7 +180,7 @@ class ClusterReader:
         return LogTail(self._masker.log(lines), source, tuple(sources))
 
     def unmasked_logs(self, state: State, tail: int) -> list[list[LogLine]]:
-        """Return the log of each container outside Kubernetes itself, and teach the masker their secrets."""
+        """Return the logs of all containers except Kubernetes' own, and teach the masker their secrets."""
         kube = self._adapters.kube(self._name)
         containers = []
         for pod in _list(kube, "pods", self._namespaces(state)):

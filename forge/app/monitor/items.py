@@ -20,7 +20,7 @@ from forge.stack.pod_containers import SYSTEM_NAMESPACES
 from forge.state.model import State
 
 Verdict = tuple[ItemHealth, str, str]
-"""Health, summary and reason."""
+"""An item's health, with a short summary and the reason for it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +41,9 @@ class LabObservations:
     drift: Drift | None
 
     def names(self, kind: str) -> list[str]:
-        """Return the names of the lab's clusters or services.
+        """Return the names of the lab's clusters or services, depending on *kind*.
 
-        In the order of forge.yaml, and then those that it no longer has.
+        The names in forge.yaml come first, in its order, followed by those that are only in the state.
         """
         declared: list[str] = []
         if self.spec is not None:

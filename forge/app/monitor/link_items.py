@@ -13,7 +13,10 @@ from forge.plan.values import Key
 
 
 def link_items(found: LabObservations) -> Iterator[Item]:
-    """The links that `up` has applied, with the faults on top. Those with `host` have no item."""
+    """Yield an item for each pair of clusters or services with an applied link or a network fault.
+
+    Links to this machine (the peer `host`) get no item.
+    """
     ends = [Key(kind, name) for kind in links.END_KINDS for name in found.names(kind)]
     paths = dict(links.topology(found.state.resources, found.state.faults).paths)
     faults: dict[frozenset[Key], list[str]] = {}

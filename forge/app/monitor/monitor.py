@@ -145,7 +145,10 @@ class Monitor:
         return self._searched(read, search, LOG_LINES)
 
     def merged_log(self, search: str = "") -> LogTail:
-        """Return the last 1,000 lines of all services and pods, by time. *search* is as in `log`."""
+        """Return the last 1,000 log lines of all services and pods, merged by time.
+
+        *search* filters them as in `log`.
+        """
         _, session, state = self._find("")
 
         def read() -> LogTail | None:
@@ -196,8 +199,9 @@ class Monitor:
             return (self._snapshot(0) if unread else found).item(item_id), self._session, self._files.state
 
     def _reader(self, session: _Session, item: Item) -> tuple[ClusterReader | None, ObjectRef | None]:
-        """Return the reader of the item's cluster, if that answers, and the item's ref if it
-        is a workload.
+        """Return the reader of the item's cluster, and the item's ref if the item is a workload.
+
+        Both are None if the cluster does not answer, or no longer has the workload.
         """
         name = (item.parent or item.id).removeprefix("cluster/")
         reader, reading = session.clusters.get(name, (None, None))
@@ -259,7 +263,10 @@ class Monitor:
         )
 
     def _refresh(self, state: State, stamp: object, wait_s: float) -> _Session | None:
-        """Start the readings that are due."""
+        """Start the background reads that are due, and wait up to *wait_s* for them.
+
+        Returns the lab's readers, which are replaced if the lab was recreated, or None if it is down.
+        """
         if self._session is None or self._session.identity != (state.owner, state.runtime):
             self.close()
             self._session = _Session(self._lab, state, self._masker) if state.runtime else None

@@ -1,4 +1,4 @@
-"""Read the other objects that `status` judges, which the page's lists of workloads leave out."""
+"""Judge a cluster's objects that `status` checks but the web page's workload lists leave out."""
 
 from __future__ import annotations
 

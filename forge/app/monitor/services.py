@@ -32,8 +32,9 @@ class LiveService:
         live: What the runtime reports.
         probe: Its health. None if it does not run, or is ready and has no health check.
         why_down: Why it does not run although it should.
-        remark, is_judged: As in `Verdict`.
-        endpoints: As in `HealthReport`.
+        remark: A warning that does not make the service unhealthy.
+        is_judged: False if Forge could not tell whether it is healthy.
+        endpoints: The addresses of its working ports, for a service without an image.
     """
 
     live: Observed
@@ -103,9 +104,7 @@ class ServiceReader:
     def unmasked_logs(
         self, services: Sequence[Observed], desired: Callable[[], Mapping[Key, Desired]], tail: int
     ) -> tuple[list[list[LogLine]], list[str]]:
-        """Return the logs of the services whose secrets are known, and a note for each one
-        that is left out.
-        """
+        """Return the unmasked logs of the services whose secrets are known, and notes on the others."""
         shown = [live for live in services if self._knows_secrets(live, desired)]
         with ThreadPoolExecutor(8) as pool:
             logs = list(pool.map(lambda live: list(self._host.logs(live, tail=tail)), shown))

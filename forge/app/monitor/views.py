@@ -7,7 +7,7 @@ from enum import StrEnum
 
 
 class ItemHealth(StrEnum):
-    """`healthy`, `starting`, `failing`, `faulted`, `stopped`, `absent` or `unknown`."""
+    """The health of a cluster, service, workload or link, as the monitor reports it."""
 
     HEALTHY = "healthy"
     STARTING = "starting"
@@ -20,12 +20,18 @@ class ItemHealth(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """A `cluster`, `service`, `workload` or `link`.
+    """One `cluster`, `service`, `workload` or `link` of a lab, with its health.
 
-    id: as a fault's target is written. summary: its state in a word or two, which `reason` may explain.
-    parent: a workload's cluster. caption: a workload's kind, or a service's address. system: it is a part of
-    Kubernetes. faults: the names of the active ones. ends: the ids that a link joins. attached: it is on
-    the lab network. isolated: a fault has cut it off from all of that.
+    Attributes:
+        id: Its identifier, written like a fault's target.
+        summary: Its state in a word or two, which `reason` may explain.
+        parent: The id of a workload's cluster.
+        caption: A workload's kind, or a service's address.
+        system: It is a part of Kubernetes itself.
+        faults: The names of its active faults.
+        ends: The ids of the two items that a link joins.
+        attached: It is on the lab network.
+        isolated: A partition has cut it off from the whole lab network.
     """
 
     id: str
@@ -56,7 +62,7 @@ class RunningAction:
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """The command that holds the lab's lock. `total` is 0 while it has no plan."""
+    """The progress of the command that holds the lab's lock. `total` is 0 while it has no plan."""
 
     command: str
     since: float
@@ -90,11 +96,13 @@ class Notice:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """A lab at one moment.
+    """The health of a lab and all its items at one moment.
 
-    phase: `up`, `stopped`, `suspended`, `down`, or `unknown` if the state is unreadable.
-    needs: pairs of ids, of which the first depends on the second.
-    drift: of every resource, as `status` words it. timeline: newest first.
+    Attributes:
+        phase: `up`, `stopped`, `suspended`, `down`, or `unknown` if the state is unreadable.
+        needs: Pairs of item ids, of which the first depends on the second.
+        drift: The drift messages of all resources, worded as in `status`.
+        timeline: Runs, faults and failures: ongoing ones first, and then the newest.
     """
 
     name: str

@@ -72,8 +72,9 @@ class NodeBuilds:
         return self._resolved.get(reported, reported)
 
     def pulls_instead(self, pod: Object) -> bool:
-        """Whether the pod pulls a published image, with `imagePullPolicy: Always`, instead of the lab's
-        build.
+        """Whether the pod runs a published image in place of the lab's build.
+
+        This happens with `imagePullPolicy: Always`.
         """
         reported = {}
         for kind in ("initContainerStatuses", "containerStatuses"):
@@ -88,8 +89,9 @@ class NodeBuilds:
         return False
 
     def earlier_builds(self, records: Mapping[Key, Recorded]) -> Iterator[str]:
-        """Yield a warning for each workload that runs an outdated build and that no step
-        applies or restarts.
+        """Yield a warning for each workload that runs an outdated build and that no step applies.
+
+        Forge does not restart such a workload.
         """
         if not any(self._ids.values()):
             return

@@ -33,12 +33,15 @@ _PARTS = {
 }
 """For each kind of workload, the kind of its children, which are judged together with their owner."""
 _NOT_FOLLOWED = (("batch/v1", "CronJob"), ("v1", "Node"))
-"""A CronJob's Jobs come and go on a schedule of their own. A Node owns its static pods."""
+"""Owners that are not followed when a workload is traced back to the lab's objects.
+
+A CronJob's Jobs come and go on a schedule of their own. A Node owns its static pods.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class OwnedWorkload:
-    """A workload that no step applied.
+    """A workload that no step applied, but that one of the lab's objects owns.
 
     Attributes:
         ref: The workload.
@@ -112,7 +115,11 @@ class OwnedWorkloads:
         return {ref.namespace for ref in refs if ref.namespace or is_custom(ref.api_version)}
 
     def _trace(self, workload: Object, owners: dict[str, Object | None]) -> OwnedWorkload | None:
-        """Follow a workload's owners to the lab. *owners* caches those that were read, by UID."""
+        """Follow a workload's owners up to an object of the lab, or return None if there is none.
+
+        The result is also None for a workload that a step applied, and for a part of another workload, such
+        as a ReplicaSet's pod. *owners* caches the owners that were read, by UID.
+        """
         ref = ref_of(workload)
         queue = _owners_of(workload)
         if ref.uid in self._applied or any(_PARTS.get(_kind(owner)) == ref.kind for owner in queue):

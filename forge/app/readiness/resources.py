@@ -1,4 +1,4 @@
-"""Observe the applied objects that run no containers: custom resources, APIs, claims and the like."""
+"""Observe applied objects that run no containers, such as custom resources and volume claims."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ def resources_of(record: Recorded) -> list[ObjectRef]:
 def resource_targets(
     lab: LabAdapters, steps: Iterable[Recorded], waits: Mapping[Identity, LastWait]
 ) -> list[ResourceTarget]:
-    """Return the objects that are judged by their status.
+    """Return a readiness check for each object of these steps that is judged by its own status.
 
-    One that several steps write belongs to the last.
+    An object that several steps write belongs to the last of them.
     """
     targets = {}
     for step in steps:
@@ -68,7 +68,9 @@ def unprovided(kube: Kube, steps: Iterable[Recorded]) -> Iterator[tuple[Key, Obj
 
 @dataclass(eq=False)
 class ResourceTarget:
-    """An applied object that is judged by its status alone. If it was deleted, there is nothing to wait for.
+    """Readiness check for an object that is judged by its status alone, such as a custom resource.
+
+    If the object was deleted, there is nothing to wait for.
 
     Attributes:
         owner: The step.

@@ -42,7 +42,7 @@ _REINSPECT_S = 0.8
 
 
 class ServiceTarget:
-    """A service that must meet a condition.
+    """Readiness check for a service that must meet a condition, such as healthy or completed.
 
     Probes run in the background, one at a time, so a slow probe does not delay noticing an exit. A passed
     probe counts only if the service is still running afterwards.
@@ -68,9 +68,7 @@ class ServiceTarget:
         self.owner = desired.key
         self.reloaded_at = 0.0
         self.awaits_first_check = False
-        """If set, the next `observe` waits a moment for its health check, which saves polls
-        if that passes.
-        """
+        """Whether the next `observe` waits a moment for its health check, to save polls."""
         self.failures = 0
         """The number of consecutive failures of the service's health check."""
         self._host = host

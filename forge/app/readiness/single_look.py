@@ -18,7 +18,7 @@ class Look:
 
     Attributes:
         at: The Unix time just before the observation, so that a slow answer does not count as uptime.
-        crashes_since: As in `judge`.
+        crashes_since: The Unix time before which crashes do not count, since a fault may have caused them.
     """
 
     at: float
@@ -31,7 +31,10 @@ class Look:
 
 
 def faults_ended_at(state: State) -> float:
-    """Return when the lab's last fault ended. The fault may have caused any crash before that time."""
+    """Return the Unix time at which the lab's last fault ended, which may explain earlier crashes.
+
+    The result is infinity while a fault is active, and 0 if there has been none.
+    """
     if state.faults:
         return math.inf
     entries = ActivityLog(Path(state.home)).read() if state.home else ()

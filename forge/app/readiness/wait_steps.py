@@ -28,7 +28,7 @@ from forge.stack.step_drift import steps_of
 
 @dataclass(frozen=True, slots=True)
 class LastWait:
-    """A resource and its last `wait` step.
+    """The last `wait` step on a custom resource, whose condition defines when that is ready.
 
     Attributes:
         is_met: The resource met the condition when it was read.
@@ -81,7 +81,7 @@ def last_waits(
 def before_run(
     waits: Iterable[LastWait], planned: Collection[Key], records: Mapping[Key, Recorded]
 ) -> list[Recorded]:
-    """Return updated records of `wait` steps, without the lasting conditions that a planned step may end."""
+    """Return updated records of `wait` steps, which forget conditions that a planned step may undo."""
     changed: dict[Key, Recorded] = {}
     for wait in waits:
         if wait.is_met and not wait.followers.isdisjoint(planned):

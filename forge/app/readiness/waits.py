@@ -38,7 +38,7 @@ _WAITING = (Decision.WAIT, Decision.FAIL_UNLESS_OTHERS_START)
 
 
 class Target(Protocol):
-    """A service, workload or forward that can be awaited. `owner` is its resource in the plan."""
+    """A readiness check for a service, workload or forward. `owner` is its resource in the plan."""
 
     @property
     def owner(self) -> Key: ...
@@ -46,13 +46,13 @@ class Target(Protocol):
     def observe(self) -> Program: ...
 
     def failure(self, verdict: Verdict) -> ForgeError:
-        """Return the error, with the end of the log."""
+        """Return the error that says why the target is not ready, with its last log lines if it has any."""
         ...
 
 
 @dataclass(eq=False)
 class Awaited:
-    """A target during one wait.
+    """One target of a wait, with what is expected of it and its latest verdict.
 
     Attributes:
         is_only_observed: It is watched only because a crashing one may need it.
@@ -100,8 +100,9 @@ class Waits:
 
     @contextmanager
     def acting(self, key: Key, *, runs_command: bool) -> Iterator[None]:
-        """Mark an action as running during the block, because it may provide what a crashing
-        program lacks.
+        """Mark an action as running for the duration of the block.
+
+        Waits tolerate crashes meanwhile, because the action may provide what a crashing program lacks.
         """
         self._action_began[key] = time.time()
         token = object()

@@ -32,14 +32,16 @@ _EVENT_DELAY_S = 2.0
 
 @dataclass(eq=False)
 class WorkloadTarget:
-    """A workload, Job or bare pod. A deleted one leaves nothing to wait for, unless it is a Job.
+    """Readiness check for a workload, Job or bare pod.
+
+    A deleted one leaves nothing to wait for, unless it is a Job.
 
     Attributes:
         owner: The step that it belongs to.
         builds: The images that it must run. None if Forge does not restart it for a new build.
         reloaded_at: When the run changed it, in Unix seconds.
         root: The step's object that owns it, if the step did not apply it.
-        last_success: As in `OwnedWorkload`.
+        last_success: When the newest succeeded Job or pod of the same root was created.
     """
 
     lab: LabAdapters
@@ -174,7 +176,7 @@ class WorkloadTarget:
 
 @dataclass(eq=False)
 class ForwardTarget:
-    """A forward is ready once a pod has accepted a connection through it."""
+    """Readiness check for a port forward: ready once a pod has accepted a connection through it."""
 
     lab: LabAdapters
     owner: Key

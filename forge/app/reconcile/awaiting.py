@@ -1,4 +1,4 @@
-"""Run the waits of a plan: choose what each is about, and report how it ends."""
+"""Choose what each wait of a plan waits for, run it, and report how it ends."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class RunWaits:
 
     Args:
         desired: The resources to apply. The executor updates this mapping as values become known.
-        require_all: What is not ready is a failure.
+        require_all: Fail the run if any service or workload does not become ready.
     """
 
     def __init__(
@@ -82,7 +82,10 @@ class RunWaits:
             self._earlier_uids.update(ref.uid for ref in record.objects)
 
     def note_ready_operands(self) -> None:
-        """Record which of the operators' workloads are ready, before the run's edits can affect them."""
+        """Before any step runs, record which operator-owned workloads are ready.
+
+        This also forgets the `wait` conditions that a planned step may undo.
+        """
         for cluster, steps in self._steps_by_cluster(self._desired).items():
             live = self._prepared.observed.get(Key("cluster", cluster))
             is_edited = any((key.kind, key.cluster) == ("step", cluster) for key in self._planned)
@@ -139,7 +142,7 @@ class RunWaits:
         self._restarts.finish_rollouts(is_used_next=True)
 
     def await_lab(self, on_started: Callable[[], None]) -> None:
-        """Wait for everything, or in a partial run for what it has changed.
+        """Run the final wait: for all services, workloads and forwards, or a partial run's changed ones.
 
         Args:
             on_started: Called once the changed programs have started, and only their uptime remains to be
@@ -197,9 +200,7 @@ class RunWaits:
         return steps
 
     def earlier_builds(self) -> Iterator[str]:
-        """Yield a warning for each pod that an operator or a command made, and that runs an
-        outdated build.
-        """
+        """Yield a warning for each workload that no step applied and that runs an outdated build."""
         for key, cluster in self._prepared.desired_state.clusters.items():
             if key in self._desired and not self._prepared.partial:
                 records = self._journal.state.resources
@@ -242,9 +243,9 @@ class RunWaits:
             self._events.emit(owner, ActionEventType.DONE, f"not ready: {reported[owner]}")
 
     def _raise_failures(self, awaited: Sequence[Awaited]) -> None:
-        """Report one failure for each resource, and raise the first.
+        """Report one failure for each resource that did not become ready, and raise the first.
 
-        A workload's is preferred to its owner's.
+        The failure of a workload is preferred to that of the custom resource that owns it.
         """
         errors: dict[Key, ForgeError] = {}
         for one in sorted(awaited, key=lambda one: bool(one.parts)):

@@ -18,7 +18,7 @@ from forge.plan.values import Action, Condition, Key
 
 @dataclass(frozen=True, slots=True)
 class Dispatcher:
-    """The scheduler's callbacks.
+    """The scheduler's callbacks, which pass each action or wait to the object that performs it.
 
     Attributes:
         on_applied: Receives `reloaded` or `restarted` for each updated program, once those have started.

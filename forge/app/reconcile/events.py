@@ -14,7 +14,10 @@ from forge.plan.values import Key, Verb
 
 
 class TaskEvents:
-    """Reports the events of restarts and waits under their resources. One without progress is not shown."""
+    """Reports the events of a run's restarts and waits under the resources that they belong to.
+
+    A restart or wait that reports no progress is not shown.
+    """
 
     def __init__(self, on_event: Callable[[ActionEvent], None], masking: RunMasking) -> None:
         self._on_event = on_event
@@ -47,7 +50,10 @@ class TaskEvents:
         self._not_ready[program] = self._masking.text(why)
 
     def without_tasks(self, outcome: RunOutcome) -> RunOutcome:
-        """Return the outcome of the plan's actions, with each task's failure as that of its resource."""
+        """Return the outcome without the internal restart and wait tasks.
+
+        A task's failure is reported as a failure of its resource.
+        """
         failed = dict(self._failed)
         for key, error in outcome.failed.items():
             if error not in self._failed.values():

@@ -160,16 +160,17 @@ class Executor:
 
     @contextmanager
     def _turn(self, key: Key) -> Iterator[None]:
-        """Wait until a service's dependents have stopped. Raises Interrupted, as they may still run then."""
+        """Wait until a service's dependents have stopped, and then run the block.
+
+        Raises Interrupted if the run was cancelled, because the dependents may then still be running.
+        """
         with self._shutdown.turn(key):
             if key in self._ending and self._cancel.is_set():
                 raise interrupt_error(key)
             yield
 
     def _stop_early(self, key: Key) -> None:
-        """Stop a service before its own action begins, because a service that it depends on
-        is about to stop.
-        """
+        """Stop a service ahead of its own action, because one of its dependencies is about to stop."""
         desired = self.desired.get(key)
         may_stay = self._ending[key] is Verb.UPDATE and not self._tools.is_outdated(self.desired[key])
         if may_stay or self._cancel.is_set():
@@ -183,9 +184,7 @@ class Executor:
             report_forced_end(key, self._host.stop_service(self._observed[key]), self._tools.note)
 
     def _prune_leftovers(self, last: Key, progress: Progress, cancel: Cancel) -> None:
-        """After a cluster's last step, delete the objects that its steps have dropped and no other has
-        adopted.
-        """
+        """After a cluster's last step, delete the objects that no step declares any more."""
         kind = catalog.KINDS[last.kind]
         if not isinstance(kind, SequenceKind):
             return

@@ -21,8 +21,7 @@ _MAY_DELETE = (Verb.UPDATE, Verb.REPLACE, Verb.REMOVE)
 
 
 class LossFinder:
-    """Marks the changes that delete data, so that the plan shows them and the deletion policy can refuse
-    them.
+    """Marks the changes that delete data, so that the plan can show or refuse them.
 
     Args:
         view_of: Returns the view of a running cluster that has steps.
@@ -134,9 +133,7 @@ class LossFinder:
 
     @cached_property
     def _declared_outputs(self) -> frozenset[StepOutput]:
-        """The outputs that all steps in forge.yaml declare, including the steps that a partial run leaves
-        out.
-        """
+        """The outputs that all steps in forge.yaml declare, even steps that a partial run omits."""
         any_step = {}
         for key, one in self._desired.items():
             if isinstance(one.resource, StepResource):

@@ -51,8 +51,9 @@ class PreparedPlan:
     """A plan with the inputs it was computed from.
 
     `state` is None for a new lab. `partial` means that only selected resources were planned. `forced` steps
-    run even if their fingerprint is unchanged. `named` is what the command names. `repeats` are the one-offs
-    that have succeeded before; for these and `is_whole_up`, see forge/plan/lifetimes.py.
+    run even if their fingerprint is unchanged. `named` is what the command names. `repeats` are the run-once
+    services that have succeeded before and now run again; for these and `is_whole_up`, see
+    forge/plan/lifetimes.py.
     """
 
     lab: LocatedLab
@@ -97,7 +98,10 @@ def prepare(  # noqa: PLR0913 - independent options
     reach: Reach = WHOLE_REACH,
     builds: bool = True,
 ) -> PreparedPlan:
-    """Plan the resources in *only*, or all. For *pull*, see `choose_runtime`."""
+    """Load forge.yaml, observe the lab, and plan the changes to the resources in *only*, or to all.
+
+    For *pull*, see `choose_runtime`.
+    """
     early = None if only or trust_records else begin_observing(state, factories.host)
     desired_state, host = load_desired_state(lab, state, factories, note, pull, is_partial=bool(only))
     known = state or State(Owner(desired_state.environment, ""))
@@ -208,9 +212,7 @@ def _explained(
     faults: tuple[Fault, ...],
     live_updates: LiveUpdates,
 ) -> tuple[Change, ...]:
-    """Return the changes with specific causes, such as a link, live update or fault, instead
-    of general ones.
-    """
+    """Return the changes with general causes replaced by a specific link, live update or fault."""
     changes = with_link_causes(changes, desired)
     changes = tuple(live_updates.with_causes(changes))
     return with_fault_causes(faults, changes)
@@ -273,9 +275,7 @@ def _select(desired_state: DesiredState, keys: tuple[Key, ...], reach: Reach) ->
 
 
 def _unscaled(desired_state: DesiredState, named: Collection[Key], reach: Reach) -> set[str]:
-    """Return the selected Compose services that have zero replicas, so that no container is
-    created for them.
-    """
+    """Return the named Compose services that have zero replicas, and so get no container."""
     if reach.with_unscaled:
         return set()
     without_replicas = {name for name, names in desired_state.loaded.compose_replicas.items() if not names}

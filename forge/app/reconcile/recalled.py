@@ -17,7 +17,7 @@ _WORKERS = 8
 
 
 def state_without_refresh(live: ObservedState, desired: Mapping[Key, Desired]) -> dict[Key, Observed] | None:
-    """Return the lab as it was recorded, or None if anything but a live update is due.
+    """Return observations built from the lab's records, or None if more than a live update is due.
 
     Services are inspected, since an earlier edit may have ended them.
     """

@@ -7,7 +7,7 @@ from forge.plan.readiness import Cause, Program, judge
 
 
 class RepeatTarget(ServiceTarget):
-    """Awaits a one-off that has succeeded before.
+    """Readiness check for a run-once Compose service that has succeeded before and runs again.
 
     It may now fail because its work is done, as `createdb` does.
     """

@@ -21,7 +21,7 @@ def restart_steps(
     desired: Mapping[Key, Desired],
     observed: Mapping[Key, Observed],
 ) -> set[Key]:
-    """Return the updated steps that a plan without restarts and unfinished waits would keep."""
+    """Return the steps that the plan updates only because of restarts or unfinished waits."""
     updated = set()
     for change in changes:
         if change.verb is Verb.UPDATE and change.key.kind == "step":

@@ -1,6 +1,4 @@
-"""Adjust the desired state for stopped or exited resources, so that a run continues where
-the lab left off.
-"""
+"""Adjust the desired state for stopped or exited resources, so that a run resumes the lab."""
 
 from __future__ import annotations
 

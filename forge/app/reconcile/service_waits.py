@@ -30,7 +30,7 @@ _UNDECLARED = (Lifetime.UNKNOWN, Lifetime.SERVER_OR_SETUP)
 
 
 class ServiceWaits:
-    """Makes the waits for a run's services, and keeps what they have seen.
+    """Creates the readiness checks for a run's services, and records how the run leaves them.
 
     Args:
         prepared: The run's plan.
@@ -56,8 +56,10 @@ class ServiceWaits:
         return kind(self._host, self._desired[key], condition, builds, self._passed)
 
     def _may_fail(self, key: Key) -> bool:
-        """Whether a one-off's failure is tolerated: it has succeeded before, and nothing
-        depends on this run.
+        """Whether the failure of a run-once service is tolerated in this run.
+
+        That requires that it has succeeded before, that the command does not name it, and that no other
+        resource waits for it to be healthy.
         """
         if key not in self._prepared.repeats or key in self._prepared.named:
             return False
@@ -119,7 +121,11 @@ class ServiceWaits:
         return ()
 
     def conclude(self, outcome: RunOutcome, note: Callable[[str], None]) -> RunOutcome:
-        """Record how the run leaves its services. Returns the outcome with their ports and unknown exits."""
+        """Record how the run leaves its services, and warn about unfinished jobs and port problems.
+
+        Returns the outcome. If that is complete, it also lists the services' working ports, and the services
+        that had exited with 0 and are not known to be jobs.
+        """
         if not outcome.is_complete:
             with suppress(ForgeError):  # the run has most likely failed for the same reason
                 self._record_phases(note)
@@ -186,8 +192,9 @@ class ServiceWaits:
         return key in self._planned and record is not None and (earlier is None or record.at != earlier.at)
 
     def _record_phases(self, note: Callable[[str], None]) -> None:
-        """Record how the run has left each service that may be a job. lifetimes.py decides from that next
-        time.
+        """Record how the run has left each service that may be a job.
+
+        The next run decides from that whether to start the service again (see lifetimes.py).
         """
         state = self._journal.state
         names = {}

@@ -15,7 +15,8 @@ from forge.state.model import State
 def with_reserved_subnet(prepared: PreparedPlan, plan_again: Callable[[State], PreparedPlan]) -> PreparedPlan:
     """Claim an embedded lab's loopback subnet, and return the plan to apply.
 
-    If another lab was faster, a new lab plans again. One that had the range raises FG0509.
+    If another lab has taken the subnet, a new lab plans again with another one. A lab that already used that
+    subnet raises OperationFailed FG0509 instead.
     """
     runtime = prepared.plan.runtime
     subnet = prepared.desired_state.allocation.subnet

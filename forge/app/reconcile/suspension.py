@@ -44,9 +44,9 @@ class Thawed:
 
 
 def freeze(journal: Journal, factories: RuntimeFactories) -> tuple[Key, ...]:
-    """Freeze the lab's running services and clusters.
+    """Freeze the lab's running services and clusters, and return their keys.
 
-    Hold its lock. A second call completes a partial one.
+    The caller holds the lab's lock. A second call completes an interrupted one.
     """
     state = journal.state
     host = factories.host(state.runtime)
@@ -93,7 +93,10 @@ def _can_freeze(key: Key) -> bool:
 
 
 def thaw(journal: Journal, factories: RuntimeFactories) -> Thawed | None:
-    """Let a suspended lab run again, under its lock, without waiting for it. None if it is not suspended."""
+    """Unfreeze a suspended lab without waiting for it to serve. Returns None if it is not suspended.
+
+    The caller holds the lab's lock.
+    """
     state = journal.state
     suspension = state.suspension
     if suspension is None:
@@ -127,7 +130,7 @@ def await_serving(
 ) -> None:
     """Wait until thawed clusters have recovered, and then for the services' health checks.
 
-    Raises Unhealthy FG0402 or FG0703, or Interrupted.
+    The wait is skipped if the lab has active faults. Raises Unhealthy FG0402 or FG0703, or Interrupted.
     """
     state = journal.state
     if state.faults:

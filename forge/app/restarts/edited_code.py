@@ -31,7 +31,7 @@ from forge.state.model import State
 
 _WORD_SEPARATOR = re.compile(r"""[\s;&|()<>='"]+""")
 _SNIFFED_BYTES = 8000
-"""Like git, Forge takes a file for text if this many bytes at its start have no NUL."""
+"""The number of bytes at a file's start that must have no NUL for it to count as text, as in git."""
 
 
 @dataclass(slots=True)
@@ -50,7 +50,7 @@ class EditedCode:
 def record_code(
     lab: LocatedLab, state: State, host: Host, services: Sequence[Service], run_began: float
 ) -> None:
-    """After a run that has started services, remember the tracked files as they are now."""
+    """Record the git-tracked files with which this run has started services, to notice later edits."""
     by_repository: dict[Path, dict[str, float]] = {}
     folders = {service.name: _folder_of(service, lab) for service in services if _needs_a_guess(service)}
     repositories = {folder: git_files.repository_of(folder) for folder in set(folders.values())}
@@ -70,7 +70,7 @@ def record_code(
 
 
 def find_edited_code(lab: LocatedLab, live: Mapping[str, Observed], started_before: float) -> EditedCode:
-    """Compare the files with those that the running services started with. Jobs are left out.
+    """Return the code files that were edited since each running service started, except for jobs.
 
     Args:
         live: The lab's services, by name.
@@ -105,7 +105,10 @@ def find_edited_code(lab: LocatedLab, live: Mapping[str, Observed], started_befo
 
 
 def _edited_sources(lab: LocatedLab, service: Service, started_at: float) -> Iterator[Path]:
-    """Yield the edits under `restartOnChange`. They remain if no `up` was run, as on a lab with a fault."""
+    """Yield the files under a service's `restartOnChange` paths that were edited since it started.
+
+    `up` would restart the service, so such edits exist only if it was not run, as on a lab with a fault.
+    """
     folders = SourceFolders(lab.state_dir)
     for source in service.restart_on_change or ():
         for path in folders.edits(service.name, Path(os.path.normpath(lab.root / source)), started_at):

@@ -75,7 +75,10 @@ class LiveUpdates:
         return True
 
     def needed_by(self, user: str, reference: str, image_id: str) -> str:
-        """Return the id of the version that a user must run, given the image's current id."""
+        """Return the id of the image version that a service or workload (*user*) must run.
+
+        *image_id* is the image's current id.
+        """
         history = self._histories.get(short_reference(reference))
         return image_id if history is None else history.needed_by(user, image_id)
 
@@ -87,7 +90,7 @@ class LiveUpdates:
         )
 
     def may_restart(self, user: str, reference: str) -> bool:
-        """Whether a change of the image in this run may restart this user.
+        """Whether a change of the image in this run may restart *user*, a service or workload.
 
         Also records that it uses the image.
         """
@@ -99,11 +102,14 @@ class LiveUpdates:
         return short_reference(reference) in self._pending
 
     def can_reload(self, user: str, reference: str) -> bool:
-        """Whether any rule of the image says that the user reloads."""
+        """Whether any live-update rule of the image lists *user*, a service or workload, under `reload`."""
         return any(concerns(rule.reload, user) for rule in self._rules.get(short_reference(reference), ()))
 
     def reload_signals(self, user: str, reference: str) -> set[str] | None:
-        """Return the signals with which a user reloads this run's live update, or None if it does not."""
+        """Return the signals that make *user*, a service or workload, reload this run's live update.
+
+        Returns None if no live update is pending, or if *user* does not reload it.
+        """
         name = short_reference(reference)
         if name not in self._pending:
             return None
@@ -125,8 +131,9 @@ class LiveUpdates:
                 yield replace(change, cause=self._full_builds.get(name) or change.cause)
 
     def skipped_runs(self) -> Iterator[str]:
-        """Yield a warning for the RUN instructions that a pending update skips, as they may read the edited
-        files.
+        """Yield a warning for the Dockerfile's RUN instructions that a pending live update skips.
+
+        They may read the edited files.
         """
         for name, lines in self._skipped_runs.items():
             if lines:
@@ -138,7 +145,7 @@ class LiveUpdates:
                 )
 
     def unmatched(self) -> Iterator[str]:
-        """Yield a warning for each `restart` or `reload` pattern that matches no user of its image.
+        """Yield a warning for each `restart` or `reload` pattern that matches no program running its image.
 
         Every plan warns, even without an edit, because a program that the pattern misses keeps running old
         code.
@@ -154,7 +161,7 @@ class LiveUpdates:
 
 
 def with_rebuilds(desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
-    """Build every image that has a recipe in full, for `up --rebuild`."""
+    """Return the desired resources with a full rebuild forced for each built image (`up --rebuild`)."""
     result = dict(desired)
     for key, one in desired.items():
         image = one.resource

@@ -14,7 +14,7 @@ from forge.stack.pod_containers import SYSTEM_NAMESPACES
 from forge.stack.rollout import KINDS
 
 _ENTRY = "made by commands"
-"""The store's entry for these workloads. It maps a UID to the step and the kind, namespace and name."""
+"""The key under which these workloads are stored, each as a UID with its step, kind and name."""
 
 
 class MadeWorkloads:

@@ -70,5 +70,5 @@ def save_digests(store: InputDigests, uid: str, digests: Mapping[str, str], *, r
 
 
 def as_user(kind: str, name: str) -> str:
-    """Name a workload as `liveUpdate` does."""
+    """Return a workload's name as `liveUpdate` rules write it, such as `deployment/web`."""
     return f"{kind.lower()}/{name}"

@@ -11,7 +11,7 @@ from forge.stack.readiness import program_of
 from forge.stack.rollout import KINDS
 
 _ENTRY = "owned and ready"
-"""The store's entry for these workloads. It maps a UID to the last generation that was seen ready."""
+"""The key under which these workloads are stored, each as a UID with its last ready generation."""
 
 
 class OnceReady:
@@ -30,9 +30,9 @@ class OnceReady:
         self._store.put(_ENTRY, generations)
 
     def must_become_ready(self, live: Object) -> bool:
-        """Whether a workload was ready in this run or before its last edit.
+        """Whether an operator's workload must become ready: it was, in this run or before its last edit.
 
-        One that keeps old pods is exempt.
+        A workload whose controller deliberately keeps its old pods is exempt.
         """
         uid = live["metadata"]["uid"]
         ready_generation = self._store.get(_ENTRY).get(uid)

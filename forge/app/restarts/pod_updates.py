@@ -20,7 +20,9 @@ from forge.stack.pod_status import pods_of
 
 
 class PodUpdates:
-    """The live updates of one cluster's pods. The caller keeps *image_ids* and *pushed* current.
+    """Applies live updates to one cluster's pods, by a reload or by a restart in place.
+
+    The caller keeps *image_ids* and *pushed* current.
 
     Args:
         lock: Guards *store*. Hold it during `restart_in_place`.
@@ -91,7 +93,7 @@ class PodUpdates:
         return True
 
     def restart_in_place(self, kube: Kube, workload: ObservedWorkload) -> bool:
-        """Restart only the containers. Return False if the pods do not allow that."""
+        """Restart a workload's containers without replacing its pods. Return False if that fails."""
         image_ids = {one.name: self._image_ids[one.name] for one in workload.changed}
         patches = in_place.pod_patches(workload.live, pods_of(kube, workload.live), image_ids)
         if patches is None:

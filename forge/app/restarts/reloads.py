@@ -1,6 +1,7 @@
 """Copy a live update into the containers that reload it, before the image has the layer.
 
-A user counts as outdated from just before the copy until the image has caught up. So whatever ends the run
+A service or workload counts as outdated from just before the copy until the image has caught up. So whatever
+ends the run
 in between, the next run restarts it.
 """
 
@@ -39,7 +40,10 @@ class ReloadTarget:
 def copy_update(
     live: ObservedState, image: ImageResource, targets: Sequence[ReloadTarget], progress: Progress
 ) -> set[Container]:
-    """Copy a live update into the targets, and return the containers that have it. The rest restart later."""
+    """Copy a live update into the targets' containers, signal them, and return those that got it.
+
+    The other containers are restarted later.
+    """
     if not targets:
         return set()
     try:

@@ -86,7 +86,7 @@ class RestartTracker:
         return self._clusters[str(key.cluster)]
 
     def triggers(self) -> list[RestartTrigger]:
-        """Observe the inputs of everything that has been started. Changes nothing."""
+        """Return a restart trigger for each start-up input of the running programs. Changes nothing."""
         found = [trigger for desired in self._desired.values() for trigger in self._of_service(desired)]
         with ThreadPoolExecutor() as pool:
             return found + [
@@ -154,9 +154,7 @@ class RestartTracker:
         return found
 
     def note_applied(self, key: Key, record: Recorded | None) -> None:
-        """Record the images and files that an action has just written, for the later decisions about
-        restarts.
-        """
+        """Record the images and files that an action has just written, to decide on later restarts."""
         self._pending.discard(key)
         if record is None:
             return
@@ -176,7 +174,11 @@ class RestartTracker:
             self.cluster_of(step).restart_changed(kube, [record], progress, self._cancel, only_broken=True)
 
     def restart(self, key: Key, records: Mapping[Key, Recorded], progress: Progress) -> None:
-        """Restart the workloads that an action outdated. Those of later steps wait for their own turn."""
+        """Restart the workloads whose inputs the action on *key* has changed.
+
+        The workloads of steps that have yet to run are left until those steps do. After a command step, this
+        also records the workloads that the command has created.
+        """
         if key not in records:
             return
         lab, cluster = self._live_state.lab, self.cluster_of(key)
@@ -191,7 +193,9 @@ class RestartTracker:
             cluster.made.note(lab.kube(str(key.cluster)), key, records, since=self._began)
 
     def finish_rollouts(self, *, is_used_next: bool) -> None:
-        """Make the new pods the only ones that answer, once they are ready.
+        """Kill the replaced pods' containers that ignore SIGTERM, so that only the new pods answer.
+
+        With *is_used_next*, also give kube-proxy time to update its rules.
 
         A replaced pod that ignores SIGTERM would serve its open connections for its whole grace period.
         """
@@ -215,8 +219,9 @@ class RestartTracker:
             self._cancel.wait(_PROXY_SYNC_S)
 
     def outdated(self, records: Mapping[Key, Recorded], planned: Iterable[Action] = ()) -> Iterator[str]:
-        """Yield a warning for each program that keeps an outdated image, now or after the
-        *planned* actions.
+        """Yield a warning for each program that keeps an outdated image or input.
+
+        That is judged for now, or for the time after the *planned* actions.
         """
         changes = [action.change for action in planned]
         changing = [change.key.name for change in changes if change.key in self._built]

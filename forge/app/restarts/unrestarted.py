@@ -34,7 +34,7 @@ class UnrestartedObjects:
         """By an object's UID, the digest of each image that it was created with."""
 
     def observe(self, kube: Kube, records: Iterable[Recorded]) -> None:
-        """Record the images of each object that is new to us. It is assumed to have the current versions."""
+        """Record the images of each Job, bare pod or hook not seen before, assuming they are current."""
         for _, ref in _objects(records):
             if ref.uid not in self._started:
                 self._started[ref.uid] = self._store.get(ref.uid) or self._digests(kube, ref)

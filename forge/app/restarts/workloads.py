@@ -44,7 +44,7 @@ class WorkloadRestarts:
         built: The images that the lab builds.
 
     Attributes:
-        updated: By user, `reloaded` or `restarted`.
+        updated: By a name such as `deployment/web`, `reloaded` or `restarted`.
         changed_at: By UID, when this run created, edited or restarted a workload.
     """
 

@@ -180,7 +180,7 @@ class DiskFull(FaultKind):
 
 
 def _unused_volumes(context: FaultContext, service: Observed, volumes: Sequence[Observed]) -> tuple[Key, ...]:
-    """Return the volumes if the running service has written to none of them, and otherwise nothing.
+    """Return the volumes if the running service has written to none of them, and otherwise ().
 
     If it has written to only some, warn about the others.
     """

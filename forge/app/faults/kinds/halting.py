@@ -45,7 +45,7 @@ class HaltingFault(FaultKind):
     def restore_workload(self, fault: Fault, context: RestoreContext) -> int | None:
         """End the fault of a workload.
 
-        Return its generation if the restore changed it, and nobody else did.
+        Return the workload's new generation if only the fault and its restore changed it, and otherwise None.
         """
         return workloads.scale_up(fault, context.applying, faults_remain=context.faults_remain)
 
@@ -126,7 +126,7 @@ class HaltingFault(FaultKind):
     def restore(self, fault: Fault, context: RestoreContext) -> None:
         """End the fault, and remove it from the state.
 
-        A workload's new generation is recorded, so that it is no drift.
+        A workload's new generation is recorded, so that it is not reported as drift.
         """
         journal = context.journal
         if retry_transient(partial(self.restore_workload, fault, context), context.applying) is not None:
@@ -157,7 +157,7 @@ def _require_nodes(context: FaultContext, fault: Fault, hint: str) -> None:
 
 
 def service_lapse(fault: Fault, lab: LabView) -> str:
-    """Return how a halted service is running in spite of its fault, or ""."""
+    """Return why a halted service is running in spite of its fault, or "" if it is still halted."""
     live = lab.services.get(fault.key) if fault.key.kind == TargetType.SERVICE else None
     if live is not None and live.phase is Phase.RUNNING:
         return f"{fault.key} runs again"
