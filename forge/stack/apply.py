@@ -67,10 +67,10 @@ class ManifestFilesStep(ApplyStep):
 
     @abstractmethod
     def manifests(self, sources: StepSources) -> Iterable[tuple[str, bytes]]:
-        """Each manifest's name in errors, and its content before `images` and `patches`."""
+        """Return each manifest's name for error messages, and its content before `images` and `patches`."""
 
     def kustomized(self, sources: StepSources) -> bytes:
-        """Its objects after `images` and `patches`."""
+        """Return the step's objects as a manifest, with `images` and `patches` applied."""
         objects = [one.object for one in read(self.manifests(sources))]
         return build_kustomized(objects, self.images, self.patches, sources)
 
@@ -129,7 +129,7 @@ def duplicate_entries(source: Source, path: Path, **origins: Iterable[str]) -> I
 
 
 def mentions_metallb(path: str, files: Files | None) -> bool:
-    """Whether the manifests at *path* do, or cannot be read yet."""
+    """Whether the manifests at *path* mention MetalLB. Also True if they cannot be read yet."""
     try:
         return files is None or any(b"metallb" in files.read(name) for name in list_manifests(path, files))
     except ForgeError:
@@ -175,7 +175,9 @@ def _track(task: StepTask, ref: ObjectRef, manifest: Object) -> ObjectRef:
 
 
 def _prepare_existing(task: StepTask, manifest: Object, live: Object) -> Object | None:
-    """Take over or delete an object that is about to be applied.
+    """Prepare an existing object for an apply, and return it, or None if it had to be deleted.
+
+    It is taken over from a chart that no longer has it, or deleted if it must be recreated.
 
     Raises FG0765 for another lab's object, and FG0776 for a foreign Secret.
     """

@@ -114,7 +114,7 @@ class ClusterView:
         return identities(ObjectRef.of(one) for release in releases for one in self.chart(release) or ())
 
     def has_left(self, ref: ObjectRef, release: HelmRelease) -> bool:
-        """Whether the release's chart is known not to have the object."""
+        """Whether the release's chart has been rendered and does not contain the object."""
         return self.chart(release) is not None and ref.identity not in self.charted([release])
 
     def inventory_before(self, step: StepResource) -> StepInventory:
@@ -171,9 +171,7 @@ class ClusterView:
 
 
 def _known_refs(resource: StepResource, ask: Callable[[StepType], list[ObjectRef]]) -> list[ObjectRef]:
-    """Collect the objects that *ask* returns for each part of a step, skipping parts that
-    cannot be rendered.
-    """
+    """Collect the objects that *ask* returns for each part of a step that can be rendered."""
     found: list[ObjectRef] = []
     for rendered in rendered_so_far(resource):
         with suppress(ForgeError):

@@ -27,9 +27,9 @@ def contexts_of(own: str, contexts: Mapping[str, str], lab: LabAdapters) -> Mapp
 
 
 def first_captures(cluster: str, context: ApplyContext) -> Mapping[str, str]:
-    """Return the cluster's captures as they were at the run's first call.
+    """Return the cluster's captured values as they were when this run first asked for them.
 
-    A moved step needs its old value.
+    A step that has moved in forge.yaml needs its old value.
     """
     if (name := f"captures of {cluster}") not in context.cache:
         records = (r for r in context.records().values() if r.captures and r.key.cluster == cluster)

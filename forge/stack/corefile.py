@@ -26,7 +26,9 @@ def without_zone(corefile: str, zone: str) -> str:
 
 
 def flat_zones(own: str, peers: Mapping[str, str]) -> str:
-    """Serve the cluster's Services under *own*, and forward each peer's zone to its DNS server.
+    """Return Corefile blocks that serve this cluster's zone *own*, and forward each peer's zone.
+
+    *peers* maps a zone to its DNS server.
 
     Nothing is cached, so a new pod's name resolves as soon as its own cluster knows it.
     """

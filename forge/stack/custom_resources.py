@@ -44,7 +44,7 @@ _BUILT_IN_GROUPS = frozenset(
 
 
 def is_custom(api_version: str) -> bool:
-    """Whether the API group is not Kubernetes' own. That of a CRD must have a dot."""
+    """Whether an API version belongs to a custom resource, and not to Kubernetes' own groups."""
     group = api_version.rpartition("/")[0]
     return "." in group and group not in _BUILT_IN_GROUPS
 

@@ -52,7 +52,10 @@ def deleted_job_program(kube: Kube, history: JobHistory, ref: ObjectRef, step: K
 
 
 def finished_job(kube: Kube, history: JobHistory, ref: ObjectRef) -> Object | None:
-    """Return a deleted Job with its final status, if that is known. Without a UID, the last of that name."""
+    """Return a deleted Job with its final status, or None if its outcome is unknown.
+
+    If *ref* has no UID, the last Job of that name is used.
+    """
     metadata = {"namespace": ref.namespace, "name": ref.name, "uid": ref.uid}
     for seen in history.all():
         if ObjectRef.of(seen.job).identity == ref.identity and ref.uid in ("", seen.job["metadata"]["uid"]):

@@ -220,7 +220,7 @@ def _first_to_need(
 ) -> Key | None:
     """Return the first step that must wait for the load balancer.
 
-    Without MetalLB, that is the first of all.
+    If Forge installs no MetalLB, that is the cluster's first step. Returns None if no step needs it.
     """
     installs = _installs_metallb(balancer)
     return next((key for key, s in own if not installs or needs_load_balancer(s.step, files)), None)

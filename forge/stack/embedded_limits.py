@@ -34,7 +34,7 @@ _BUILT_IN_GROUPS = frozenset(
 
 
 def embedded_limit(resource: StepResource, lab: LabAdapters, cancel: Cancel) -> str:
-    """Return advice for a step on an embedded cluster, or nothing if it needs only what is served."""
+    """Return advice if a step needs something that the embedded runtime lacks, and otherwise ""."""
     missing: set[str] = set()
     with suppress(ForgeError):  # the step reports its own errors
         for rendered in expand_resource(resource):

@@ -21,7 +21,7 @@ _UNHASHED_FIELDS = {"retries", "timeout", "interval", "when", "await_ready"}
 
 
 def fingerprint(resource: StepResource, files: Files, *, released: bool = False) -> str:
-    """Hash the rendered step, with `released` as Forge 0.1 and 0.2 did.
+    """Hash the rendered step and its input files. With *released*, hash as Forge 0.1 and 0.2 did.
 
     Raises ForgeError if an input cannot be rendered or read.
     """

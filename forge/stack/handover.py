@@ -28,7 +28,10 @@ def has_forge_fields(live: Object) -> bool:
 
 
 def is_written_by(entry: Object, manager: str) -> bool:
-    """Whether a `managedFields` entry holds the manager's manifest. Forge's own patches do not."""
+    """Whether a `managedFields` entry comes from *manager* applying its manifest.
+
+    The entries of Forge's own patches do not count.
+    """
     return _is_forge_apply(entry) if manager == FIELD_MANAGER else entry.get("manager") == manager
 
 
@@ -63,7 +66,7 @@ def to_forge(live: Object, owner: Owner, key: str) -> Object:
 
 
 def with_manager(live: Object, manager: str) -> Object:
-    """Return the object with the managed fields that it will have after a move."""
+    """Return a copy of the object in which *manager* owns all of Forge's and helm's fields."""
     return {**live, "metadata": {**live["metadata"], **_managed_by(live, manager)}}
 
 

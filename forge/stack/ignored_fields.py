@@ -121,9 +121,9 @@ def _is_controller(entry: Object) -> bool:
 
 
 def is_ignored(pointer: str, ignored: Iterable[str]) -> bool:
-    """Whether a field is ignored.
+    """Whether the field at *pointer* matches an *ignored* pointer, or lies inside or around one.
 
-    So is one that contains an ignored field, as some lists are tracked whole.
+    A field that contains an ignored field counts too, because some lists are tracked as a whole.
     """
     tokens = pointer.split("/")
     return any(

@@ -29,7 +29,9 @@ def pod_patches(
 ) -> dict[str, Object] | None:
     """Return a merge patch for each pod by name, or None if the workload needs a rollout instead.
 
-    pods: those of its current revision. image_ids: by short reference, the ids of the images that changed.
+    Args:
+        pods: The pods of the workload's current revision.
+        image_ids: The new id of each changed image, by its short reference.
     """
     template = workload["spec"]["template"]["spec"]
     staying = _updatable_pods(workload, pods, image_ids)
@@ -71,8 +73,9 @@ def outgoing_containers(pod: Object) -> list[Container]:
 
 
 def terminating_containers(pods: Sequence[Object]) -> list[Container]:
-    """Return the running containers of deleted pods, except pods with a preStop hook, which get SIGTERM
-    later.
+    """Return the running containers of the pods that are being deleted.
+
+    Pods with a preStop hook are left out, because they get SIGTERM later.
     """
     found: list[Container] = []
     for pod in pods:

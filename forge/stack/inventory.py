@@ -19,12 +19,15 @@ from forge.stack.namespaces import DefaultNamespaces
 from forge.stack.step import BaseStep, StepType
 
 Identity = tuple[str, str, str, str]
-"""Group, kind, namespace (empty if cluster-scoped) and name."""
+"""An object's identity: its group, kind, namespace (empty if cluster-scoped) and name."""
 
 
 @dataclass(frozen=True, slots=True)
 class StepInventory:
-    """Declared objects and releases. `unknown` holds the steps that cannot be rendered yet."""
+    """The objects, releases and outputs that some steps declare.
+
+    `unknown` holds the steps that cannot be rendered yet.
+    """
 
     objects: frozenset[Identity]
     unknown: tuple[BaseStep, ...]

@@ -25,7 +25,10 @@ An engine's own flags would put them in argv, or in the environment of its clien
 
 @dataclass(frozen=True, slots=True)
 class Invocation:
-    """The settings that an `exec` step's command, guard and undo share. contexts: as in `StepResource`."""
+    """The settings that an `exec` step's `command`, `unless` and `undo` share.
+
+    `contexts` maps each cluster's name to its kubeconfig context.
+    """
 
     cluster: str
     contexts: Mapping[str, str]

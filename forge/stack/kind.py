@@ -44,7 +44,7 @@ from forge.stack.undo import is_lost, run_undos, undo_replaced
 
 KIND: Final = "step"
 _MARGIN_S = 60.0
-"""Added to a step's own timeout, for rendering, connecting and applying."""
+"""Seconds added to a step's own timeout, to allow for rendering, connecting and applying."""
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
@@ -208,7 +208,10 @@ def _cannot_repeat(resource: StepResource, view: ClusterView, context: ApplyCont
 
 
 def _view(resource: StepResource, context: ApplyContext) -> ClusterView:
-    """Return the cluster's view. A step that reads captures gets a new one: any cluster may have set them."""
+    """Return the cached view of the step's cluster, or a new one if the step reads runtime values.
+
+    Any cluster's steps may have changed those values, such as captures.
+    """
     if resource.cluster not in context.cache or resource.reads or resource.sources:
         kube = context.kube(resource.cluster)
         context.cache[resource.cluster] = ClusterView(

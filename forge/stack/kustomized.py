@@ -74,7 +74,10 @@ def images_in(value: object) -> Iterator[str]:
 
 
 class _Dumper(yaml.SafeDumper):
-    """Quotes the strings that Go may read as numbers, but not words: a patched value inherits the quotes."""
+    """A YAML dumper that quotes the strings which Go may read as numbers.
+
+    Plain words stay unquoted, because a patched value inherits the quotes.
+    """
 
 
 def _represent_text(dumper: _Dumper, text: str) -> yaml.ScalarNode:

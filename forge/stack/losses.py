@@ -51,7 +51,7 @@ def _goes_with_its_step(live: Object, owner: Owner) -> bool:
 
 
 def recorded_objects(record: Recorded) -> Iterator[Loss]:
-    """Yield all the step's objects with data, for a cluster that cannot be asked."""
+    """Yield a loss for each recorded object that may hold data, when the cluster is not running."""
     for ref in filter(losses.holds_data, _deletable(record)):
         may_be_a_charts_crd = bool(record.releases) and ref.kind == "CustomResourceDefinition"
         yield replace(losses.object_loss(ref), is_conditional=may_be_a_charts_crd)

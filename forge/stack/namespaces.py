@@ -10,7 +10,7 @@ from forge.plan.values import Recorded
 
 
 class DefaultNamespaces:
-    """Fills in missing namespaces. New objects go to the context's, and recorded ones stay where they are."""
+    """Fills in missing namespaces: the recorded one, or for a new object the kubeconfig context's."""
 
     def __init__(self, current: str = "default", records: Iterable[Recorded] = ()) -> None:
         self.current = current

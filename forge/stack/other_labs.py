@@ -36,7 +36,7 @@ def lab_of_release(release: HelmRelease, kube: Kube) -> Owner | None:
 def other_lab(target: Object | HelmRelease, kube: Kube, owner: Owner | None) -> Owner | None:
     """Return the other lab that owns a release, an object or the object's release.
 
-    None if it is *owner*'s.
+    Returns None if no lab owns it, or if *owner* does.
     """
     if isinstance(target, HelmRelease):
         lab = lab_of_release(target, kube)

@@ -50,7 +50,11 @@ class StepOverlaps:
                 self._followers[view.namespaces.ref(ref).identity].append(key)
 
     def affected_by(self, key: Key, *, is_edited: bool) -> Iterator[Key]:
-        """Yield the steps that must run if step *key* runs or is removed. Only edited charts are rendered."""
+        """Yield the other steps that must run if step *key* runs or is removed.
+
+        *is_edited* says that the step itself has changed. Only then are its charts rendered for the
+        comparison.
+        """
         yield from self._linked_by_edits(key, is_edited=is_edited)
         step, declared = self._steps.get(key), set[Hashable]()
         if step is not None:
@@ -70,12 +74,11 @@ class StepOverlaps:
                     yield other
 
     def _linked_by_edits(self, key: Key, *, is_edited: bool) -> Iterator[Key]:
-        """Yield the steps that must run with this one because a command has edited their objects, or the
-        reverse.
+        """Yield the steps that must run with this one because one's command edits the other's objects.
 
         A command runs again after the step whose objects it edits. That step runs again before the command,
-        so that the command never sees its own earlier result. An unchanged command with a guard needs no such
-        reset.
+        so that the command never sees its own earlier result. An unchanged command with `unless` needs no
+        such reset.
         """
         yield from (other for other in self._editors.get(str(key), ()) if other != key)
         step = self._steps.get(key)
@@ -86,9 +89,7 @@ class StepOverlaps:
             yield from (other for other in map(Key.parse, sorted(writers)) if other in self._declared)
 
     def _is_superseded(self, key: Key, by: Key, declared: set[Hashable]) -> bool:
-        """Whether a step only installs releases that the later step *by* also declares, and so upgrades
-        again.
-        """
+        """Whether step *key* only installs releases that the later step *by* upgrades again anyway."""
         objects = self._records[key].objects
         releases = last_revisions(objects)
         is_only_helm = bool(releases) and all(map(is_helm_ref, objects))

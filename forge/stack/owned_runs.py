@@ -27,12 +27,12 @@ def has_succeeded(run: Object) -> bool:
 
 
 def created_at(run: Object) -> str:
-    """Return a UTC time, which sorts as text."""
+    """Return when a Job or pod was created, as a UTC timestamp that sorts as text."""
     return str(run["metadata"].get("creationTimestamp", ""))
 
 
 def judge_run(run: Object, verdict: Verdict, owners: Sequence[Object], last_success: str = "") -> Verdict:
-    """Return what a run's own verdict means for the lab.
+    """Return how the verdict on an operator's Job or run-once pod counts for the lab's readiness.
 
     Args:
         owners: The custom resources that own it, the nearest first.

@@ -46,7 +46,7 @@ class PodContainer:
     def label(self) -> str:
         """The container's name in logs, such as `east/web-0`.
 
-        Any but the pod's first has its own name added.
+        For any container but the pod's first, the container's own name is appended.
         """
         label = f"{self.cluster}/{self.pod['metadata']['name']}"
         is_first = self.status["name"] == self.pod["spec"]["containers"][0]["name"]

@@ -63,8 +63,9 @@ class ConditionCheck:
         return self._result.state, self._result.reason
 
     def _after_restarts(self) -> WaitResult:
-        """Keep waiting while a pod's restart in place is pending, which the workload's
-        status does not show.
+        """Return WAITING while a pod that Forge restarted in place is not ready, and otherwise MET.
+
+        The workload's own status does not show such a restart.
         """
         for pod in self._pods:
             if in_place.RESTARTS_BEFORE in (pod["metadata"].get("annotations") or {}):

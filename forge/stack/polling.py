@@ -33,7 +33,10 @@ class WaitingStep(RunnableStep):
 def poll(
     task: StepTask, check: Callable[[], tuple[WaitState, str]], slowest_s: float
 ) -> tuple[WaitState, str]:
-    """Poll within the step's timeout. Raises Interrupted if the run is cancelled."""
+    """Call *check* until it stops reporting WAITING or the step times out; return its last result.
+
+    Raises Interrupted if the run is cancelled.
+    """
     last = WaitState.WAITING, ""
 
     def pending() -> str:

@@ -81,7 +81,10 @@ def _prune_releases(
 
 
 def remove_all(key: Key, dropped: ApplyIntent, context: ApplyContext) -> None:
-    """Remove whatever no other step has taken over."""
+    """Remove a step's releases, objects and outputs, and run its undo commands.
+
+    Objects and outputs that another step has taken over stay.
+    """
     run_undos(_unshared(key, dropped.outputs, context), context)
     for release in dropped.releases:
         uninstall(release, str(key.cluster), context)

@@ -34,7 +34,7 @@ class Readiness(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ObjectStatus:
-    """The readiness of one of a step's objects. If that is fine, `reason` is a remark or empty."""
+    """The readiness of one of a step's objects. If it is ready, `reason` is a remark or empty."""
 
     step: Key
     ref: ObjectRef

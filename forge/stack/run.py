@@ -32,7 +32,10 @@ def run(
     *,
     recreate: bool,
 ) -> StepResult:
-    """Run the step. `identity` is the cluster id."""
+    """Run a step, or each part of a for-each, with retries, and return the combined result.
+
+    *identity* is the cluster's id. With *recreate*, the step deletes its objects before it applies them.
+    """
     context = _tracking_releases(context)
     captured: dict[str, str] = {}
     done = StepResult()

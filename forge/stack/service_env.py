@@ -31,7 +31,7 @@ def service_env(service: Service, files: Files) -> dict[str, str]:
 
 
 def read_env_file(path: str, files: Files) -> Iterator[tuple[str, str]]:
-    """Yield names and values. `$` is not expanded, and errors never quote a line."""
+    """Yield the names and values in an env file. `$` is not expanded, and errors never quote a line."""
     for binding in parse_stream(io.StringIO(read_text(path, files), newline=None)):
         if binding.key is not None and binding.value is not None:
             yield binding.key, binding.value

@@ -11,7 +11,7 @@ NOT_OBSERVED = "the controller has not observed its latest generation"
 
 @dataclass(frozen=True, slots=True)
 class StatusCondition:
-    """One condition. is_stale: it is about an older generation, and so proves nothing."""
+    """One condition in an object's status. With `is_stale`, it is about an older generation."""
 
     type: str
     status: str

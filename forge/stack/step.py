@@ -53,7 +53,10 @@ class BaseStep(SpecModel):
 
 @dataclass(frozen=True, slots=True)
 class StepSources:
-    """What a rendered step may read to work out its objects. `name` identifies it in errors."""
+    """The files, adapters and template values from which a rendered step works out its objects.
+
+    `name` identifies the step in errors.
+    """
 
     resource: StepResource
     lab: LabAdapters
@@ -86,8 +89,9 @@ class StepType(BaseStep):
     SHOWN: ClassVar[tuple[str, ...]] = ()
     """The fields that a plan prints to describe the step. None of them may hold a secret."""
     RERUNS: ClassVar[bool] = False
-    """True if the step runs whenever an earlier step of its stack does, as it reads live state or remote
-    files.
+    """True if the step runs again whenever an earlier step of its stack does.
+
+    Such a step reads live state or remote files.
     """
     ONLY_WAITS: ClassVar[bool] = False
     """True if the step changes nothing. A for-each that contains one reruns after earlier steps."""
@@ -96,9 +100,7 @@ class StepType(BaseStep):
     USES_PROGRAMS: ClassVar[bool] = False
     """True if the step may talk to the lab's programs, so that it must wait for earlier steps' rollouts."""
     DECLARES_NOTHING: ClassVar[bool] = False
-    """True if the step never has objects or outputs, so that pruning need not wait until it
-    can be rendered.
-    """
+    """True if the step never has objects or outputs, so pruning need not wait to render it."""
 
     @abstractmethod
     def inputs(self) -> Iterable[StepInput]:
@@ -130,9 +132,9 @@ class StepType(BaseStep):
         return {key: output.name for key, output in self.outputs().items() if output.kind == "file"}
 
     def effect(self, resource: StepResource) -> StepOutput | None:
-        """Return the file in which the step's undo command is saved, or None.
+        """Return the file in which the step's undo command is saved, or None if it has no such file.
 
-        An identical step takes it over.
+        A step with the same command gets the same file, and so takes the undo over.
         """
         return None
 
@@ -160,7 +162,7 @@ class StepType(BaseStep):
         return ()
 
     def runs_on_nodes(self) -> bool:
-        """Whether it needs a KIND cluster."""
+        """Whether the step runs on the cluster's nodes, and so needs a KIND cluster."""
         return False
 
     def may_write_manifests(self) -> bool:
@@ -168,7 +170,7 @@ class StepType(BaseStep):
         return self.RUNS_COMMAND or bool(self.output_files())
 
     def refuses_foreign_objects(self) -> bool:
-        """Whether it fails instead of modifying an object that is not the lab's."""
+        """Whether the step fails instead of modifying an object that is not the lab's."""
         return False
 
     # Order
@@ -185,11 +187,11 @@ class StepType(BaseStep):
         return False
 
     def may_install_cni(self) -> bool:
-        """Whether it can be part of a CNI's installation, even though it may need the load balancer."""
+        """Whether the step may be part of installing a CNI, and so may run before MetalLB is ready."""
         return False
 
     def capture_key(self) -> str | None:
-        """The name of the value that it captures."""
+        """Return the name under which the step captures a value, or None if it captures none."""
         return None
 
     def captures_secret(self) -> bool:
@@ -198,15 +200,15 @@ class StepType(BaseStep):
     # Previews, drift and overlaps with other steps
 
     def documents(self, sources: StepSources) -> tuple[ManifestDocument, ...]:
-        """The manifests of its `objects`."""
+        """Return the manifests of the objects that the step applies."""
         return ()
 
     def helm_release(self) -> HelmRelease | None:
-        """The release that it installs, with an empty namespace if it names none."""
+        """Return the Helm release that the step installs, or None. An unspecified namespace is ""."""
         return None
 
     def render_chart(self, release: HelmRelease, sources: StepSources) -> Chart:
-        """The objects of its release. Raises ForgeError if they are not known yet."""
+        """Return the objects and CRDs of the step's chart. Raises ForgeError if they are not known yet."""
         return Chart([], [])
 
     def ignored_fields(self, ref: ObjectRef) -> tuple[str, ...]:
@@ -214,23 +216,29 @@ class StepType(BaseStep):
         return ()
 
     def awaited_condition(self) -> str | None:
-        """The condition that it waits for, which says what ready means for its `awaited_resources`."""
+        """Return the condition that the step waits for, or None if it waits for none.
+
+        The condition defines what ready means for the step's `awaited_resources`.
+        """
         return None
 
     def awaited_resources(self, view: ObjectLookup) -> tuple[Object, ...]:
-        """The existing custom resources that it waits for."""
+        """Return the existing custom resources that the step waits for."""
         return ()
 
     def waits_for_workloads(self) -> bool:
-        """Whether later steps can count on its workloads being available."""
+        """Whether the step waits until its workloads are available, so that later steps can rely on them."""
         return False
 
     def deleted_objects(self, view: ObjectLookup) -> list[ObjectRef]:
-        """The objects that it deletes. A ref without a name stands for all of its kind."""
+        """Return the objects that the step deletes. A ref without a name stands for all of its kind."""
         return []
 
     def captured_objects(self, view: ObjectLookup) -> list[ObjectRef]:
-        """The objects from which it reads a value. A ref without a name stands for all of its kind."""
+        """Return the objects from which the step captures a value.
+
+        A ref without a name stands for all of its kind.
+        """
         return []
 
     def may_be_edited(self) -> bool:

@@ -25,15 +25,18 @@ class RunnableStep(StepType):
 
     @abstractmethod
     def run(self, task: StepTask) -> StepResult:
-        """Make one attempt. Announce objects and outputs with `task.context.intend` before creating them."""
+        """Run the step once. Record objects and outputs with `task.context.intend` before creating them."""
 
 
 @dataclass(frozen=True, slots=True)
 class StepTask:
     """One rendered step, or one for-each iteration, ready to run.
 
-    key: the step's resource key. identity: the cluster's id. deadline: the run's cancel plus the step's
-    timeout. recreate: it deletes its objects before applying them.
+    Attributes:
+        key: The step's resource key.
+        identity: The cluster's id.
+        deadline: Is set when the run is cancelled or the step's timeout has passed.
+        recreate: The step deletes its objects before it applies them.
     """
 
     rendered: RenderedStep
@@ -108,9 +111,11 @@ class StepTask:
 
 @dataclass(frozen=True, slots=True)
 class StepResult:
-    """What a step produced.
+    """The objects, captured values, releases and outputs that a step produced.
 
-    expires_at: Unix seconds of its next rerun. detached: objects that left its chart for another step.
+    Attributes:
+        expires_at: The Unix time at which the step must run again, if any.
+        detached: The objects that have left the step's chart for another step.
     """
 
     objects: tuple[ObjectRef, ...] = ()

@@ -54,9 +54,9 @@ class Undo:
         files.write(output.name, json.dumps(asdict(self)).encode(), 0o600)
 
     def moved(self, folders: Mapping[str, str]) -> Undo:
-        """Return a copy whose paths point into the new folders.
+        """Return a copy whose paths point into the new folders of a lab that has moved.
 
-        *folders* maps each old one to its new one.
+        *folders* maps each old folder to its new one.
         """
         if not folders or self.invocation.nodes is not None:
             return self
@@ -108,7 +108,10 @@ def undo_replaced(resource: StepResource, view: ClusterView, context: ApplyConte
 
 
 def run_undos(outputs: Iterable[StepOutput], context: ApplyContext) -> None:
-    """Run and forget the undos among the outputs, newest first. Raises OperationFailed FG0793."""
+    """Run the saved undo commands among the outputs, newest first, and delete their files.
+
+    Raises OperationFailed FG0793.
+    """
     saved = {one: undo for one in outputs if one.kind == UNDO and (undo := _load(one, context))}
     for output, undo in saved.items():
         delete.before_undo(output, undo.invocation.cluster, context)

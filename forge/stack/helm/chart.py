@@ -38,9 +38,13 @@ class ChartOptions:
 
 @dataclass(frozen=True, slots=True)
 class ChartArguments:
-    """What `helm upgrade` and `helm template` share. Values go in a private file, never in argv.
+    """The arguments and files that `helm upgrade` and `helm template` share.
 
-    in_scratch: a local file has the name of the repository's chart, and helm 3 would prefer it.
+    Values go in a private file, never in argv.
+
+    Attributes:
+        in_scratch: Run helm in an empty folder, because a local file has the name of the repository's chart,
+            and helm 3 would prefer it.
     """
 
     argv: list[str]
@@ -49,7 +53,7 @@ class ChartArguments:
 
 
 def local_chart(chart: str, files: Files) -> LocalChart | None:
-    """Return the chart if it is a directory."""
+    """Return the chart if it is a local directory, and otherwise None."""
     return read_chart(chart, files) if is_local(chart, files) and files.folder(chart) is not None else None
 
 

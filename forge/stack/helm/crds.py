@@ -54,7 +54,10 @@ def chart_crds(
 
 
 def apply_crds(task: StepTask, release: HelmRelease, manifests: Iterable[Object]) -> list[Object]:
-    """Apply the release's CRDs, and return their manifests. Raises FG0765 if another lab's would change."""
+    """Apply the chart's CRDs that this release may write, and return their manifests.
+
+    It waits until new ones are established. Raises FG0765 if the chart would change another lab's CRD.
+    """
     kube, owner = task.kube, task.context.owner
     crds = list(chart_crds(manifests, task.step, release, task.view, owner))
     for crd in crds:

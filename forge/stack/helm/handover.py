@@ -37,8 +37,9 @@ class ReleaseObjects:
     def offer(
         self, view: ClusterView, step: StepResource, key: str, context: ApplyContext
     ) -> list[ObjectRef]:
-        """Hand the objects that move from this chart to another step to Forge, so that helm does not delete
-        them.
+        """Transfer the objects that move from this chart to another step to Forge, and return them.
+
+        Helm would otherwise delete them.
         """
         later, offered = view.releases_after(step), []
         for stored, live in self.live.items():
@@ -77,7 +78,10 @@ class ReleaseObjects:
                 self._kube.patch(*ref.address, claim)
 
     def strays(self, current: Collection[ObjectRef]) -> list[ObjectRef]:
-        """Return the release's live objects that are not in *current*. Helm overlooks a failed revision's."""
+        """Return the release's live objects that are not in *current*, unless they ask to be kept.
+
+        Helm itself overlooks the objects of a failed revision.
+        """
         kept = identities(current)
         return [
             ref

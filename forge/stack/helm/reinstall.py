@@ -159,5 +159,5 @@ def _status(secret: Object) -> str:
 
 
 def _created_at(live: Object) -> str:
-    """Return the API server's timestamp, whose text sorts by time."""
+    """Return an object's creation timestamp, whose text sorts by time."""
     return str(live["metadata"].get("creationTimestamp", ""))

@@ -1,4 +1,4 @@
-"""List the objects of a release that helm has just written, for readiness and drift."""
+"""List the objects of a release that helm has just written, to check their readiness and drift."""
 
 from __future__ import annotations
 
@@ -16,7 +16,11 @@ from forge.stack.task import StepTask
 def track_own(
     task: StepTask, release: HelmRelease, status: Object, crds: list[Object]
 ) -> tuple[ObjectRef, ...]:
-    """Return live refs of the release's record and objects, and complete the adoption of Forge's objects."""
+    """Return references to the live objects of one of the lab's releases, including its Secret.
+
+    This also applies again, server-side, the objects that helm only patched, and removes Forge's labels from
+    those that the release has adopted.
+    """
     owner, kube = task.context.owner, task.kube
 
     def track(manifest: Object, *, is_patched: bool = False) -> ObjectRef | None:
@@ -54,8 +58,6 @@ def track_foreign(status: Object, kube: Kube) -> tuple[ObjectRef, ...]:
 
 
 def _finished_job(manifest: Object) -> ObjectRef | None:
-    """Return a reference to a missing object if it is a Job that may have deleted itself,
-    and otherwise None.
-    """
+    """Return a reference to a missing object if it is a Job that deletes itself, or else None."""
     ref = ObjectRef.of(manifest).with_ttl_of(manifest)
     return ref if ref.is_self_deleting else None

@@ -200,7 +200,10 @@ class ReleaseWatch:
         )
 
     def _explain_timeout(self, stopped: Interrupted) -> None:
-        """Name every object that helm was waiting for. The caller turns *stopped* into a timeout."""
+        """Add every object that helm was waiting for, with diagnostics and advice, to *stopped*.
+
+        The caller turns that error into a timeout.
+        """
         with suppress(ForgeError):
             secret = self._newest_secret()
             unready = self._unready(secret) if secret else []

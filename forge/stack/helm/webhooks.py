@@ -34,7 +34,10 @@ def is_webhook_down(result: CommandResult) -> bool:
 def outlast_webhooks(
     task: StepTask, client: HelmClient, upgrade: Callable[..., CommandResult], *flags: str
 ) -> CommandResult:
-    """Call *upgrade* with the flags until no webhook is silent, or time is up. Return its last result."""
+    """Run *upgrade*, and repeat it while it fails because a webhook does not answer.
+
+    Gives up after `_PATIENCE_S` or at the step's deadline, and returns the last result.
+    """
     result = upgrade(*flags)
     patience = Deadline(task.deadline, _PATIENCE_S)
     pause_s = 0.5  # for a hook's objects, which the dry runs lack

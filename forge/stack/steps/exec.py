@@ -143,7 +143,10 @@ class ExecStep(RunnableStep):
         return self.nodes is not None
 
     def run(self, task: StepTask) -> StepResult:
-        """Run the command wherever `unless` fails. On this machine, it runs in forge.yaml's directory.
+        """Run the command on this machine or on each chosen node, except where `unless` succeeds.
+
+        This also saves the `undo` command, and returns the captured value. On this machine, the command runs
+        in forge.yaml's directory.
 
         Its kubeconfig has every lab cluster as `kind-<prefix>-<name>`, with the step's cluster current.
         """
@@ -200,7 +203,11 @@ class ExecStep(RunnableStep):
         return value
 
     def _needed_at(self, sources: StepSources, value: str) -> Sequence[NodeAccess | None]:
-        """Return the places where `unless` fails. If a capture or an output file is missing, return all."""
+        """Return the nodes on which the command must run, with None standing for this machine.
+
+        Those are the ones where `unless` fails, or all of them if there is no `unless`, or if the captured
+        value or an output file is missing.
+        """
         guard = self._invocation(sources, value)
         places = guard.places(sources.lab)
         if not self.unless or (self.capture and not value) or self._missing_files(sources.files):
@@ -287,7 +294,7 @@ class ExecStep(RunnableStep):
 
 
 class _Mention(StepInput):
-    """A variable, or the value of a flag. It may name a file that another step writes."""
+    """An environment value or a flag's value in an `exec` step, which may name another step's file."""
 
     IS_PATH = False
     MAY_BE_PATH = True

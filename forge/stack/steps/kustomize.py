@@ -21,7 +21,10 @@ from forge.stack.step import StepSources
 from forge.stack.template import Scope
 
 _DIRECTORY_FIELDS = ("resources", "bases", "components", "generators", "transformers", "validators")
-"""Only these may leave the kustomization's directory; kustomize confines all other references to it."""
+"""The fields of a kustomization that may refer to directories outside its own.
+
+kustomize confines all other references to the kustomization's directory.
+"""
 
 
 @final
@@ -50,7 +53,10 @@ class KustomizeStep(ManifestFilesStep):
         yield f"{self.path} (built)", result.output
 
     def kustomized(self, sources: StepSources) -> bytes:
-        """Build on the folder itself, so that a patch may use an object's name from before `namePrefix`."""
+        """Return the built kustomization with the step's `images` and `patches` applied.
+
+        It builds on the folder itself, so that a patch may use an object's name from before `namePrefix`.
+        """
         return build_kustomized(sources.files.path(self.path), self.images, self.patches, sources)
 
     def may_install_cni(self) -> bool:
