@@ -109,7 +109,7 @@ def workloads_key(cluster: str) -> Key:
 
 
 def records(attachment: Attachment, halted: Collection[Key]) -> Iterator[Recorded]:
-    """Yield the records that the state of a lab would have.
+    """Yield the state records that an attachment's containers or cluster would have in a lab.
 
     Args:
         halted: The services that a fault has stopped, killed or paused.

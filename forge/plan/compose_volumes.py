@@ -31,12 +31,20 @@ def with_compose_names(desired: Mapping[Key, Desired], names: Mapping[str, str])
 
 
 def is_shared(held: Collection[str]) -> bool:
-    """Return True if an earlier release has used a volume under several, or unknown, Compose names."""
+    """Return True if a volume holds the data of several Compose names, or of unknown ones.
+
+    *held* is the set of those names. Only an earlier release can have left a volume in that state.
+    """
     return len(held) != 1 or UNKNOWN_NAME in held
 
 
 def second_name_refusal(volume: str, held: Collection[str], meant: str) -> UsageError | None:
-    """Return the error for a command that would use a volume under a second name, or None if it may."""
+    """Return the error FG0961 if a volume would be used under a second Compose name, or else None.
+
+    Args:
+        held: The Compose names whose data the volume already holds.
+        meant: The Compose name under which this command would use it.
+    """
     if is_shared(held) or meant in held:
         return None
     (first,) = held
@@ -52,7 +60,9 @@ def second_name_refusal(volume: str, held: Collection[str], meant: str) -> Usage
 
 
 def sharing_warning(volume: str, held: Collection[str], meant: str, *, has_own_name: bool) -> str:
-    """Return the warning for a shared volume of an earlier release, or "" if none is needed.
+    """Return the warning for a volume that holds several Compose names' data, or "" if none is needed.
+
+    *held* are those names, and *meant* is the one that this command uses.
 
     A volume without a `name` changes its name only with the project's, which is rare. If nothing is known
     about such a volume, one warning is enough, and later commands are silent until a second name appears.

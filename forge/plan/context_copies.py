@@ -64,7 +64,10 @@ class ContextCopy:
 
 
 def why_it_needs_a_build(path: str, copies: Iterable[ContextCopy], mapped_places: int) -> str:
-    """Return why a changed file needs a full build, or "" if a live update of the file is enough."""
+    """Return why a changed file needs a full build, or "" if a live update of the file is enough.
+
+    *mapped_places* is the number of places in the image to which the live update would copy the file.
+    """
     holding = [copy for copy in copies if copy.holds(path)]
     if not holding:
         return f"no COPY of {path} was found"

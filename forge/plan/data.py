@@ -21,7 +21,10 @@ if TYPE_CHECKING:
 KEEP = "keep"
 DISPOSABLE = "disposable"
 CACHE_VOLUMES = "praxis-forge.cache."
-"""Prefix of the volumes of pull-through caches, which no lab owns. A lab's volume cannot have a dot there."""
+"""The name prefix of the pull-through caches' volumes, which no lab owns.
+
+No lab's volume can have this prefix, because of its dots.
+"""
 
 
 def image_volume_key(service: str, target: str) -> Key:

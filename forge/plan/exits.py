@@ -8,7 +8,7 @@ from forge.plan.values import Observed, Phase
 
 
 def exits(before: Mapping[str, Observed], after: Mapping[str, Observed]) -> dict[str, str]:
-    """Return a phrase such as "exited with 1" for each service whose run has ended since the first look."""
+    """Return a phrase such as "exited with 1" for each service that exited between two observations."""
     found = {}
     for name, live in after.items():
         earlier = before.get(name)

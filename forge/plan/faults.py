@@ -75,7 +75,10 @@ class Direction(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Traffic:
-    """What a fault does between a cluster or service and its peers, on top of their links."""
+    """The effect of a network fault on the traffic between its target and the target's peers.
+
+    It applies in addition to any declared links.
+    """
 
     target: Key
     peers: tuple[Key, ...]
@@ -174,19 +177,23 @@ class ContainerRun:
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """An active fault.
-
-    name: the target as text, including a workload's namespace. at: Unix seconds. replicas, uid, generation:
-    a workload's values before it was scaled down. until: when it ends by itself, in Unix seconds.
+    """The record of an active fault, with the data that is needed to undo it.
 
     A target may have several faults with `traffic`. Their names are MODE[-DIRECTION]:TARGET[:PEERS], such as
-    `delay:east` or `partition-out:east:north,west`. A full disk is named `disk-full:SERVICE`, and `volumes`
-    are those that it filled. The target of a fault with such a name keeps running.
+    `delay:east` or `partition-out:east:north,west`. A full disk is named `disk-full:SERVICE`. The target of a
+    fault with such a name keeps running.
 
-    pod: the only pod of the workload that it hits. had_no_pods: none of them was running.
-    unused_volumes: the volumes that it hits, if the service had written to none of them since its start.
-    container: in an attached Compose project, the run of the target's container that the fault hit.
-    pod_traffic: set for a network fault between pods, whose name is built like that of one with `traffic`.
+    Attributes:
+        name: For any other fault, the target as text, including a workload's namespace.
+        at: When it was injected, in Unix seconds.
+        replicas, uid, generation: A workload's values before it was scaled down.
+        until: When it ends by itself, in Unix seconds, if it has a duration.
+        volumes: The volumes that a `disk-full` fault has filled.
+        pod: The only pod of the workload that it hits, or "" for all.
+        had_no_pods: None of the workload's pods was running when it was injected.
+        unused_volumes: The volumes that it hits, if the service had written to none of them since its start.
+        container: In an attached Compose project, the run of the target's container that the fault hit.
+        pod_traffic: Set for a network fault between pods, which is named like one with `traffic`.
     """
 
     name: str
@@ -329,7 +336,7 @@ def _restoring_in_service(fault: Fault, desired: Mapping[Key, Desired]) -> dict[
 def with_other_faults_kept(
     faults: Iterable[Fault], desired: Mapping[Key, Desired], only: Collection[Key]
 ) -> dict[Key, Desired]:
-    """Drop the services' dependencies on anything that another fault holds down.
+    """In a partial run, drop the services' dependencies on resources that another fault keeps down.
 
     Otherwise `service start web` would also start `db`, and so end a fault that the user did not name.
     """

@@ -33,7 +33,7 @@ from forge.plan.values import Desired, Observed, Recorded
 T = TypeVar("T", Desired, Observed, Recorded)
 
 LENGTH = 32
-"""Hex digits kept: 128 bits, and short enough to read in a label."""
+"""The number of hex digits in a fingerprint: 128 bits, and short enough to read in a label."""
 _PLAIN = re.compile(r"[0-9a-f]{32,64}")
 
 

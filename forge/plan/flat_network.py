@@ -19,7 +19,10 @@ from forge.spec.flat_network import RANGE_FIELDS, given_ranges
 from forge.spec.model import Cluster
 
 _POOLS = {"podSubnet": ("10.128.0.0", 16, 96), "serviceSubnet": ("10.224.0.0", 20, 256)}
-"""The first address, prefix length and number of the ranges. They avoid lab subnets and kind's defaults."""
+"""The first address, prefix length and count of the pod and Service ranges to allocate from.
+
+They avoid lab subnets and kind's defaults.
+"""
 
 
 def ranges_of(cluster: Cluster, allocated: Mapping[str, str]) -> dict[str, str]:

@@ -51,7 +51,10 @@ CUT = Impairment(loss=1.0)
 
 @dataclass(frozen=True, slots=True)
 class LinkResource:
-    """Both directions between two clusters or services, which are given as keys such as `cluster/east`."""
+    """A link between two clusters or services, with the impairment of each direction.
+
+    The ends are given as keys, such as `cluster/east`.
+    """
 
     first: str
     second: str

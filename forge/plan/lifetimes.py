@@ -24,7 +24,10 @@ EXITED = (
 )
 """The `detail` of a COMPLETED service that may be a finished job, or a server that is down."""
 REPEAT_FAILED = "succeeded earlier, and failed when it ran again"
-"""The `detail` of a FAILED one-off. Only a whole `up`, or a command that names it, starts it again."""
+"""The `detail` of a FAILED run-once service that had succeeded before.
+
+Only a whole `up`, or a command that names the service, starts it again.
+"""
 IF_ONCE = "if it must run only once, as `createdb` must, give it `job: true` in forge.yaml"
 IF_A_JOB = "if it is meant to end, give it `job: true` in forge.yaml"
 
@@ -78,8 +81,7 @@ def with_due_services(
         named: The resources on the command line. A named service always runs, and so does a server that it
             may need.
         is_whole_up: The command is a plain `up`, which repeats Compose's one-offs. `up --watch`, tests,
-            sweeps
-            and restores do not.
+            sweeps and restores do not.
     """
     marked = dict(observed)
     for key, live in observed.items():

@@ -29,7 +29,7 @@ MODULES_FIX: Final = (
 )
 
 Paths = Mapping[tuple[Key, Key], Impairment]
-"""(sender, receiver) -> impairment, without the unimpaired ones."""
+"""The impairment of each direction, by (sender, receiver). Unimpaired directions are left out."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -66,7 +66,7 @@ class LiveUpdate:
 
     Attributes:
         changed: The added, edited and deleted paths of the build context.
-        restart: As in `ImageVersion`.
+        restart: Patterns such as `deployment/web-*`, for the services and workloads that must restart.
     """
 
     changed: tuple[str, ...]

@@ -32,7 +32,7 @@ def tag_for(base_id: str, references: Collection[str]) -> str:
 
 
 def only_with_loads(desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
-    """Stop a cluster from using its cached node image if the run does not include all of its image loads.
+    """Return the desired state, with cached node images disabled for clusters whose loads are omitted.
 
     The loads are what updates a stale cache. After `cluster create`, a pod would otherwise run whichever
     version of an image the cache holds.

@@ -1,4 +1,4 @@
-"""Derive the one-off of `run` from its service, as `docker compose run` does. No I/O."""
+"""Derive the container or process that `run` starts from its service, as Compose does. No I/O."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def one_off_of(service: ServiceResource, request: OneOff, unique: str) -> Servic
 
 
 def escaped_faults(faults: Iterable[Fault], service: Key) -> list[Fault]:
-    """Return the network faults that should affect a one-off of a service on the lab network, but would not.
+    """Return the active network faults that a `run` of this service would wrongly bypass.
 
     A network fault is a set of rules for the addresses that the lab had when the fault began, and a one-off
     gets a new address. A fault between two other services leaves this service's traffic alone anyway.
@@ -80,7 +80,7 @@ def escaped_faults(faults: Iterable[Fault], service: Key) -> list[Fault]:
 
 
 def escape_refusal(service: Key, faults: Iterable[Fault]) -> UsageError:
-    """Return the error for a one-off that would escape these network faults."""
+    """Return the error FG0960 for a `run` of a service that would bypass these network faults."""
     return UsageError(
         "FG0960",
         f"cannot run {service.name} once during {', '.join(map(str, faults))}",

@@ -18,7 +18,10 @@ API_SERVER: Final = "api"
 """`CLUSTER/api` names the cluster's API server as a peer."""
 
 _NEIGHBOUR_DISCOVERY = (135, 136)
-"""IPv6's counterpart of ARP. Without it, the node would lose the pod, and its probes would fail."""
+"""The ICMPv6 types of neighbour discovery, IPv6's counterpart of ARP, which are never dropped.
+
+Without them, the node would lose the pod, and its probes would fail.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +73,10 @@ class PodTraffic:
 
     @property
     def jumps(self) -> list[tuple[str, str]]:
-        """The built-in chains that lead to its own. INPUT has a pod's calls to an API server on its node."""
+        """Pairs of a built-in iptables chain and the fault's own chain to which it jumps.
+
+        INPUT is included for a pod's calls to an API server on its own node.
+        """
         return [
             ("FORWARD", self.sent_chain),
             ("INPUT", self.sent_chain),
@@ -87,7 +93,10 @@ class PodRoute:
 
 
 def chain_name(environment_id: str, fault_name: str) -> str:
-    """Return a name that no other lab's fault has, within the 28 characters that iptables allows."""
+    """Return the iptables chain prefix of a fault: unique to the lab and fault, and short enough.
+
+    iptables allows 28 characters in a chain's name.
+    """
     return "FORGE-POD-" + hashlib.sha256(f"{environment_id} {fault_name}".encode()).hexdigest()[:12]
 
 
@@ -163,7 +172,10 @@ def pod_change(recorded: Sequence[PodPlace], present: Sequence[PodPlace]) -> str
 
 
 def why_unsupported_proxy(settings: Mapping[str, object] | None) -> str:
-    """Return why calls through Services might escape the rules, given kube-proxy's configuration."""
+    """Return why calls through Services might bypass the fault's rules, or "" if they cannot.
+
+    *settings* is kube-proxy's configuration, or None if the cluster has no kube-proxy.
+    """
     if settings is None:
         return "there is no kube-proxy, and another implementation of Services may bypass iptables"
     mode = str(settings.get("mode") or "iptables")

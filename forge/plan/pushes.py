@@ -14,7 +14,10 @@ from forge.plan.values import Desired, Key, Observed, Phase, Recorded, RecordPha
 def pushed_images(
     desired: Mapping[Key, Desired], recorded: Mapping[Key, Recorded], observed: Mapping[Key, Observed]
 ) -> dict[Key, Observed]:
-    """Return the loads whose last push had the desired destination and the engine's current image."""
+    """Return an observation for each image whose last push to a registry is still up to date.
+
+    That push must have had the desired destination, and the engine's current image.
+    """
     found = {}
     for key, wanted in desired.items():
         if (

@@ -13,7 +13,7 @@ _WRITES = (Verb.CREATE, Verb.UPDATE, Verb.REPLACE)
 
 @dataclass(frozen=True, slots=True)
 class RestartTrigger:
-    """One start-up input of a service or workload.
+    """One start-up input of a service or workload, such as its image, whose change restarts it.
 
     Attributes:
         key: The service, or the step that applied the workload.
@@ -62,7 +62,10 @@ def choose_restart(*, is_live_update: bool, can_reload: bool, has_copy: bool) ->
 
 
 def with_restarts(changes: Mapping[Key, Change], triggers: Iterable[RestartTrigger]) -> dict[Key, Change]:
-    """Schedule each resource whose input has changed or may change during the run."""
+    """Return the changes, with an update or replacement for each resource whose start-up input changes.
+
+    That covers inputs that have already changed, and those that the run may change.
+    """
     result = dict(changes)
     for trigger in triggers:
         change = result.get(trigger.key)

@@ -24,7 +24,7 @@ _DATABASE_FILE = _any_of(
     "db.json",  # json-server and lowdb
 )
 DATABASE_MARKERS = ("PG_VERSION", "ibdata1", "WiredTiger")
-"""A folder with one of these files is the data directory of PostgreSQL, MySQL or MongoDB."""
+"""The file names that identify a data directory of PostgreSQL, MySQL or MongoDB."""
 
 _DOCUMENT = _any_of("*.md", "*.markdown", "*.rst", "*.adoc", "mkdocs.yml")
 _PROJECT_NOTE = re.compile(

@@ -254,11 +254,11 @@ class Recorded:
             lab's faults to end.
         secret: Its captures are stored apart from the state.
         resume: The next `up` starts it, because it ran until the lab's `stop` or a sweep restarts the lab.
-        settings: As in `Desired`.
+        settings: Text that describes the resource to commands that do not read forge.yaml.
         edits: What its command did to the objects of steps.
         lasting: The UIDs of the resources that still met this `wait` step after the later steps had run.
         refused: The things that its last run did not delete, because the plan had not warned about them.
-        depends_on: As in `Desired`; None from an earlier release.
+        depends_on: The services in a service's `dependsOn`; None from an earlier release.
         left_as: The service's phase at the end of the run that started it; see lifetimes.py.
         has_listened: A run left the service listening on a port, or could not tell, so it is no one-off.
         is_repeat: The service is a Compose one-off that had exited with 0 before its last run.

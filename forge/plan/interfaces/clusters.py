@@ -101,7 +101,10 @@ class Clusters(Protocol):
         ...
 
     def thaw(self, name: str, since: float) -> bool:
-        """Undo a `freeze` of Unix time *since*. Returns False if the cluster has ended or restarted since."""
+        """Unfreeze a cluster that was frozen at the Unix time *since*.
+
+        Returns False if the cluster has ended or restarted in the meantime.
+        """
         ...
 
     def await_thawed(self, name: str, since: float, progress: Progress, cancel: Cancel) -> None:
@@ -139,7 +142,10 @@ class Clusters(Protocol):
         ...
 
     def pod_network(self, name: str) -> PodNetwork:
-        """Return the nodes of a KIND or existing cluster. Raises ForgeError if they are out of reach."""
+        """Return the interface for network faults between the pods of a KIND or existing cluster.
+
+        Raises ForgeError if its nodes are out of reach.
+        """
         ...
 
     def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
@@ -207,7 +213,10 @@ class Images(Protocol):
         ...
 
     def on_nodes(self, cluster: ClusterResource, references: Collection[str]) -> Mapping[str, str]:
-        """Map reference to image id for images that match on all nodes and, if present there, the engine."""
+        """Map each reference to its image id, if all nodes have the same version of that image.
+
+        If the engine has the image too, its version must also match.
+        """
         ...
 
     def load(

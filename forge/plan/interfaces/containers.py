@@ -25,7 +25,7 @@ class Containers(Protocol):
     def copy(
         self, containers: Collection[Container], layer: Sequence[LayerEntry], signals: Collection[str]
     ) -> str:
-        """Apply a layer to the containers, and then send the signals. Return why that failed, if it did."""
+        """Copy a layer's files into the containers, and send the signals. Return why that failed, or ""."""
         ...
 
     def kill_if_ignoring_sigterm(self, containers: Collection[Container]) -> None:

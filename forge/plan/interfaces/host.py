@@ -55,8 +55,10 @@ class NetworkUsage:
 class LogLine:
     """A line of a service's log.
 
-    at: Unix seconds. stream: `stdout` or `stderr`. run: changes on each start, to distinguish identical
-    lines from different runs.
+    Attributes:
+        at: Unix seconds.
+        stream: `stdout` or `stderr`.
+        run: Changes on each start, to distinguish identical lines from different runs.
     """
 
     service: str
@@ -138,11 +140,17 @@ class Host(Protocol):
         ...
 
     def unsupported(self, resource: object) -> ForgeError | None:
-        """Return the reason why this host cannot run the resource, so that `up` fails before any change."""
+        """Return the error that says why this host cannot run the resource, or None if it can.
+
+        `up` asks first, so that it fails before any change.
+        """
         ...
 
     def missing_modules(self, images: Sequence[str]) -> frozenset[str] | None:
-        """Return the missing kernel modules that links need, or None if unknown. *images* contain `tc`."""
+        """Return the kernel modules that links need and the host lacks, or None if that is unknown.
+
+        *images* are images that contain `tc`, which the check may use.
+        """
         ...
 
     def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
@@ -201,10 +209,11 @@ class Host(Protocol):
         ...
 
     def stop_service(self, observed: Observed, grace_s: float | None = None) -> str:
-        """Send its stop signal, then SIGKILL after its grace period. Keeps logs; does not restart.
+        """Stop a service with its stop signal, and with SIGKILL after its grace period.
 
-        `grace_s` replaces that period, and 0 sends only SIGKILL. If the period was too short, returns what
-        happened, such as "was killed with SIGKILL after 10 s".
+        Its logs are kept, and its restart policy does not start it again. `grace_s` replaces the grace
+        period, and 0 sends only SIGKILL. If the period was too short, returns what happened, such as "was
+        killed with SIGKILL after 10 s".
         """
         ...
 
@@ -213,7 +222,10 @@ class Host(Protocol):
         ...
 
     def remove_service(self, observed: Observed, grace_s: float | None = None) -> str:
-        """As `stop_service`, and remove it and its logs, but not its volumes. Succeeds if it is gone."""
+        """Stop a service as `stop_service` does, and remove it and its logs, but not its volumes.
+
+        Succeeds if it is already gone.
+        """
         ...
 
     def inspect_service(self, key: Key, container: str) -> Observed | None:
@@ -229,7 +241,10 @@ class Host(Protocol):
         ...
 
     def last_listeners(self, service: Key) -> Sequence[Listener] | None:
-        """Like `listeners`, but for a service without any, return the last ones that were seen."""
+        """Return where a service listens, or where it last listened if it has no listeners now.
+
+        Returns None if the runtime cannot tell.
+        """
         ...
 
     def listeners(self, service: Key) -> Sequence[Listener] | None:
@@ -287,15 +302,18 @@ class Host(Protocol):
         ...
 
     def run_once(self, wanted: ServiceResource, owner: Owner, *, tty: bool, keep: bool) -> int:
-        """Run a one-off on this terminal and return its exit code. With *keep*, its container stays."""
+        """Run a service once on this terminal, for `run`, and return its exit code.
+
+        With *keep*, its container stays afterwards.
+        """
         ...
 
     def one_offs(self, owner: Owner) -> Sequence[Observed]:
-        """Return the one-offs that still run, were kept, or were left by a killed `run`."""
+        """Return the containers or processes of `run` that still run, were kept, or were left by a kill."""
         ...
 
     def remove_one_off(self, observed: Observed) -> None:
-        """End a one-off, and remove it with its anonymous volumes."""
+        """End a container or process that `run` started, and remove it with its anonymous volumes."""
         ...
 
     def service_command(self, observed: Observed, command: Collection[str]) -> ServiceCommand:

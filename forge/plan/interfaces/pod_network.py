@@ -23,7 +23,10 @@ class NodeRoutes:
 
 
 class PodNetwork(Protocol):
-    """The nodes of one cluster, as they were when this object was made. Methods raise OperationFailed."""
+    """Applies firewall rules between pods on one cluster's nodes. Methods raise OperationFailed.
+
+    It covers the nodes as they were when this object was made.
+    """
 
     def node_runs(self) -> Mapping[str, str]:
         """Return a text for each running node that changes when the node restarts."""

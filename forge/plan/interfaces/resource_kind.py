@@ -259,7 +259,10 @@ class SequenceKind(Protocol):
     def has_drifted(
         self, record: Recorded, desired: Mapping[Key, Desired], lab: LabAdapters, held: Collection[str]
     ) -> bool:
-        """Return True if one of the resource's objects was modified. Workloads in `held` are ignored."""
+        """Return True if one of the resource's objects was modified outside Forge.
+
+        *held* has the UIDs of the workloads with an active fault, which are ignored.
+        """
         ...
 
     def prune_leftovers(

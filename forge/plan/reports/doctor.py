@@ -90,7 +90,7 @@ _MIB = 1024 * 1024
 MIN_DISK = 200 * _MIB
 """The least free disk space: enough for the state and logs (at most 10 MB per service), plus headroom."""
 MIN_INOTIFY_INSTANCES = 128
-"""The kernel's default, which is enough for two nodes."""
+"""The fewest inotify instances that `doctor` accepts: the kernel's default, enough for two nodes."""
 _INOTIFY_PER_NODE = 48
 """The inotify instances to allow for each node. A control plane holds 27, and more on cgroup v2."""
 MIN_FILES = 1024

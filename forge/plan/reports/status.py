@@ -51,7 +51,7 @@ class HealthReport:
     Attributes:
         probe: Its health, or None without evidence.
         remarks: Warnings for the user, which do not make the resource unhealthy.
-        is_judged: As in `Verdict`.
+        is_judged: False if nothing shows whether the resource works.
         endpoints: Where this machine reaches a service without an image, as `up` prints it.
         workloads: For a step, the status of each of its workloads.
     """
@@ -109,11 +109,15 @@ class ResourceStatus:
 class LabStatus:
     """The status of a whole lab.
 
-    is_up: the state file has resources. last_operation: the last command and its outcome, if any.
-    config_error: set if forge.yaml is invalid; rows then show only recorded and live state.
-    is_stopped: by `stop`, and nothing that it halted runs again. overdue: faults that should have ended.
-    lapsed: the name of each fault that has lost its effect, with the reason. is_suspended: by `suspend`.
-    attached_to: for an attachment, a phrase such as `the Compose project shop`.
+    Attributes:
+        is_up: The state file has resources.
+        last_operation: The last command and its outcome, if any.
+        config_error: Set if forge.yaml is invalid. The rows then show only recorded and live state.
+        is_stopped: `stop` has halted the lab, and nothing that it halted runs again.
+        overdue: The faults that should have ended by now.
+        lapsed: The name of each fault that has lost its effect, with the reason.
+        is_suspended: `suspend` has frozen the lab.
+        attached_to: For an attachment, a phrase such as `the Compose project shop`.
     """
 
     environment: str
@@ -176,7 +180,7 @@ def resource_status(
 def with_unfinished_run(
     row: ResourceStatus, began_at: float, outcome: str, *, is_locked: bool
 ) -> ResourceStatus:
-    """Say what became of a step that was started, and has not succeeded.
+    """Return a step's row marked as `failed`, `interrupted` or `applying`, if its run is unfinished.
 
     Args:
         began_at: When the last command that changed the lab began, in Unix seconds.

@@ -169,7 +169,7 @@ class ServiceResource:
         return self.flag("--platform")
 
     def flag(self, name: str) -> str | None:
-        """Return the value of one of its flags."""
+        """Return the value of one of the service's `docker create` flags, or None if it is not set."""
         for flag in self.flags:
             if flag.startswith(f"{name}="):
                 return flag.removeprefix(f"{name}=")
