@@ -92,7 +92,9 @@ class Layout:
 
 
 def round_to_wait_out(experiment: Experiment, earlier: Sequence[Row], layout: Layout) -> Experiment | None:
-    """Return the last *earlier* fault that may have made a proxy avoid a replacement for this target.
+    """Return the last *earlier* fault after which a proxy may still avoid this target's replica.
+
+    The sweep waits for that effect to pass before this experiment. Returns None if there is no such fault.
 
     The earlier fault's outcome does not matter, because a proxy also avoids a server on which requests have
     timed out. Declared dependencies do not matter either, because a replica fails with any service it uses.
@@ -124,7 +126,7 @@ def remembered_round(
 
 
 def with_carryover_judged(row: Row, remembered: Experiment | None, *, is_attached: bool = False) -> Row:
-    """Make an outage `not-judged` if an earlier round may have caused it."""
+    """Change an unexpected outage to `not-judged` if the earlier fault *remembered* may have caused it."""
     is_outage = row.outcome is Outcome.DOWN or (row.outcome is Outcome.BROKEN and row.failed > 0)
     if remembered is None or not is_outage or row.experiment.is_outage_expected:
         return row

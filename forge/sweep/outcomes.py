@@ -114,7 +114,10 @@ class SweepResult:
 
     @property
     def late_failures(self) -> list[Interval]:
-        """The intervals between rounds in which requests failed, although nothing was restarted or broken."""
+        """The intervals after the baseline in which requests failed although no fault was active.
+
+        The list is empty if the sweep resets the lab, or has left it broken.
+        """
         if self.survey.reset_method is not ResetMethod.NONE or self.final_problem:
             return []
         return [interval for interval in self.intervals[1:] if interval.failed]

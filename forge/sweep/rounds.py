@@ -154,9 +154,9 @@ class Rounds:
         return {live.key.name: found.host.listening_ports(live) for live in running}
 
     def look_again(self) -> None:
-        """Record the running services, completed jobs and written mounts.
+        """Record which services run, which jobs have completed and which mounts were written.
 
-        Call this before the first fault.
+        Call this before the first fault. From then on, restores and restarts leave the completed jobs alone.
         """
         self._running = self.services_in(Phase.RUNNING) - self.facts.jobs
         self.facts.jobs = self.services_in(Phase.COMPLETED)
@@ -284,6 +284,6 @@ class Rounds:
         self._timeline.keep_logs(files)
 
     def save_report(self, folder: Path, title: str, opening: str) -> Path:
-        """Like `Lab.save_report`. The page begins with the HTML of *opening*."""
+        """Save the sweep's HTML report in *folder*, starting with the HTML *opening*; return its path."""
         self._timeline.opening = opening
         return self.lab.save_report(folder, title=title)

@@ -86,7 +86,7 @@ class _LabDoesNotWork(Exception):
 
 
 class Sweep:
-    """The rounds of a sweep, on a lab that is up and under traffic."""
+    """Runs the baseline and the rounds of a sweep, on a lab that is up and receives its requests."""
 
     def __init__(
         self, rounds: Rounds, traffic: Traffic, timing: Timing, progress: Callable[[str], None], entrance: str
@@ -120,7 +120,10 @@ class Sweep:
         return count_intervals(self._periods, self._traffic.requests)
 
     def check_baseline(self) -> None:
-        """Require a healthy lab that answers every request. Raises Unhealthy FG0940."""
+        """Check that the lab is healthy and answers every request before any fault. Raises Unhealthy FG0940.
+
+        It then records the lab's running services and jobs, and accepts crashes of its services from here on.
+        """
         self._progress("checking the baseline")
         problem = self._await_working()
         if not problem:
@@ -180,7 +183,10 @@ class Sweep:
         return of_both_tries(first, self._try(first.experiment, (), head_start_s), head_start_s)
 
     def _try(self, experiment: Experiment, earlier: Sequence[Row], head_start_s: float = 0.0) -> Row:
-        """Run one round on a lab that has run *head_start_s* longer than usual. Raises _LabDoesNotWork."""
+        """Prepare the lab, run one fault's round, and return its row. Raises _LabDoesNotWork.
+
+        *head_start_s* is additional warm-up time, which a second try of a fault gets.
+        """
         name = f"{experiment} again" if head_start_s else str(experiment)
         quiet_s = head_start_s + (self._timing.baseline_s if experiment.has_twin else 0.0)
         problem = self._prepare(f"before {name}", quiet_s)
@@ -363,7 +369,10 @@ class Sweep:
 
 
 def require_an_answer(rounds: Rounds, probe: Probe, timeout_s: float) -> None:
-    """Try the request before a service is restarted. Raises Unhealthy FG0940 if it keeps failing."""
+    """Check that the lab answers the sweep's request at all, before any service is restarted.
+
+    A 5xx status counts as an answer. Raises Unhealthy FG0940 if the request keeps failing for *timeout_s*.
+    """
     deadline = time.monotonic() + timeout_s
     while True:
         try:

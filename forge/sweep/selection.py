@@ -39,7 +39,7 @@ class Experiment:
         aliases: Further names of a service, such as its name in a Compose file.
         pod: The one of the workload's `pods` that it hits, or `any`.
         has_twin: Another pod, or a service with the same image or likewise without one, might take over.
-        program: The same for workloads that run the same, and for all clusters.
+        program: A text that is equal for workloads with the same images and commands, and for all clusters.
         opt_in: Set if it runs only when an argument names its fault, as `kill:*` does.
         peer: The other side of a network fault between pods.
     """
@@ -78,11 +78,14 @@ class Experiment:
         return str(self) in arguments or (bool(self.pod) and f"{self.fault}:{self.target}" in arguments)
 
     def awaits_request(self, arguments: Sequence[str], possible: Sequence[Experiment]) -> bool:
-        """Whether it is opt-in, and none of the arguments asks for it."""
+        """Whether this fault runs only on request, and none of the command's arguments requests it."""
         return self.opt_in is not None and not any(self.is_requested_by(one, possible) for one in arguments)
 
     def is_requested_by(self, argument: str, possible: Sequence[Experiment]) -> bool:
-        """Whether an argument selects it by the name of its fault. *possible* are all of the lab's faults."""
+        """Whether an argument such as `kill:*` explicitly requests this experiment by its fault's name.
+
+        *possible* are all of the lab's experiments.
+        """
         if not argument.startswith(f"{self.fault}:") or not self.matches(argument):
             return False
         if self.opt_in is not None and self.opt_in.own_target:

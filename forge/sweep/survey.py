@@ -31,7 +31,7 @@ from forge.sweep.workloads import losses_by_step
 
 
 def data_in_memory(service: Service, volumes: Sequence[NamedVolume]) -> str:
-    """Return the path of a tmpfs that is more than scratch space, if the service has one."""
+    """Return the path of a service's tmpfs that may hold data and is not scratch space, or ""."""
     paths = [mount.partition(":")[0] for mount in service.tmpfs or ()]
     in_memory = {volume.name for volume in volumes if volume.tmpfs}
     paths += [mount.target for mount in service.volumes if mount.name in in_memory]
@@ -70,7 +70,7 @@ def find_facts(prepared: PreparedPlan) -> LabFacts:
 
 
 def images_with_mounted_edits(prepared: PreparedPlan) -> frozenset[Key]:
-    """Return the images that need no rebuild, because each changed file is also mounted into their services.
+    """Return the images that need no rebuild, as their services also mount each changed file.
 
     Such a file may be a log that the service itself wrote, and a rebuild would needlessly replace the
     service.
