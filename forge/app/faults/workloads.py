@@ -163,8 +163,7 @@ def scale_up(fault: Fault, context: ApplyContext, *, faults_remain: bool = False
     """End a stop or a kill, and wait until the workload is available.
 
     Returns its new generation, or None if it was not scaled up here or someone else also changed it. A
-    workload that was deleted or scaled up
-    in the meantime is left alone.
+    workload that was deleted or scaled up in the meantime is left alone.
 
     Args:
         faults_remain: Other faults may keep its pods from becoming ready.

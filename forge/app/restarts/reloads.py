@@ -1,8 +1,7 @@
 """Copy a live update into the containers that reload it, before the image has the layer.
 
 A service or workload counts as outdated from just before the copy until the image has caught up. So whatever
-ends the run
-in between, the next run restarts it.
+ends the run in between, the next run restarts it.
 """
 
 from __future__ import annotations
