@@ -92,7 +92,7 @@ def _lock_directory(settings: ClusterSettings) -> Iterator[None]:
 
 
 async def _serve(settings: ClusterSettings) -> None:
-    """Run the cluster until SIGTERM or SIGINT."""
+    """Run the cluster's API server, and its node if it has one, until SIGTERM or SIGINT."""
     task = asyncio.current_task()
     if task is None:
         return

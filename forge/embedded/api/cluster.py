@@ -23,7 +23,11 @@ _SUFFIX_LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 
 @dataclass(frozen=True, slots=True)
 class User:
-    """An authenticated identity, taken from a certificate or token and never from a request body."""
+    """A user's name and groups, as RBAC sees them.
+
+    A User is built from a client certificate, a token, impersonation headers or the subject of an access
+    review.
+    """
 
     name: str
     groups: tuple[str, ...] = ()

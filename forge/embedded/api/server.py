@@ -111,7 +111,10 @@ class ApiServer:
         return user
 
     async def _await_version(self, api_request: ApiRequest) -> None:
-        """Wait briefly if the request names a future resource version. Raises 504."""
+        """Wait briefly if a get or list asks for a resource version that does not exist yet.
+
+        Raises 504 if the version does not arrive in time.
+        """
         value = api_request.query.get("resourceVersion", "")
         store = self._dispatcher.cluster.store
         if (

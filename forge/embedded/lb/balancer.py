@@ -23,7 +23,10 @@ def all_pools(cluster: Cluster, start: pools.AddressPool | None) -> tuple[pools.
 
 @dataclass(slots=True)
 class LoadBalancerController:
-    """Reconcile LoadBalancer addresses. `pool` is the value of `--lb-pool`, if any."""
+    """The controller that assigns addresses to LoadBalancer Services, as MetalLB does.
+
+    `pool` is the value of `--lb-pool`, if any.
+    """
 
     cluster: Cluster
     pool: str

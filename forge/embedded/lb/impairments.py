@@ -24,7 +24,7 @@ WANTED, APPLIED = "links.json", "links.applied"
 
 @dataclass(frozen=True, slots=True)
 class _Peer:
-    """The other end of an impaired link.
+    """The processes at the other end of an impaired link, and the shaping of their traffic.
 
     Attributes:
         process: The name of a service in *records*, or empty for all of them.
@@ -41,14 +41,18 @@ class _Peer:
 
 @dataclass(slots=True)
 class Links:
-    """Decide how the clients of the cluster in *folder* reach its Services."""
+    """The link impairments of the cluster in *folder*, which decide how a client's traffic is shaped."""
 
     folder: Path
     _peers: dict[str, _Peer] = field(default_factory=dict)
     _snapshot: list[OwnedSockets] | None = None
 
     def reload(self, recheck: Callable[[], None]) -> None:
-        """Reload `links.json`, call *recheck* if the links changed, and write the receipt."""
+        """Reload `links.json`, and confirm that by copying it to `links.applied`.
+
+        If the links changed, *recheck* is called first, to apply them to open connections. A missing or
+        invalid file is ignored.
+        """
         try:
             text = (self.folder / WANTED).read_text(encoding="utf-8")
             peers = {

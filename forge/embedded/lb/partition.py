@@ -41,14 +41,18 @@ def confirm(receipt: Path, text: str) -> None:
 
 @dataclass(slots=True)
 class Partition:
-    """Decide which clients may use the Services of the cluster in *folder*."""
+    """The network partition as seen by the cluster in *folder*: which clients its Services block."""
 
     folder: Path
     _isolated: tuple[Path, ...] = ()
     _snapshot: OwnedSockets | None = None
 
     def reload(self, recheck: Callable[[], None]) -> None:
-        """Reload `partition.json`, call *recheck* if it changed, and write the receipt."""
+        """Reload `partition.json`, and confirm that by copying it to `partition.applied`.
+
+        If the partition changed, *recheck* is called first, to apply it to open connections. A missing file
+        is ignored.
+        """
         try:
             text = (self.folder / WANTED).read_text(encoding="utf-8")
         except FileNotFoundError:
@@ -64,7 +68,10 @@ class Partition:
         confirm(self.folder / APPLIED, text)
 
     def blocks(self, protocol: str, client: tuple[str, int], service: tuple[str, int]) -> bool:
-        """Whether the partition lies between a client and this cluster's Service address."""
+        """Whether the partition lies between a client and this cluster's Service address.
+
+        If so, the time is recorded, as evidence that the partition met traffic.
+        """
         if not self._isolated:
             return False
         sockets = self._snapshot or self._sockets()

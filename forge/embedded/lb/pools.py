@@ -122,7 +122,10 @@ def _advertises(advertisement: Json, pool: Json) -> bool:
 
 
 def choose(service: Json, pools: Sequence[AddressPool], taken: Mapping[str, str]) -> Allocation:
-    """Choose a Service's address. *taken* maps addresses to their owners' `namespace/name`."""
+    """Choose a Service's load-balancer address, or give the reason why there is none.
+
+    *taken* maps addresses to their owners' `namespace/name`.
+    """
     namespace, me = service["metadata"].get("namespace", ""), _service_key(service)
     fit = sorted(
         (p for p in pools if p.namespaces is None or namespace in p.namespaces),

@@ -30,7 +30,10 @@ _RETRY_S = 2.0
 
 @dataclass(slots=True)
 class ServiceProxy:
-    """Reconcile Service relays. `node` is the node port address; `interface` is None for loopback."""
+    """The controller that keeps a relay for each Service address and port, like kube-proxy.
+
+    `node` is the address for node ports; `interface` is None for loopback.
+    """
 
     cluster: Cluster
     loop: asyncio.AbstractEventLoop
@@ -63,7 +66,7 @@ class ServiceProxy:
         return _RETRY_S if failed else None
 
     def reload_network(self) -> None:
-        """Apply the files of partitions and links to new and open connections."""
+        """Reload the partition and link files, and apply them to new and open connections."""
         for rules in (self.partition, self.links):
             if rules is not None:
                 rules.reload(self._recheck)
@@ -80,7 +83,10 @@ class ServiceProxy:
             self.interface.hold(())
 
     def _sync_interface(self, services: Sequence[Json], present: Sequence[pools.AddressPool]) -> None:
-        """Add load-balancer addresses to the interface, which must happen before binding them."""
+        """Make the network interface hold the advertised load-balancer addresses, dropping stale ones.
+
+        This must happen before they are bound. Nothing is done if there is no interface.
+        """
         if self.interface is None:
             return
         wanted = [

@@ -94,6 +94,9 @@ async def run(running: RunningCluster) -> None:
 
 
 def _scope(running: RunningCluster) -> str:
-    """Return this cluster's process scope. It includes the directory because names need not be unique."""
+    """Return the id that tells this cluster's processes from those of other clusters.
+
+    It includes a hash of the directory, because cluster names need not be unique.
+    """
     location = str(running.settings.folder.resolve())
     return f"{running.settings.name}.{hashlib.sha256(location.encode()).hexdigest()[:12]}"

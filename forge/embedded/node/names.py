@@ -33,8 +33,8 @@ class ClusterNames:
 def pod_names(pod: Host, services: Sequence[Json], slices: Sequence[Json], outside: Names) -> Names:
     """Return the addresses of every name that a pod can look up.
 
-    Each Service has every spelling that a real pod's search path accepts, and the cluster's names hide those
-    of *outside*.
+    Each Service has every spelling that a real pod's search path accepts. *outside* holds the names of the
+    lab's standalone services, and a cluster's name takes precedence over them.
     """
     names = {pod.hostname: (), **outside}
     for (name, namespace), addresses in _addresses(services, slices).items():

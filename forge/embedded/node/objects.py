@@ -70,7 +70,7 @@ def owner_reference(owner: Json) -> Json:
 
 @dataclass(frozen=True, slots=True)
 class ObjectClient:
-    """A client that writes as the field manager `manager`."""
+    """An in-process API client that takes storage names, and writes as the field manager `manager`."""
 
     cluster: Cluster
     manager: str
@@ -84,7 +84,10 @@ class ObjectClient:
         return [record.object for record in self.cluster.store.records(storage, namespace)]
 
     def create(self, storage: str, document: Json, namespace: str = "") -> Json:
-        """Default and create an object, taking ownership of *document*. Raises ApiError."""
+        """Apply defaults to *document* and create it.
+
+        The caller must not use *document* afterwards. Raises ApiError.
+        """
         resource = self._resource(storage)
         strategy.of(resource).default(document)
         return self._client.create(resource, document, namespace)

@@ -143,9 +143,10 @@ def _serve(files: wire.SupervisorPaths, scope: str, ready: Callable[[], None]) -
 
 
 def _scope(files: wire.SupervisorPaths, given: str) -> str:
-    """Return the daemon's scope: the first one saved in its directory, plus the device and inode.
+    """Return the daemon's scope, the id that it puts in its processes' environment to find them.
 
-    A copied directory thus gets a new scope, and its daemon cannot kill the original's processes.
+    It is the value first saved in its directory (*given*, if there is none yet), plus the directory's device
+    and inode. A copied directory thus gets a new scope, and its daemon cannot kill the original's processes.
     """
     if not files.scope.exists():
         atomic.write(files.scope, given.encode())

@@ -32,7 +32,11 @@ _START_S = 60.0
 
 
 class SupervisorClient:
-    """A client for the daemon in *folder*. Mutating calls take a *scope* in case they must start it."""
+    """A client for the supervisor daemon in *folder*.
+
+    Mutating calls take a *scope*, the id with which the daemon labels its processes, in case they must start
+    it.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._files = wire.SupervisorPaths(folder)
@@ -102,7 +106,7 @@ class SupervisorClient:
         return None if raw is None else dict(raw["ok"])
 
     def probe(self, name: str, argv: list[str], timeout_s: float) -> int | None:
-        """Run a health check in a process, and return its exit code, or None after the timeout."""
+        """Run a health check in a process's environment, and return its exit code, or None on a timeout."""
         raw = self._request({"op": "probe", "name": name, "argv": argv, "timeout_s": timeout_s}, timeout_s)
         if raw is None:
             raise _unreachable("it is not running")
@@ -110,7 +114,9 @@ class SupervisorClient:
         return code
 
     def links(self, *, reload: bool = False) -> dict[str, Any] | None:
-        """Return the daemon's `Switch.report`, after a reload of the links if asked.
+        """Return the daemon's report on the links between services, after reloading them if asked.
+
+        See `Switch.report` for its content.
 
         Returns None without a daemon. The daemon of an older Forge raises FG0506.
         """
@@ -118,7 +124,9 @@ class SupervisorClient:
         return None if raw is None else dict(raw["ok"])
 
     def host_survey(self, name: str, *, is_cut: bool) -> dict[str, Any] | None:
-        """Return the daemon's `Switch.host_survey` for a service, or None without a daemon.
+        """Return what a fault between a service and this machine would miss, or None without a daemon.
+
+        See `Switch.host_survey` for the content.
 
         The daemon of an older Forge raises FG0506.
         """
@@ -126,9 +134,11 @@ class SupervisorClient:
         return None if raw is None else dict(raw["ok"])
 
     def bindings(self, name: str, *, offers_ports: bool = False) -> dict[str, Any] | None:
-        """Return the daemon's `Network.bindings` for a service, or None if no daemon supports that.
+        """Return the data that shows where a service listens; see `Network.bindings`.
 
-        With *offers_ports*, the daemon calls `Network.offer_ports` first.
+        Returns None if no daemon runs, the daemon is too old, or it cannot see all of the service's sockets.
+        With *offers_ports*, the daemon first relays the service's ports that have become free on the
+        machine's localhost.
         """
         request = {"op": "bindings", "name": name, "offers_ports": offers_ports}
         try:
@@ -154,7 +164,10 @@ class SupervisorClient:
                 time.sleep(0.01)
 
     def end(self) -> bool:
-        """Shut the daemon down and remove its directory. Returns False if it still has processes."""
+        """Shut the daemon down and remove its directory.
+
+        If it still has processes, neither is done, and False is returned.
+        """
         if not self._files.folder.is_dir():
             return True
         lock = os.open(self._files.lock, os.O_RDWR | os.O_CREAT, 0o600)

@@ -172,7 +172,10 @@ class SupervisorDaemon:
         return await exec_server.run(request, status.pid, adopt, client)
 
     def _adopt(self, name: str, pid: int, listener: int) -> None:
-        """Make a command that an older Forge has started part of a service."""
+        """Attach a command that an older Forge has started to a service's network and process tree.
+
+        *listener* is the number of the seccomp listener's descriptor in process *pid*.
+        """
         self._network.adopt(name, take_descriptor(pid, listener), Role.COMMAND)
         status = self._supervisor.status(name)
         if status is not None and status.pid is not None:

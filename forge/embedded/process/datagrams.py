@@ -1,4 +1,4 @@
-"""Carry the datagrams between the services of a switch."""
+"""Relay UDP datagrams between the services of one supervisor, applying their links and faults."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ class Datagrams:
         self._delayed = 0
 
     def relay(self, sender: str, source: str, receiver: str, endpoint: Address) -> UdpRelay:
-        """Return the relay for a connected socket, whose `send` the filter does not see."""
+        """Return the relay from *sender* to *endpoint*, creating it if needed.
+
+        A connected UDP socket needs one, because the seccomp filter does not see its `send` calls.
+        """
         key = (sender, receiver, endpoint)
         if key not in self._relays:
             relay = UdpRelay(self._loop, (endpoint[0], 0), lambda _: self._route(sender, receiver), source)

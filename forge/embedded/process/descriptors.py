@@ -12,7 +12,7 @@ A higher limit slows programs that close every possible descriptor.
 
 
 def raise_limit() -> None:
-    """Raise the soft limit, within the hard limit. Child processes inherit it."""
+    """Raise the soft limit on open files, within the hard limit. Child processes inherit it."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = _DESCRIPTORS if hard == resource.RLIM_INFINITY else min(_DESCRIPTORS, hard)
     if soft != resource.RLIM_INFINITY and soft < wanted:

@@ -21,7 +21,7 @@ _RECORD_SIZE = 16
 
 
 def answer(packet: bytes, names: Names, search: Sequence[str]) -> bytes | None:
-    """Return the response, or None if the query is not about the lab.
+    """Return the response to a DNS query, or None if the query is not for one of the lab's *names*.
 
     search: the domains that the asker may have appended to a name.
     """

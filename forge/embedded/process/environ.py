@@ -33,7 +33,7 @@ def base(outer: Mapping[str, str], programs: str) -> dict[str, str]:
 
 
 def common(env: Mapping[str, str]) -> dict[str, str]:
-    """Keep the variables of `base` and the allocator's settings, which processes tend to have in common."""
+    """Return the part of *env* that processes tend to share, such as PATH, locale and MALLOC_*."""
     more = (key for key in env if key in ("PATH", "PYTHONUNBUFFERED") or key.startswith("MALLOC_"))
     return _inherited(env) | {key: env[key] for key in more}
 

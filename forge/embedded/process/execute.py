@@ -62,7 +62,7 @@ async def run(
 
 
 def _read_output(loop: asyncio.AbstractEventLoop, fd: int, kept: bytearray) -> bool:
-    """Read one buffer. Returns False at EOF or if no data is ready."""
+    """Append one read from *fd* to *kept*, up to MAX_OUTPUT. Returns False at EOF or if no data is ready."""
     try:
         data = os.read(fd, MAX_OUTPUT)
     except BlockingIOError:

@@ -30,14 +30,20 @@ _READ_AT_START = ("PYTHON", "LD_", "GLIBC_", "LOCPATH", "TZ", "OPENSSL_")
 """Prefixes of the variables that the interpreter and C libraries read before a fork could set them."""
 
 _IMPORT_S = 20.0
-"""How long a start waits for the imports. Must stay below the timeout of the supervisor's clients."""
+"""The seconds that a start waits for the fork server's imports.
+
+This must stay below the timeout of the supervisor's clients.
+"""
 
 _RESPONSE_S = 10.0
 
 
 @dataclass(frozen=True, slots=True)
 class ForkServer:
-    """How to start a server. Within a lab, processes with equal values share one."""
+    """The command and environment of a fork server.
+
+    Within a lab, processes with equal values share one server.
+    """
 
     python: str
     arguments: list[str]
@@ -45,7 +51,11 @@ class ForkServer:
 
 
 def find_server(program: str, env: Mapping[str, str]) -> ForkServer | None:
-    """Return the server for a script of this interpreter that has opted in, unless *env* rules it out."""
+    """Return the fork server that can start *program*, or None if it needs a plain exec.
+
+    The program must be a script of this interpreter that has opted in to preloading, and *env* must not set a
+    variable that is read before a fork could set it.
+    """
     common = environ.common(env)
     if any(name.startswith(_READ_AT_START) and name not in common for name in env):
         return None
@@ -77,7 +87,10 @@ def _declared(program: str) -> list[str]:
 
 
 class Fork:
-    """One process of a fork server. Once `ready` is done and `start` has succeeded, it acts as a Popen."""
+    """A process that is started through a fork server.
+
+    Once `ready` is done and `start` has succeeded, it acts as a Popen.
+    """
 
     def __init__(self, lab: str, server: ForkServer) -> None:
         self.server = server
@@ -95,7 +108,10 @@ class Fork:
             self.close()
 
     def _connect(self, lab: str) -> None:
-        """Connect, starting the server if its abstract address is free. Binding decides a race."""
+        """Connect to the fork server, starting it first if its abstract socket address is free.
+
+        If several clients race, the one that binds the address starts the server.
+        """
         key = json.dumps([lab, astuple(self.server)], sort_keys=True)
         address = f"\0praxis-forge/fork/1/{hashlib.sha256(key.encode()).hexdigest()}"
         self._peer.settimeout(_RESPONSE_S)
@@ -129,7 +145,10 @@ class Fork:
         *,
         filtered: bool = False,
     ) -> bool:
-        """Fork the process with *output* as stdout and stderr. Returns False if it must be executed."""
+        """Fork the process with *output* as stdout and stderr.
+
+        Returns False if that fails, and the caller must use a plain exec instead.
+        """
         job = json.dumps(
             {"arguments": argv[1:], "env": dict(env), "cwd": str(Path(cwd).absolute()), "groups": groups}
             | {"filter": seccomp.__file__ if filtered else None}
@@ -169,7 +188,10 @@ class Fork:
 
 
 def _launch(server: ForkServer, listener: int) -> None:
-    """Start a server. Its output is a broken pipe, so that a module that prints is not preloaded."""
+    """Start a fork server on the socket *listener*.
+
+    Its output is a broken pipe, so that a module that prints is not preloaded.
+    """
     reader, writer = os.pipe()
     os.close(reader)
     try:

@@ -71,7 +71,7 @@ class Imports:
         self._files = {file: _version(file) for file in files if file}
 
     def are_current(self) -> bool:
-        """Whether no file has changed since before it was imported."""
+        """Whether every imported file is unchanged since before the imports began."""
         return all(_version(file) == was and was[0] < self._started_ns for file, was in self._files.items())
 
     def renew_randomness(self) -> None:

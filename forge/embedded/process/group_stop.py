@@ -94,7 +94,10 @@ class GroupStop:
         )
 
     def _has_wrapper(self, pid: int, living: list[int]) -> bool:
-        """Whether an ancestor still runs, and those in between have ended without a signal from here."""
+        """Whether a process has a living ancestor, reached only through ones that ended unsignalled.
+
+        Such an ancestor may be a wrapper that has signalled the whole tree itself.
+        """
         ancestor = self._waiting[pid]
         while ancestor is not None and ancestor not in living:
             ancestor = self._waiting.get(ancestor)
@@ -106,7 +109,7 @@ class GroupStop:
         return bool(living)
 
     def close(self) -> None:
-        """Reap the adopted processes."""
+        """Stop sending signals, and reap the orphans that were adopted during the stop."""
         if self._timer is not None:
             self._timer.cancel()
         self._under_way.discard(self)

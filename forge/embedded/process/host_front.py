@@ -31,8 +31,8 @@ class HostFront:
 
     Args:
         listener: One of the service's listeners at that address. All must have SO_REUSEPORT.
-        inodes: Those of all of them.
-        connections: Gets the relayed connections, which outlive the front.
+        inodes: The inodes of all of the service's listeners at that address.
+        connections: Gets the relayed connections, which outlive this relay.
         on_listener_gone: Called when the service turns out to have closed its listener.
     """
 
@@ -72,7 +72,10 @@ class HostFront:
         steer(front, len(self.inodes), takes_strangers=True)
 
     def follow(self, route: Route) -> None:
-        """Apply *route* to new connections. During a cut, a full backlog makes the kernel drop them."""
+        """Apply the delays and loss of *route* to new connections.
+
+        While the link is cut, the backlog is kept full, so that the kernel drops them.
+        """
         self._route = route
         if route.stalls_streams and self._plug is None:
             self._accept()

@@ -3,7 +3,7 @@
 A program of this machine reaches a service in three ways:
 
     a published or borrowed port    is a relay already, which follows the fault
-    a new, direct connection        goes to a front that stands before the listener (host_front.py)
+    a new, direct connection        goes to a relay that shares the listener's address (host_front.py)
     an open, direct connection      is cut in the service's own socket; it cannot be delayed
 """
 
@@ -26,7 +26,7 @@ from forge.embedded.process.sockaddr import Address
 from forge.embedded.process.udp_relay import PublishedUdpPort
 
 HOST = "machine/host"
-"""The name of this machine in the paths. No service can have it."""
+"""The name of this machine as a sender or receiver in `links.json`. No service can have it."""
 
 _POLL_S = 0.1
 _REMEMBERED_FRONTS = 256
@@ -56,7 +56,7 @@ class HostLink:
     def new_relay(
         self, protocol: str, listen: Sequence[Address], optional: Sequence[str]
     ) -> TcpRelay | PublishedUdpPort:
-        """Return a relay for a published or borrowed port of the service, which follows its faults."""
+        """Return a relay from ports of this machine to the service, which applies the current fault."""
         relay_type = PublishedUdpPort if protocol == "udp" else TcpRelay
         relay = relay_type(self._loop, listen, optional, lambda _: self.route)
         self._relays.add(relay)
@@ -79,7 +79,10 @@ class HostLink:
         self._pid = pid
 
     def on_exit(self) -> None:
-        """Free the service's addresses for its next run. Connections that are cut stay silent."""
+        """Note that the service has exited, and close the relays at its addresses so its next run can bind.
+
+        Connections that are cut stay silent.
+        """
         self._pid = None
         self._close_fronts()
         self._shared.clear()
@@ -87,7 +90,11 @@ class HostLink:
         self._error = ""
 
     def before_bind(self, own: socket.socket, port: int) -> None:
-        """During a fault, make a TCP socket drop this machine's packets until it has a `HostFront`."""
+        """During a fault, make a TCP socket drop this machine's packets until a relay covers it.
+
+        The relay is a `HostFront`. Any such relay on *port* is closed first, so that the bind finds the port
+        free.
+        """
         if self.route == DIRECT or own.type != socket.SOCK_STREAM:
             return
         for address in [address for address in self._fronts if address[1] == port]:
@@ -97,13 +104,17 @@ class HostLink:
         self._reconcile_after(0.0 if port else _POLL_S)
 
     def before_connect(self, own: socket.socket) -> None:
-        """Undo `before_bind` for a socket that turns out to be a client."""
+        """Lift the restriction of `before_bind` from a socket that turns out to be a client."""
         if self._held and (inode := os.fstat(own.fileno()).st_ino) in self._held:
             self._held.discard(inode)
             admit_only_the_lab(own, is_on=False)
 
     def survey(self, *, is_cut: bool = False) -> dict[str, object]:
-        """Describe what a fault could not reach: UDP ports, and direct connections unless it is a cut."""
+        """Return the traffic between this machine and the service that a fault would not affect.
+
+        `udp` lists the service's UDP ports, and `direct` its open connections without a relay, which are left
+        out for a cut (*is_cut*). `error` says why the sockets could not be inspected.
+        """
         if self._pid is None:
             return {"error": "", "direct": [], "udp": []}
         try:
@@ -129,7 +140,7 @@ class HostLink:
         self._poll = self._loop.call_later(delay_s, self._reconcile)
 
     def _reconcile(self) -> None:
-        """Bring the service's sockets in line with the route."""
+        """Apply the current fault to the service's listeners and connections, or undo it if it has ended."""
         if self._poll is not None:
             self._poll.cancel()
             self._poll = None
@@ -198,7 +209,10 @@ class HostLink:
             self._held = self._held | inodes if must_discard else self._held - inodes
 
     def _cut_connection(self, sockets: ServiceSockets, ends: Ends, inode: int) -> None:
-        """Cut a direct connection. The copy of its socket is kept, so that it can heal after a `close`."""
+        """Make an open connection without a relay drop its packets.
+
+        A copy of the socket is kept, so that the cut can be undone even after the service has closed it.
+        """
         own = self._cut.get(ends) or sockets.take(inode)
         if own is not None:
             self._cut[ends] = own

@@ -27,7 +27,7 @@ class Host:
 
 
 def host_of(spec: ProcessSpec) -> Host | None:
-    """Return the host that a process belongs to, or None if it uses the machine's own network."""
+    """Return the service or pod that a process belongs to, or None if it uses the machine's network."""
     is_workload = spec.labels.get("kind") == "service" or "hostname" in spec.labels
     if not is_workload or spec.address is None or spec.address == LOCALHOST:
         return None
@@ -40,7 +40,10 @@ def host_of(spec: ProcessSpec) -> Host | None:
 
 
 def service_names(statuses: Iterable[ProcessStatus]) -> Names:
-    """Return the names of the services. As on Docker, one that does not run has no address."""
+    """Return the addresses of the services, by lower-case name.
+
+    As on Docker, a service that is not running has no address.
+    """
     found: dict[str, list[str]] = {}
     for status in statuses:
         labels = status.labels

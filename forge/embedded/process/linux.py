@@ -87,7 +87,10 @@ def parent_death_hook() -> Callable[[], None] | None:
 
 
 def adopt_orphans(*, is_on: bool = True) -> None:
-    """Become the parent of each descendant whose own parent exits. This lasts across exec."""
+    """Become the parent of each descendant whose own parent exits, or stop that if *is_on* is false.
+
+    This lasts across exec.
+    """
     _libc.prctl(_PR_SET_CHILD_SUBREAPER, *map(ctypes.c_ulong, (int(is_on), 0, 0, 0)))
 
 

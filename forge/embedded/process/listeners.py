@@ -1,8 +1,8 @@
-"""Decide where a host's listener is bound, and which listener `localhost` means to it. No I/O.
+"""Decide where a service's or pod's listener is bound, and what `localhost` means to it. No I/O.
 
-All hosts share the loopback interface. So a listener on all addresses takes its host's own address instead,
-and `localhost` is a table. A host's own listener comes first, as in a container. Otherwise the only listener
-of the lab on that port answers, as it would among plain processes.
+A host is a service or a pod. All hosts share the loopback interface. So a listener on all addresses takes its
+host's own address instead, and `localhost` is a table. A host's own listener comes first, as in a container.
+Otherwise the only listener of the lab on that port answers, as it would among plain processes.
 """
 
 from __future__ import annotations
@@ -38,7 +38,10 @@ class Listener:
 
 
 class Target(NamedTuple):
-    """Where a call really goes. localhost_of: the address of the host whose `localhost` it is."""
+    """The real destination of a socket call.
+
+    For a call to `localhost`, `localhost_of` is the address of the service or pod that it reaches.
+    """
 
     address: Address
     localhost_of: str | None = None
@@ -51,7 +54,7 @@ def loopback_of(address: Address) -> str | None:
 
 
 class Listeners:
-    """The listeners of all hosts, by port.
+    """The listeners of all services and pods, by port.
 
     A listener is remembered after its process exits, so that no other one answers in its place.
     """
@@ -60,7 +63,10 @@ class Listeners:
         self._by_port: dict[Port, list[Listener]] = {}
 
     def place(self, process: str, host: Host, wanted: str, port: Port, *, is_dual_stack: bool) -> Listener:
-        """Choose the address for a `bind` to a wildcard or to localhost. Its port is 0 if any will do."""
+        """Return the listener, with its real address, for a `bind` to a wildcard or to localhost.
+
+        The port in that address is 0 if the kernel may choose any.
+        """
         loopback = _WILDCARDS.get(wanted, wanted)
         is_wildcard = wanted in _WILDCARDS
         own_address = (host.address, port.number)
@@ -103,14 +109,17 @@ class Listeners:
         return Target(listener.address, listener.host.address)
 
     def rivals(self, new: Listener, port: Port) -> Iterator[Listener]:
-        """Yield the host's listeners that would clash with *new* if Forge had not bound them elsewhere."""
+        """Yield the listeners of the same service or pod that would clash with *new* in a container.
+
+        They do not clash here, because Forge has bound them to another address.
+        """
         for known in self.on(port):
             is_apart = known.host.address == new.host.address and known.address != new.address
             if is_apart and set(known.loopbacks) & set(new.loopbacks):
                 yield known
 
     def add(self, port: Port, listener: Listener) -> None:
-        """Record a listener, ahead of the earlier ones of its host."""
+        """Record a listener, so that it takes precedence over earlier ones of its service or pod."""
         self._by_port[port] = [listener, *(known for known in self.on(port) if known != listener)]
 
     def __len__(self) -> int:
@@ -141,5 +150,5 @@ class Listeners:
 
 
 def publishes_unchanged(host: Host, port: Port) -> bool:
-    """Whether the machine's localhost leads to the same port of this host, as with `8080:8080`."""
+    """Whether a service publishes this port on the machine under the same number, as in `8080:8080`."""
     return any(Port(one.port, one.protocol) == port and one.container == one.port for one in host.published)

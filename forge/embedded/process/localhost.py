@@ -1,4 +1,4 @@
-"""Give each host its own listeners and its own `localhost`, by the rules of listeners.py."""
+"""Give each service or pod its own listeners and its own `localhost`; see listeners.py."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ class Localhost:
     """Gives each service or pod its own view of localhost and its ports.
 
     Args:
-        hosts: By process name.
-        running: The names of those that run. The caller keeps both current.
-        host_link: Returns the way from this machine to a process, on which its borrowed ports lie.
+        hosts: The service or pod of each process, by process name.
+        running: The names of the running processes. The caller keeps this and *hosts* current.
+        host_link: Returns a process's `HostLink`, which relays ports of this machine to it.
     """
 
     def __init__(
@@ -65,10 +65,10 @@ class Localhost:
             self._bound.setdefault(process, {})[os.fstat(own.fileno()).st_ino] = port
 
     def bind_to_free_port(self, process: str, own: socket.socket, wanted: Address) -> int:
-        """Bind a socket to port 0 as it asks, and return the error number.
+        """Bind a socket to port 0 at the *wanted* address, and return the error number, or 0.
 
-        It clashes with nothing, and may be a client that needs a route to other machines. It enters the table
-        only if its process then asks for the same port in the other IP family.
+        It clashes with nothing, and may be a client that needs a route to other machines. It is recorded as a
+        listener only if its process then asks for the same port in the other IP family.
         """
         code = _bind(own, wanted)
         if code == 0:
@@ -97,7 +97,11 @@ class Localhost:
         return False
 
     def bind(self, process: str, own: socket.socket, wanted: Address) -> int:
-        """Bind a socket that wants a wildcard or localhost, and return the error number."""
+        """Bind a socket that asks for a wildcard or localhost, and return the error number, or 0.
+
+        The socket gets the address that `Listeners.place` chooses, and is recorded as a listener. The
+        machine's own localhost then relays to it, if it is the only wildcard listener on a free port.
+        """
         port = _port(own, wanted)
         is_dual_stack = wanted[0] == "::" and not own.getsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY)
         host = self._hosts[process]
@@ -128,7 +132,7 @@ class Localhost:
         return self._listeners.target(host, wanted, port, self._publisher(port), self._running)
 
     def _is_anothers(self, host: Host, port: Port) -> bool:
-        """Whether only other hosts listen on a port, in this lab or in another."""
+        """Whether a port belongs only to services or pods other than *host*, in this lab or another."""
         if hosts := self._listeners.hosts_on(port):
             return host.address not in hosts
         return borrowed_ports.is_borrowed(*port)
@@ -185,7 +189,10 @@ class Localhost:
 
 
 class _BorrowedPort:
-    """Relays on a borrowed port of the machine's localhost. Raises OSError."""
+    """A free port of the machine's localhost that is relayed to a service until something needs it.
+
+    Raises OSError.
+    """
 
     def __init__(self, port: Port) -> None:
         self._port = port

@@ -34,7 +34,10 @@ def path(folder: Path, number: int) -> Path:
 
 
 class LogWriter:
-    """Append a process's output. Starts a new file, because the previous one may end mid-line."""
+    """The writer of a process's rotating log files.
+
+    It starts a new file, because the previous one may end mid-line.
+    """
 
     def __init__(self, folder: Path, bounds: LogBounds) -> None:
         self._folder = folder

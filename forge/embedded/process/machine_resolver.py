@@ -12,7 +12,10 @@ from forge.embedded.process import procfs
 
 DNS_PORT = 53
 DAEMON_SOCKETS = ("/run/systemd/resolve/io.systemd.Resolve", "/var/run/nscd/socket", "/run/nscd/socket")
-"""Daemons that look names up for the C library. When they do not answer, it asks DNS by itself."""
+"""The sockets of daemons that look names up for the C library.
+
+When they do not answer, the library asks DNS by itself.
+"""
 
 _DOCKER_RESOLVER = "127.0.0.11"
 _ETC = Path("/etc")
@@ -27,7 +30,10 @@ class ResolverSettings:
     options: tuple[str, ...]
 
     def upstream_of(self, address: str) -> str | None:
-        """Return the server behind an address at which programs expect the lab's names, or None."""
+        """Return the upstream DNS server for queries sent to *address*, or None if it is no resolver.
+
+        That is *address* itself if resolv.conf lists it, and the first listed server for Docker's 127.0.0.11.
+        """
         for server in self.servers:
             with contextlib.suppress(ValueError):
                 if ip_address(server.partition("%")[0]) == ip_address(address.partition("%")[0]):

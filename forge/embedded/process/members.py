@@ -22,18 +22,21 @@ from forge.embedded.process import linux, procfs
 _RLIMIT_LOCKS = 10
 _PID_BITS = 22
 _TAG_BASE = 1 << 62
-"""The base of the tags, far above any limit that someone would set."""
+"""The base of the RLIMIT_LOCKS values that tag a run's processes, far above any real limit."""
 _FREEZE_S = 5.0
 
 
 def lead() -> None:
-    """Make this process the first of a run. It takes no lock, so it may be called between fork and exec."""
+    """Make this process the leader of a run, which adopts orphans and tags its descendants.
+
+    It takes no lock, so it may be called between fork and exec.
+    """
     linux.adopt_orphans()
     add(os.getpid(), os.getpid())
 
 
 def add(pid: int, leader: int) -> None:
-    """Make a process, and the children that it starts from now on, part of a leader's run."""
+    """Tag a process, and its future children, so that they are found and stopped with *leader*."""
     ticks = procfs.start_ticks(leader)
     if ticks is not None:
         with contextlib.suppress(OSError, ValueError):  # it has exited, or has a hard limit
@@ -41,7 +44,10 @@ def add(pid: int, leader: int) -> None:
 
 
 def find(leader: int, ticks: int) -> list[int]:
-    """Return the living processes of a run, parents first. The leader itself may have exited."""
+    """Return the living processes that *leader* started or that carry its tag, parents first.
+
+    *ticks* is the leader's start time. The leader is included, unless it has exited.
+    """
     roots = [leader] if procfs.start_ticks(leader) == ticks else []
     tag = b" %d " % _tag(leader, ticks)
     for name in procfs.names_in("/proc"):
@@ -51,7 +57,10 @@ def find(leader: int, ticks: int) -> list[int]:
 
 
 def freeze(leader: int, ticks: int) -> None:
-    """Stop every process, and wait for that, because a signal takes effect when its target is scheduled."""
+    """Send SIGSTOP to all processes of *leader*'s run, and wait up to 5 s until they have stopped.
+
+    A signal takes effect only when its target is scheduled.
+    """
     deadline = time.monotonic() + _FREEZE_S
     before: list[int] = []
     while time.monotonic() < deadline:
@@ -65,12 +74,15 @@ def freeze(leader: int, ticks: int) -> None:
 
 
 def thaw(leader: int, ticks: int) -> None:
-    """Send SIGCONT to every process, children first, so that no parent sees them stopped."""
+    """Send SIGCONT to all processes of *leader*'s run.
+
+    Children come first, so that no parent sees them stopped.
+    """
     send(reversed(find(leader, ticks)), signal.SIGCONT)
 
 
 def kill(leader: int, ticks: int) -> bool:
-    """Kill every process without waiting, and return whether there was any.
+    """Kill all processes of *leader*'s run without waiting, and return whether there were any.
 
     They are all stopped first, so that none reacts to the end of another.
     """

@@ -43,7 +43,8 @@ def rewriter(root: str, targets: Iterable[str]) -> Callable[[str], str]:
 def materialise(root: str, mounts: Sequence[BindMount]) -> None:
     """Create the mounts under *root*, replacing earlier ones and keeping other files.
 
-    Raises OperationFailed for a missing source, a duplicate target or a filesystem error.
+    Files that were written into a mount with another mount inside it are first moved to its source. Raises
+    OperationFailed for a missing source, a duplicate target or a filesystem error.
     """
     wanted = {_normal(m.target): m for m in mounts}
     if len(wanted) != len(mounts) or "/" in wanted:
@@ -83,7 +84,11 @@ def _remove_path(location: Path) -> None:
 
 
 def clear(root: str) -> None:
-    """Remove *root* if it exists. Symlinks are not followed, so mount sources are kept. Raises OSError."""
+    """Save new files to their mount sources, and then remove *root* if it exists. Raises OSError.
+
+    Files that the process wrote into a mount with another mount inside it lie under *root*, so they are moved
+    to that mount's source first. Symlinks are not followed, so the sources themselves are kept.
+    """
     nested_mounts.write_back(root)
     shutil.rmtree(root, ignore_errors=True)
 

@@ -15,7 +15,10 @@ from forge import atomic
 
 
 def read(root: str) -> dict[str, str]:
-    """Return the source of each such mount under *root*, by its target, also after the lab has moved."""
+    """Return the source, by target, of each mount under *root* that has another mount inside it.
+
+    If the lab's folder has moved, the sources are adjusted.
+    """
     try:
         recorded = json.loads(_record(root).read_bytes())
         former_root = recorded["root"]
@@ -34,7 +37,10 @@ def record(root: str, sources: dict[str, str]) -> None:
 
 
 def write_back(root: str) -> None:
-    """Move the new files to their sources, innermost mounts first, and forget the mounts. Raises OSError."""
+    """Move files that were written into mounts with inner mounts to those mounts' sources.
+
+    The innermost mounts go first, and the record of the mounts is then deleted. Raises OSError.
+    """
     for target, source in sorted(read(root).items(), reverse=True):
         if Path(source).is_dir():
             _move_new_files(Path(root + target), Path(source))
@@ -56,7 +62,7 @@ def _move_new_files(location: Path, source: Path) -> None:
 
 
 def _keep_newer(written: Path, original: Path) -> None:
-    """Move *written* over *original*, unless the user has edited *original* more recently."""
+    """Move *written* over *original*, or delete it if the user has edited *original* more recently."""
     if os.path.lexists(original) and original.lstat().st_mtime_ns > written.lstat().st_ctime_ns:
         written.unlink()
     else:

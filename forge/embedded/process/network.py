@@ -35,7 +35,7 @@ _TCP_CLOSE = 7
 
 
 class Role(Enum):
-    """What runs under a filter: the supervised program, a command that a user runs in it, or its probe."""
+    """The role of a process whose socket calls are intercepted: program, user's command or probe."""
 
     PROGRAM = auto()
     COMMAND = auto()
@@ -91,15 +91,18 @@ class Network:
         return self._localhost.report(name) | {"published": published, "fronts": fronts, "reached": reached}
 
     def offer_ports(self, name: str) -> None:
-        """Borrow the ports of the machine's localhost that have become free since the process bound them."""
+        """Relay a process's ports from the machine's localhost, if they have become free since its bind."""
         self._localhost.offer_ports(name)
 
     def wants(self, spec: ProcessSpec) -> bool:
-        """Whether a process should start with the filter."""
+        """Whether a process should start with the seccomp filter that intercepts its socket calls."""
         return host_of(spec) is not None and not _why_unfiltered(spec)
 
     def attach(self, spec: ProcessSpec, pid: int, listener: int | None) -> None:
-        """Serve a process that has just started, and take over its *listener*."""
+        """Add a process that has just started to the lab's network, and answer its socket calls.
+
+        *listener* is the descriptor of its seccomp listener, or None if it has no filter.
+        """
         self._filtered.discard(spec.name)
         self._published[spec.name] = []
         for forward in spec.publish:
@@ -122,7 +125,10 @@ class Network:
         return name in self._attached
 
     def takes_commands(self, name: str) -> bool:
-        """Whether a command can join the network of a process, which may have ended."""
+        """Whether a command can join a process's network: true if its last run had the seccomp filter.
+
+        The process may have ended since.
+        """
         return name in self._filtered
 
     def adopt(self, name: str, listener: int, role: Role) -> None:
@@ -260,7 +266,10 @@ class Network:
         return code
 
     def _connect_to_machine(self, caller: _Caller, own: socket.socket, wanted: Address) -> int:
-        """Connect to the machine's own localhost, and record it if it opens. A refusal comes at once."""
+        """Begin a connection to the machine's own localhost, and return the error number.
+
+        Unless it is refused, which happens at once, the port is recorded as reached by the caller.
+        """
         code = begin_connect(own, wanted)
         if code in (0, errno.EINPROGRESS) and not _is_unconnected_stream(own):
             self._reached.setdefault(caller.process, set()).add(wanted[1])

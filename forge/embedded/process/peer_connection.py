@@ -18,14 +18,17 @@ _MIN_TTL = {socket.AF_INET: (socket.IPPROTO_IP, 21), socket.AF_INET6: (socket.IP
 _SO_MEMINFO = 55
 _DROPS = struct.Struct("32xI")  # SK_MEMINFO_DROPS
 _TEARDOWN_S = 0.2
-"""About how long a container's interface outlives its program, and still sends delayed packets."""
+"""Roughly the seconds that a container's interface outlives its program and sends delayed packets."""
 _POLL_S = 0.2
 _HALF_OPEN_S = 900.0
-"""After so long, the relay resets a silent half-open connection to get its descriptors back."""
+"""The seconds after which the relay resets a silent half-open connection to free its descriptors."""
 
 
 class Side(IntEnum):
-    """An end of a connection, and the index in a Route of the shaper that it sends on."""
+    """The client or server end of a connection.
+
+    Its value is the index in a Route of the shaper for the data that this end sends.
+    """
 
     CLIENT = 0
     SERVER = 1

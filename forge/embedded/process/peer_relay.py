@@ -25,7 +25,7 @@ _IP_BIND_ADDRESS_NO_PORT = 24
 
 
 class PeerRelay:
-    """Relays to *endpoint* from the address *source*. Raises OSError.
+    """A TCP relay to another service's *endpoint*, which connects from the address *source*. Raises OSError.
 
     It listens on the endpoint's address, so a client sees only another port. While its route is cut or the
     server is down, its backlog is full, so the kernel ignores new connections as a broken network would.
@@ -142,7 +142,10 @@ class PeerRelay:
         self.follow(self._route)
 
     def _dial(self) -> socket.socket | None:
-        """Connect to the endpoint, unless it refuses. On loopback, that is known at once."""
+        """Return a new socket that connects to the endpoint, or None if it is refused.
+
+        On loopback, a refusal is known at once.
+        """
         server = self._new_socket()
         code = server.connect_ex(self._endpoint)
         outcome = select.poll()

@@ -10,7 +10,10 @@ from forge.probes.result import ProbeResult
 
 
 async def command(running: Awaitable[ExecResult], timeout_s: float) -> ProbeResult:
-    """Pass on exit code 0. The detail includes the first line of output."""
+    """Await a running exec probe and return its result, which passes on exit code 0.
+
+    The detail includes the first line of output.
+    """
     try:
         ended = await running
     except OperationFailed as error:

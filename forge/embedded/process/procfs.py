@@ -116,7 +116,10 @@ def is_alive(who: ProcessIdentity) -> bool:
 
 
 def find_by_marker(prefix: str) -> Iterator[int]:
-    """Yield other processes whose marker starts with *prefix*, skipping unreadable ones."""
+    """Yield the PIDs of other processes whose PRAXIS_FORGE_ID starts with *prefix*.
+
+    Processes whose environment is unreadable are skipped.
+    """
     wanted = f"{MARKER}={prefix}".encode()
     for entry in _PROC.iterdir():
         if entry.name.isdigit() and int(entry.name) != os.getpid() and _has_marker(entry / "environ", wanted):
@@ -124,7 +127,7 @@ def find_by_marker(prefix: str) -> Iterator[int]:
 
 
 def kill_once(prefix: str, known: Collection[ProcessIdentity] = ()) -> set[int]:
-    """Send SIGKILL to processes with the marker *prefix* and to *known* ones.
+    """Send SIGKILL to processes whose PRAXIS_FORGE_ID starts with *prefix*, and to *known* ones.
 
     Returns their PIDs without waiting for them to exit.
     """
@@ -145,7 +148,10 @@ def kill_all(prefix: str, known: Collection[ProcessIdentity] = ()) -> int:
 
 
 def _kill(pid: int, prefix: str) -> bool:
-    """Kill a process if it has the marker. Opening the pidfd before the check guards against PID reuse."""
+    """Kill a process if its PRAXIS_FORGE_ID starts with *prefix*, and return whether it was killed.
+
+    Opening the pidfd before the check guards against PID reuse.
+    """
     with _handle(pid) as fd:
         if fd is None or not _has_marker(_PROC / str(pid) / "environ", f"{MARKER}={prefix}".encode()):
             return False
@@ -186,7 +192,10 @@ def _has_marker(environ: Path, wanted: bytes) -> bool:
 
 
 def names_in(folder: str | int) -> list[str]:
-    """List a directory, which may be gone. Like `read`, this costs a fraction of what pathlib does."""
+    """List a directory, or return [] if it cannot be read.
+
+    Like `read`, this costs a fraction of what pathlib does.
+    """
     try:
         return os.listdir(folder)  # noqa: PTH208
     except OSError:
@@ -194,7 +203,7 @@ def names_in(folder: str | int) -> list[str]:
 
 
 def read(path: str) -> bytes:
-    """Return a file's content, or nothing if it is gone."""
+    """Return a file's content, or b"" if it is gone or unreadable."""
     try:
         descriptor = os.open(path, os.O_RDONLY)
         try:

@@ -66,7 +66,9 @@ def orphaned_status(status: ProcessStatus) -> ProcessStatus:
 
 
 def recover(folder: Path, scope: str) -> list[ProcessRecord]:
-    """Kill a dead supervisor's processes and return its records.
+    """Kill a dead supervisor's processes, and return its records, updated on disk to show that.
+
+    Directories without a valid record are removed.
 
     Call this only at start-up, with exclusive use of the directory.
     """

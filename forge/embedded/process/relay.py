@@ -80,7 +80,7 @@ class TcpRelay:
                 self._loop.add_reader(listener, self._accept, listener)
 
     def recheck(self) -> None:
-        """Apply *route* to the open connections again."""
+        """Look up each open connection's route again, so that changed delays and cuts apply to it."""
         for link in tuple(self._links):
             link.follow(self._route(link.peer))
 
@@ -209,7 +209,7 @@ class Connection:
             loop.call_soon(self.reset)
 
     def follow(self, route: Route) -> None:
-        """Apply *route*, which may delay or hold the data. No data is lost."""
+        """Apply the shapers of *route*, which may delay or hold back the data. No data is lost."""
         self._route = route
         for pump, shaper in zip(self._pumps, route, strict=False):
             pump.follow(shaper, route.round_trip_s, is_held=route.stalls_streams)
@@ -326,7 +326,7 @@ class _Pump:
         self._flush()
 
     def _flush(self) -> None:
-        """Send what is due, and then wait for whatever lets the stream go on."""
+        """Send the queued data that is due, then wait for the next due time, more input or room to write."""
         if self._timer is not None:
             self._timer.cancel()
         self._timer, is_full = None, False

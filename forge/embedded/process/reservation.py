@@ -11,13 +11,13 @@ import socket
 
 
 class Reservation:
-    """The one range that a supervisor holds."""
+    """A supervisor's machine-wide reservation of one range of loopback addresses."""
 
     def __init__(self) -> None:
         self._socket: socket.socket | None = None
 
     def take(self, subnet: str) -> bool:
-        """Hold this range in place of an earlier one. Returns False if another process holds it."""
+        """Reserve *subnet*, releasing any earlier range. Returns False if another process holds it."""
         if self._socket is not None and self._socket.getsockname() == _name(subnet):
             return True
         holder = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -39,7 +39,10 @@ class Reservation:
 
 
 def reserved_subnets() -> list[str]:
-    """List the ranges that are held now. Connecting a datagram socket sends nothing."""
+    """List the loopback ranges that supervisors on this machine have reserved.
+
+    Each is probed by connecting a datagram socket, which sends nothing.
+    """
     subnets = (f"127.{second}.0.0/16" for second in range(256))
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as probe:
         return [subnet for subnet in subnets if probe.connect_ex(_name(subnet)) == 0]

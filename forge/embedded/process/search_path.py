@@ -47,7 +47,10 @@ def _is_found(command: Path, path: str) -> bool:
 
 
 def _link_folder(commands: list[Path], outer: Mapping[str, str]) -> Path:
-    """Return a directory with only these commands, to go before those of another installation."""
+    """Return a cached directory of links to *commands*, creating it if needed.
+
+    On PATH, it puts these commands before those of another installation.
+    """
     cache = Path(outer.get("XDG_CACHE_HOME") or Path(outer.get("HOME", "/"), ".cache"))
     installation = hashlib.sha256(bytes(commands[0].parent)).hexdigest()[:16]
     folder = cache / "praxis-forge" / "commands" / installation

@@ -55,7 +55,10 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def _program(calls: Syscalls) -> bytes:
-    """A classic BPF program. A jump names the label to go to if the value is equal, and if it is not."""
+    """Assemble the classic BPF program that reports the calls with an address to the supervisor.
+
+    In the table, a jump has two labels: where to go if the value is equal, and where if it is not.
+    """
     lines: list[tuple[str, int, int, str, str]] = [
         ("", _LOAD, _ARCHITECTURE, "", ""),
         ("", _JUMP_IF_EQUAL, calls.architecture, "", "allow"),
@@ -84,7 +87,7 @@ def _program(calls: Syscalls) -> bytes:
 
 
 def enter() -> int:
-    """Install the filter in this process, and return its listener descriptor. Raises OSError."""
+    """Install the seccomp filter in this process, and return its listener descriptor. Raises OSError."""
     if SYSCALLS is None:
         raise OSError(errno.ENOSYS, f"not implemented for {os.uname().machine}")
     program = _program(SYSCALLS)
@@ -107,7 +110,10 @@ def enter() -> int:
 
 
 def enter_and_tell(channel: socket.socket, message: bytes) -> None:
-    """Install the filter if the kernel allows it, and send *message*, with its descriptor if so."""
+    """Install the seccomp filter, and send *message* over *channel* with the listener's descriptor.
+
+    If the kernel refuses the filter, only the message is sent.
+    """
     try:
         listener = enter()
     except OSError:
@@ -120,7 +126,7 @@ def enter_and_tell(channel: socket.socket, message: bytes) -> None:
 
 
 def receive(channel: socket.socket) -> tuple[bytes, int | None]:
-    """Return what `enter_and_tell` sent."""
+    """Receive the message of `enter_and_tell`, and the seccomp listener, or None if there is none."""
     message, descriptors, _, _ = socket.recv_fds(channel, 32, 1)
     if not descriptors:
         return message, None

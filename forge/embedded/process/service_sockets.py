@@ -114,7 +114,10 @@ def _socket_descriptors(pid: int) -> Iterator[tuple[int, int]]:
 
 
 def admit_only_the_lab(own: socket.socket, *, is_on: bool) -> None:
-    """Make a TCP socket discard the packets that do not have the lab's mark, or take all again."""
+    """Make a TCP socket discard packets from outside the lab or, without *is_on*, take all again.
+
+    The lab's own packets are recognized by their special TTL.
+    """
     lowest_ttl = LAB_TTL if is_on else 0
     own.setsockopt(socket.IPPROTO_IP, _IP_MINTTL, lowest_ttl)
     if own.family == socket.AF_INET6:
@@ -134,10 +137,14 @@ def make_unheard(own: socket.socket, client: Address, *, is_on: bool) -> None:
 
 
 def steer(front: socket.socket, own_listeners: int, *, takes_strangers: bool) -> None:
-    """Choose who gets the new connections at an address that a *front* shares with a service.
+    """Tell the kernel how to divide new connections between a service's listeners and a relay.
 
-    Those with the lab's mark always go to one of the service's listeners. The kernel numbers the listeners in
-    the order in which they joined, so the front is the last.
+    The relay's socket, *front*, shares the listeners' address through SO_REUSEPORT. Connections from inside
+    the lab, which have a special TTL, go to a random one of the service's listeners. The others go to *front*
+    if *takes_strangers* is set, and otherwise to the service too.
+
+    *own_listeners* is the number of the service's listeners. The kernel numbers the sockets in the order in
+    which they joined, so *front* is the last.
     """
     is_ipv6 = ":" in sockaddr.plain(front.getsockname())[0]
     lines = [

@@ -13,33 +13,36 @@ from forge.embedded.process.spec import ProcessStatus, is_container
 
 
 def pause(status: ProcessStatus) -> None:
-    """Send SIGSTOP to all of its processes, if it still runs."""
+    """Send SIGSTOP to a supervised process and its descendants, if it still runs."""
     if status.pid is not None and status.ticks is not None and is_container(status.labels):
         members.freeze(status.pid, status.ticks)
     _signal(status, signal.SIGSTOP)
 
 
 def resume(status: ProcessStatus) -> None:
-    """Send SIGCONT to all of its processes, if it still runs."""
+    """Send SIGCONT to a supervised process and its descendants, if it still runs."""
     if status.pid is not None and status.ticks is not None and is_container(status.labels):
         members.thaw(status.pid, status.ticks)
     _signal(status, signal.SIGCONT)
 
 
 def is_paused(status: ProcessStatus) -> bool:
-    """Whether its first process is stopped."""
+    """Whether a supervised process is stopped, as by SIGSTOP. Its descendants are not checked."""
     return status.pid is not None and procfs.is_stopped(status.pid)
 
 
 def count_running(status: ProcessStatus) -> int:
-    """Count its processes that are not stopped."""
+    """Count a supervised process and its descendants, leaving out those that are stopped."""
     if status.pid is None or status.ticks is None:
         return 0
     return sum(not procfs.is_stopped(pid) for pid in members.find(status.pid, status.ticks))
 
 
 def is_served_by_another(leader: int, address: Address) -> bool:
-    """Whether connections to a run's *address* certainly go to another program's listener on 0.0.0.0."""
+    """Whether another program's wildcard listener certainly takes the connections to *address*.
+
+    *leader* is the first process of the service that should take them.
+    """
     inodes = wildcard_listeners(address)
     if not inodes:
         return False
@@ -63,7 +66,7 @@ class OwnedSockets:
         self._tables = {} if tables is None else tables
 
     def has(self, protocol: str, client: Address, server: Address) -> bool:
-        """Whether one of them is the `tcp` or `udp` socket that talks from *client* to *server*."""
+        """Whether one of the processes owns the `tcp` or `udp` socket from *client* to *server*."""
         return self.has_any(find_inodes(protocol, client, server, self._tables))
 
     def has_any(self, inodes: Iterable[int]) -> bool:

@@ -17,7 +17,7 @@ _WINDOW: Final = 4 * 1024 * 1024
 """Linux's limit on a connection's bytes in flight."""
 
 _BACKLOG_S: Final = 1.0
-"""Datagrams that would wait longer for the rate are dropped."""
+"""The longest that a datagram may queue behind the rate limit, in seconds, before it is dropped."""
 
 
 @dataclass(slots=True)
@@ -39,12 +39,12 @@ class Shaper:
 
     @property
     def read_size(self) -> int:
-        """The bytes to treat as a unit: 20 ms at the rate, so that data flows evenly."""
+        """The bytes to read and delay as one piece: 20 ms at the rate limit, so that data flows evenly."""
         return max(SEGMENT, min(64 * 1024, int(self.rate / 400))) if self.rate else 64 * 1024
 
     @property
     def window(self) -> int:
-        """The bytes that one connection may have on their way."""
+        """The most bytes that one connection may have queued in this direction."""
         in_flight = int(self.rate / 8 * (self.delay_s + self.jitter_s)) + 4 * self.read_size
         return min(_WINDOW, in_flight) if self.rate else _WINDOW
 
@@ -56,7 +56,10 @@ class Shaper:
         return self._last_datagram
 
     def stream_arrival(self, size: int, now: float, round_trip_s: float) -> float:
-        """Return when all segments of a piece of a stream have arrived. Not for a shaper that is cut."""
+        """Return when a piece of a TCP stream arrives, including the retransmission delays of lost segments.
+
+        This must not be used on a shaper that is cut, with a loss of 1.
+        """
         stall_s, timeout_s, left = 0.0, _MIN_RTO_S + round_trip_s, max(1, -(-size // SEGMENT))
         while stall_s < _MAX_RTO_S and (left := sum(self.random.random() < self.loss for _ in range(left))):
             stall_s, timeout_s = stall_s + timeout_s, 2 * timeout_s

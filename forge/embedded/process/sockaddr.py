@@ -13,7 +13,10 @@ _MAPPED = bytes(10) + b"\xff\xff"
 
 
 def parse(raw: bytes) -> Address | None:
-    """Read a sockaddr_in or a sockaddr_in6. A link-local address keeps its scope, as in `fe80::1%2`."""
+    """Parse a sockaddr_in or sockaddr_in6, or return None for anything else.
+
+    A link-local address keeps its scope, as in `fe80::1%2`.
+    """
     port = int.from_bytes(raw[2:4], "big")
     if _has_family(raw, socket.AF_INET) and len(raw) >= 8:
         return socket.inet_ntoa(raw[4:8]), port
@@ -28,12 +31,12 @@ def parse(raw: bytes) -> Address | None:
 
 
 def parse_path(raw: bytes) -> str | None:
-    """Read a sockaddr_un."""
+    """Return the path in a sockaddr_un, or None for another address family."""
     return os.fsdecode(raw[2:].partition(b"\0")[0]) if _has_family(raw, socket.AF_UNIX) else None
 
 
 def pack(family: int, address: Address) -> bytes:
-    """Write an address as a socket of this family reports it."""
+    """Encode an address as the raw sockaddr that a socket of this family would report."""
     host, _, scope = address[0].partition("%")
     head = struct.pack("H", family) + address[1].to_bytes(2, "big")
     if family == socket.AF_INET:
@@ -43,7 +46,7 @@ def pack(family: int, address: Address) -> bytes:
 
 
 def plain(address: tuple[str, int] | tuple[str, int, int, int]) -> Address:
-    """Convert an address that Python's sockets return."""
+    """Reduce a Python socket address to (host, port), writing an IPv4-mapped host as plain IPv4."""
     return address[0].removeprefix("::ffff:"), address[1]
 
 

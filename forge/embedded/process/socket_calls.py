@@ -52,7 +52,10 @@ class Message:
 
 
 class SocketCall:
-    """A system call whose thread waits for an answer. Reading it raises OSError if that is not allowed."""
+    """An intercepted system call, whose thread waits for the supervisor's answer.
+
+    Reading its arguments raises OSError if the kernel does not allow that.
+    """
 
     def __init__(self, listener: int) -> None:
         notification = bytearray(_NOTIFICATION.size)
@@ -66,11 +69,11 @@ class SocketCall:
         return self._address(self._arguments[1], self._arguments[2])
 
     def path(self) -> str | None:
-        """The Unix socket of a `connect`."""
+        """The Unix socket path of a `connect`, or None for another address family."""
         return sockaddr.parse_path(self._raw_address(self._arguments[1], self._arguments[2]))
 
     def inode(self) -> int:
-        """The inode of the caller's socket, which costs less than the socket."""
+        """The inode of the caller's socket, which is cheaper to get than a copy of the socket."""
         return Path(f"/proc/{self._thread}/fd/{self._arguments[0] & 0x7FFFFFFF}").stat().st_ino
 
     @property
@@ -147,7 +150,10 @@ class SocketCall:
         self._answer(0, -error, 0)
 
     def finish_first(self, size: int) -> None:
-        """Report that the first message was sent. A caller with several sends the others again."""
+        """End a send call, reporting that its first message went out with *size* bytes.
+
+        A `sendmmsg` caller then sends the other messages again.
+        """
         if self.name == "sendmmsg":
             self._write(self._arguments[1] + _MESSAGE.size, struct.pack("I", size))
             size = 1

@@ -43,7 +43,10 @@ def find_inodes(protocol: str, client: Address, server: Address, tables: Tables)
 
 
 def read_inodes(protocol: str, client: Address, server: Address, tables: Tables) -> set[int]:
-    """Like `find_inodes`, from /proc/net."""
+    """Return the inodes of the sockets from *client* to *server*, reading the tables in /proc/net.
+
+    *tables* caches the lines that were read.
+    """
     local, remote = [_hex(client)], [_hex(server)]  # an IPv6 socket has these in its last word
     if protocol == "udp":
         local.append(_hex((_ANY, client[1])))

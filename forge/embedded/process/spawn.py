@@ -28,7 +28,8 @@ class Child:
     """A started process.
 
     The caller must close the non-blocking `stdout` and `stderr` pipes. The descriptor `exited` becomes
-    readable when the process exits. `listener`, which the caller must close too, is that of seccomp.py.
+    readable when the process exits. `listener`, which the caller must close too, is the descriptor on which
+    its seccomp filter reports calls.
     """
 
     def __init__(self, popen: subprocess.Popen[bytes] | Fork, exited: int, stdout: int, stderr: int) -> None:
@@ -54,7 +55,10 @@ class Child:
             os.killpg(self.pid, signal.SIGKILL)
 
     def kill_members(self) -> bool:
-        """Send SIGKILL to what is left of a container, and return whether there was anything."""
+        """Send SIGKILL to the process and its descendants, and return whether any was left.
+
+        Nothing is done unless `is_container` is set.
+        """
         return self.is_container and self.ticks is not None and members.kill(self.pid, self.ticks)
 
     def collect(self) -> int:

@@ -17,7 +17,10 @@ OPT_OUT = "FORGE_DIRECT_NETWORK"
 
 
 class ProcessRestartPolicy(StrEnum):
-    """A restart policy. UNLESS_STOPPED equals ALWAYS, since a new supervisor starts nothing by itself."""
+    """When to restart a process that has exited.
+
+    UNLESS_STOPPED equals ALWAYS, since a new supervisor starts nothing by itself.
+    """
 
     NO = "no"
     ON_FAILURE = "on-failure"
@@ -184,7 +187,7 @@ class Conduct:
     Attributes:
         stop_signal: The signal that asks it to end.
         grace_s: The time from that signal to SIGKILL.
-        signals_all: All of its processes get the time, and the signal in their turn; see stop_order.py.
+        signals_all: Its descendants get the signal and the grace period too; see stop_order.py.
         keeps_stdin: Its standard input stays open and empty, instead of being at its end.
         max_restarts: How often its policy may restart it after one start.
     """

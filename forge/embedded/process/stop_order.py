@@ -26,14 +26,14 @@ class Parent(Enum):
 class Turn(Enum):
     NOW = auto()
     LAST_CALL = auto()
-    """Shortly before SIGKILL."""
+    """The process is signalled only shortly before SIGKILL."""
     AFTER_PARENT = auto()
     AFTER_WRITER = auto()
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A process that has not been signalled.
+    """The facts about a process of a stopping service that decide when it gets the stop signal.
 
     Attributes:
         is_fork: It still runs its parent's program, as a member of a pool does.

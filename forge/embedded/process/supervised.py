@@ -145,7 +145,9 @@ class SupervisedProcess:
             raise
 
     async def stop(self, grace_s: float) -> None:
-        """Send its stop signal, then SIGKILL after *grace_s*, and wait for the process and its descendants.
+        """Stop the process with its stop signal, then SIGKILL after *grace_s*.
+
+        This waits until the process and its descendants have exited.
 
         A zero grace period sends only SIGKILL. A finished process keeps its phase. Raises OperationFailed if
         the process survives SIGKILL.
@@ -182,7 +184,7 @@ class SupervisedProcess:
         child.kill_group()
 
     def _report_forced_end(self) -> str:
-        """Log and return how a stop has cut this run short, or return "" if it has not."""
+        """Log and return how a stop had to force this run to end, or return "" if it did not."""
         how = self._forced_end
         self._forced_end = ""
         if not how and self._group_stop is not None and self._group_stop.made_last_call:

@@ -61,7 +61,10 @@ class Supervisor:
         return None if status is None else self._folder / status.id
 
     def preload(self, spec: ProcessSpec) -> asyncio.Future[None] | None:
-        """Let the next `create` or `start` of *spec* use a fork server. Returns what to wait for first."""
+        """Connect to a fork server for *spec*, if it has one, for the next `create` or `start` to use.
+
+        Returns a future to await before starting while the server is still importing, and otherwise None.
+        """
         if spec.name not in self._forks and (server := _fork_server(spec)):
             # A cluster daemon carries the marker of its lab's supervisor.
             lab = os.environ.get(procfs.MARKER, self._scope).partition("/")[0]
@@ -133,7 +136,7 @@ class Supervisor:
         return status
 
     async def stop(self, name: str, grace_s: float) -> None:
-        """Stop a process with SIGTERM, then SIGKILL after *grace_s*, keeping its record and logs."""
+        """Stop a process with its stop signal, then SIGKILL after *grace_s*. Its record and logs are kept."""
         if name in self._live:
             await self._live[name].stop(grace_s)
         elif name not in self._recovered:

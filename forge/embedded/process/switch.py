@@ -34,7 +34,7 @@ from forge.embedded.process.spec import ProcessSpec
 log = logging.getLogger(__name__)
 
 Paths = Mapping[str, Mapping[str, Mapping[str, float]]]
-"""By sender and receiver, the fields of a `Shaper`."""
+"""The impairments between services: the fields of a `Shaper`, by sender and then by receiver."""
 
 _HOST = "127.0.0.1"
 _HOST_6 = "::1"
@@ -43,7 +43,7 @@ _OWNER_S = 1.0
 
 @dataclass(slots=True)
 class _Member:
-    """A running service. unseen: why some of its traffic is not seen."""
+    """A running service. `unseen` says why some of its traffic bypasses links and faults, if any does."""
 
     pid: int
     unseen: str = ""
@@ -52,7 +52,10 @@ class _Member:
 
 
 class Switch:
-    """Applies the paths in the JSON file *wanted*, which it reads at the start and on `reload`."""
+    """Applies delays, loss and cuts to the traffic between services.
+
+    They are listed in the JSON file *wanted*, which is read at the start and on `reload`.
+    """
 
     def __init__(self, wanted: Path) -> None:
         self._wanted = wanted
@@ -82,7 +85,11 @@ class Switch:
         return [inode for link in self._host_links.values() for inode in link.front_inodes]
 
     def host_survey(self, name: str, *, is_cut: bool) -> dict[str, object]:
-        """Return `HostLink.survey`, with the ports of this machine to which the service has connected."""
+        """Return the traffic between a service and this machine that a fault would not affect.
+
+        That is the result of `HostLink.survey`, plus `reached`: the machine's ports to which the service has
+        connected.
+        """
         member = self._members.get(name)
         if member is not None and member.unseen:
             return {"error": member.unseen}
@@ -91,7 +98,10 @@ class Switch:
         }
 
     def attach(self, spec: ProcessSpec, pid: int, unseen: str) -> None:
-        """Note that a service has started. unseen: why it has no filter."""
+        """Note that a service has started.
+
+        *unseen* says why its socket calls are not intercepted, or is empty.
+        """
         self._names[str(spec.address)] = spec.name
         self._addresses[spec.name] = str(spec.address)
         for relay, side in self._relays_of(spec.name):
@@ -101,7 +111,7 @@ class Switch:
         self.host_link(spec.name).on_start(pid)
 
     def note_unseen(self, name: str, why: str, *, is_command: bool) -> None:
-        """Record that some traffic of a service, or of a command that runs in it, escapes its paths."""
+        """Record that some traffic of a service, or of a command in it, bypasses its links and faults."""
         if not is_command and name in self._members:
             self._members[name].unseen = why
         elif is_command and any(name in pair for pair in self._shapers):
@@ -135,7 +145,10 @@ class Switch:
             self._host_links.pop(name).follow(DIRECT)
 
     def reload(self) -> None:
-        """Apply the file, also to the open connections. A path that stays keeps its queue."""
+        """Reread the file of impairments, and apply it to new and open connections.
+
+        An unchanged impairment keeps its queue. An invalid file is logged and ignored.
+        """
         try:
             paths = json.loads(procfs.read(str(self._wanted)) or b"{}")
             shapers = {}
@@ -160,7 +173,7 @@ class Switch:
             link.follow(self._route(HOST, name))
 
     def report(self) -> dict[str, object]:
-        """The paths in effect, when each was last used, and by service, why some traffic escapes them."""
+        """Return the impairments in effect, when each route was last used, and what bypasses them."""
         unseen = {name: member.unseen for name, member in self._members.items() if member.unseen}
         return {
             "paths": self._paths,
@@ -178,7 +191,7 @@ class Switch:
         return self._route(sender, receiver)
 
     def send(self, sender: str, call: SocketCall, messages: Sequence[Message]) -> bool:
-        """Carry a datagram to another service. Returns whether the call was answered."""
+        """Handle a service's intercepted send of a datagram, and return whether the call was answered."""
         return self._datagrams.send(sender, self._addresses[sender], call, messages)
 
     def connect(
@@ -239,7 +252,7 @@ class Switch:
         return found
 
     def _owner(self, address: Address) -> str | None:
-        """The service with the UDP socket at this port of localhost."""
+        """Return the name of the service with the UDP socket at this port of localhost, or None."""
         if address not in self._owners:
             tables: dict[str, list[str]] = {}
             self._owners[address] = None

@@ -43,7 +43,10 @@ class UdpNat:
         self._asked: dict[int, dict[Address, Address]] = {}  # by a socket's inode, and by who really replies
 
     def name_server(self, host: Host, own: socket.socket, wanted: Address) -> Address | None:
-        """Return the lab's name server, if *wanted* is the machine's."""
+        """Return the address of the lab's name server if *wanted* is the machine's, and otherwise None.
+
+        The lab's server is started on first use.
+        """
         if wanted[1] != DNS_PORT:
             return None
         settings = machine_resolver.settings()
@@ -81,7 +84,10 @@ class UdpNat:
             del self._asked[next(iter(self._asked))]
 
     def receive(self, call: SocketCall) -> bool:
-        """Hand over a reply to a redirected datagram. Returns whether the call was answered."""
+        """Answer a receive call on a socket whose datagrams were redirected, translating the source.
+
+        A blocking call is held until a datagram arrives. Returns False to leave the call to the kernel.
+        """
         asked = self._asked.get(call.inode()) if self._asked else None
         if asked is None or call.receive_flags & socket.MSG_ERRQUEUE:
             return False
@@ -103,7 +109,10 @@ class UdpNat:
 
 
 def _hand_over(call: SocketCall, asked: dict[Address, Address], own: socket.socket) -> bool:
-    """Answer a call, unless its datagram needs no translation. Raises BlockingIOError if there is none."""
+    """Answer a receive call with the next datagram, as if from the address that the client asked.
+
+    Returns False if that datagram needs no translation. Raises BlockingIOError if there is no datagram.
+    """
     try:
         _, source = own.recvfrom(1, socket.MSG_PEEK | socket.MSG_DONTWAIT)
     except BlockingIOError:

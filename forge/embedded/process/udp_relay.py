@@ -49,7 +49,7 @@ class UdpRelay:
 
     @property
     def address(self) -> Address:
-        """Where it listens, with the port that the kernel chose."""
+        """The address on which the relay listens, with the port that the kernel chose."""
         return self._listen if self._socket is None else self._socket.getsockname()[:2]
 
     def set_endpoints(self, endpoints: Sequence[Address]) -> None:
@@ -65,11 +65,11 @@ class UdpRelay:
             self._loop.add_reader(self._socket, self._on_datagram)
 
     def has_address(self, address: Address) -> bool:
-        """Whether it listens there, or takes an endpoint's replies there."""
+        """Whether *address* is the relay's own: its listener, or one of its sockets towards an endpoint."""
         return address == self.address or any(client.local == address for client in self._clients.values())
 
     def recheck(self) -> None:
-        """Apply *route* to the known clients again."""
+        """Look up each known client's route again, so that changed delays and loss apply to it."""
         for address, client in self._clients.items():
             client.route = self._route(address)
 
@@ -131,7 +131,7 @@ class PublishedUdpPort:
     """UDP relays on several addresses, with the interface of `TcpRelay`."""
 
     listening: tuple[Address, ...] = ()
-    """Always empty, because callers use it only to find who holds a TCP port."""
+    """The TCP addresses that are bound: always none, because this port is UDP."""
 
     def __init__(
         self,

@@ -20,7 +20,7 @@ from typing import Any
 from forge.errors import ForgeError, NotOurs, OperationFailed
 
 PROTOCOL = 1
-"""Increment for any change that an older peer would misread."""
+"""The protocol version. Increment it for any change that an older peer would misread."""
 
 MAX_LINE = 8 * 1024 * 1024
 """The message size limit in bytes. The largest part is the environment, which Linux limits to 2 MiB."""
@@ -47,12 +47,12 @@ class SupervisorPaths:
 
     @property
     def scope(self) -> Path:
-        """The saved process scope, with which a new daemon finds its predecessor's processes."""
+        """The file with the id that labels the daemon's processes, by which a new daemon finds them."""
         return self.folder / "scope"
 
     @property
     def links(self) -> Path:
-        """The impaired paths between services."""
+        """The file that lists the delays, loss and cuts between services."""
         return self.folder / "links.json"
 
     @property

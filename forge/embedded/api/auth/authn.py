@@ -55,7 +55,7 @@ class TokenAuthenticator:
         return User(account, groups, claims.uid, tuple(extra))
 
     def claims(self, token: str) -> TokenClaims | None:
-        """Return a valid token's claims. Only the signature check is cached."""
+        """Return a token's claims, or None if the token is invalid. Only the signature check is cached."""
         claims = self._claims.get(token)
         if claims is None:
             claims = self._signer.read(token)
@@ -82,7 +82,10 @@ class TokenAuthenticator:
 
 
 def authenticate(reader: TokenAuthenticator, certificate_user: User | None, authorization: str) -> User:
-    """Authenticate a request. Raises 401 for an invalid token."""
+    """Return a request's user: the certificate's, else the bearer token's, else the anonymous user.
+
+    Raises 401 if a bearer token is used and is invalid.
+    """
     if certificate_user is not None:
         return certificate_user
     scheme, _, token = authorization.partition(" ")
@@ -98,7 +101,10 @@ def authenticate(reader: TokenAuthenticator, certificate_user: User | None, auth
 def impersonate(
     authorizer: Authorizer, user: User, headers: Mapping[str, str], groups: list[str], path: str
 ) -> User:
-    """Apply the Impersonate-* headers. Raises 403 if *user* may not impersonate."""
+    """Return the user that the Impersonate-* headers ask for, or *user* if there are none.
+
+    *groups* holds the Impersonate-Group values. Raises 403 if *user* may not impersonate.
+    """
     name = headers.get("Impersonate-User", "")
     if not name:
         if groups:

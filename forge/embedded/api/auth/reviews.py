@@ -28,7 +28,10 @@ class AuthServices:
 
 
 def evaluate(cluster: Cluster, auth: AuthServices, user: User, kind: str, document: Json) -> Json:
-    """Evaluate a review and return it with its status. Raises 422."""
+    """Answer an access, rules, token or identity review, and return it with `status` filled in.
+
+    Raises 422.
+    """
     document.setdefault("metadata", {}).setdefault("creationTimestamp", None)
     if kind == "SelfSubjectReview":
         document["metadata"]["creationTimestamp"] = cluster.now()

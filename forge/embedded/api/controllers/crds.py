@@ -58,7 +58,7 @@ class CrdController:
         self.cluster.hub.close(name)
 
     def _reconcile(self, key: ObjectKey) -> None:
-        """Accept or reject a CRD's names, or finalize it if it is being deleted."""
+        """Update a CRD's accepted names and conditions, or finalize the CRD if it is being deleted."""
         for _ in ("names", "established"):
             found = self.cluster.store.get(key)
             if found is None:
@@ -124,7 +124,7 @@ class CrdController:
             self.cluster.hub.close(name)
 
     def _delete_objects(self, document: Json) -> None:
-        """Delete a terminating CRD's custom resources, then the CRD itself."""
+        """Delete a terminating CRD's custom resources, and finalize the CRD once none are left."""
         name = document["metadata"]["name"]
         self._register(document)
         resource = self.cluster.registry.stored(name)

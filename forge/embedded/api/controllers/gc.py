@@ -68,7 +68,11 @@ class GarbageCollector:
                 self._release(graph, record, FOREGROUND)
 
     def _collect(self, graph: _OwnerGraph, record: Record) -> float | None:
-        """Delete a dependent that has no owner left, or return the seconds to wait before deciding."""
+        """Delete a dependent whose owners are all gone or waiting for its deletion.
+
+        A dependent that still has an owner only loses its dangling references. Returns the seconds to wait if
+        a missing owner may yet be created, and otherwise None.
+        """
         if dig(record.object, "metadata", "deletionTimestamp"):
             return None
         references = record.object["metadata"].get("ownerReferences") or []

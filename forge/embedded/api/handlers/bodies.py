@@ -135,7 +135,10 @@ def read(body: bytes, media: str, expected: ExpectedKind) -> DecodedBody:
 
 
 def check_kind(document: Json, expected: ExpectedKind) -> None:
-    """Raise 400 or 422 if *document* declares a different kind or apiVersion."""
+    """Raise 400 or 422 if *document* declares a different kind or apiVersion.
+
+    For a built-in kind, missing values are filled in.
+    """
     kind, api_version = document.get("kind"), document.get("apiVersion")
     if expected.custom:
         if api_version != expected.api_version:

@@ -45,7 +45,10 @@ class RequestContext:
 
 
 def check_identity(document: Json, key: ObjectKey, resource: Resource) -> None:
-    """Raise 400 unless the body's name and namespace match the URL."""
+    """Raise 400 unless the body's name and namespace match the URL.
+
+    A missing namespace is filled in from the URL.
+    """
     meta = document.setdefault("metadata", {})
     if not meta.get("name"):
         message = (
@@ -72,7 +75,7 @@ def check_namespace(document: Json, namespace: str, resource: Resource) -> None:
 
 
 def prune_and_default(body: bodies.DecodedBody, resource: Resource) -> None:
-    """Drop unknown fields and apply defaults."""
+    """Apply the kind's defaults to *body*, and drop and record a custom resource's unknown fields."""
     if resource.custom is not None:
         body.document, unknown = documents.prune_and_default(body.document, resource.custom.schema)
         body.strict_errors += [f"unknown field {status.quote(path)}" for path in unknown]
@@ -80,7 +83,7 @@ def prune_and_default(body: bodies.DecodedBody, resource: Resource) -> None:
 
 
 def check_uid(context: RequestContext, document: Json) -> None:
-    """Treat a UID in a PUT body as a precondition. Raises 409."""
+    """Raise 409 if a PUT body has a UID that differs from the stored object's."""
     stored = context.cluster.store.get(context.key)
     given = document["metadata"].get("uid")
     if stored is None or not given:

@@ -97,7 +97,7 @@ def _optional_response(found: Json | None, request: ApiRequest) -> ApiResponse |
 
 
 def _aggregated_discovery(cluster: Cluster, request: ApiRequest, *, core: bool) -> ApiResponse | None:
-    """Return aggregated discovery if the Accept header prefers it."""
+    """Return the aggregated discovery response if the Accept header prefers it, otherwise None."""
     for clause in negotiate.parse_accept(request.accept) if request.accept else []:
         if clause.media not in (negotiate.JSON, "*/*", "application/*"):
             continue

@@ -205,7 +205,10 @@ def _refuse(causes: list[Cause], context: RequestContext) -> None:
 
 
 def _applied_configuration(value: Any, context: RequestContext) -> Json:
-    """Check that the applied configuration matches the URL's kind, name and namespace. Raises 400."""
+    """Return the body of a server-side apply, with the name defaulted from the URL.
+
+    Raises 400 if its kind, name or namespace differs from the URL's.
+    """
     if value is not None and not isinstance(value, dict):
         kind = gostruct.json_type(value)
         message = f"json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}"

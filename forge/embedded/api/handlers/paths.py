@@ -83,7 +83,10 @@ def _resource(method: str, path: str, group: str, version: str, rest: list[str])
 
 
 def _split_namespace(rest: list[str]) -> tuple[str, list[str]]:
-    """Split off a `namespaces/NAME/` prefix, unless the path addresses the Namespace itself."""
+    """Return the namespace of a path, or "", and the segments from the resource onwards.
+
+    A `namespaces/NAME/` prefix is removed, unless the path addresses the Namespace itself.
+    """
     if rest[0] != "namespaces" or len(rest) < 3 or rest[2] in ("status", "finalize"):
         namespace = rest[1] if rest[0] == "namespaces" and len(rest) > 1 else ""
         return namespace, rest

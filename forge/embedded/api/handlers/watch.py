@@ -77,7 +77,10 @@ def open_watch(context: RequestContext, form: ResponseFormat, opts: ListOptions)
 
 
 def select_name(opts: ListOptions, name: str) -> ListOptions:
-    """Turn a watch on a single object's path into a `metadata.name` field selector."""
+    """Return list options that also select `metadata.name`, for a watch on a single object.
+
+    An empty *name* leaves *opts* unchanged.
+    """
     if not name:
         return opts
     fields = f"{opts.fields},metadata.name={name}" if opts.fields else f"metadata.name={name}"

@@ -134,7 +134,7 @@ def config_key(value: str) -> list[str]:
 
 
 def mask_trailing_dash(value: str) -> str:
-    """Mask the trailing dash of a generateName so that it passes name validation."""
+    """Replace the end of a generateName that ends in a dash, so that it passes name validation."""
     return value[:-2] + "a" if len(value) > 1 and value.endswith("-") else value
 
 

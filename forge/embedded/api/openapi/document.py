@@ -51,7 +51,7 @@ def document(
 
 
 def schemas(group: str, version: str, served: list[ResourceSpec]) -> Iterator[tuple[str, JSON]]:
-    """Yield the name and schema of every component that the document references."""
+    """Yield the name and schema of every component that a group version's OpenAPI document uses."""
     kinds: dict[str, list[JSON]] = {}
     common = ["DeleteOptions", "Patch", "Status", "ObjectMeta", "ListMeta"]
     if not any(r.is_custom for r in served):

@@ -202,7 +202,7 @@ def _constant(text: str) -> Any:
 
 
 def _enum_values(source: GoSources, declaration: GoType, member: GoField) -> list[str]:
-    """Return the sorted values of a `+enum` type."""
+    """Return the sorted values of a field's type if that is marked `+enum`, otherwise []."""
     bare = leaf(member.type)
     local, _, name = bare.rpartition(".")
     path = declaration.imports.get(local, local) if local else declaration.package

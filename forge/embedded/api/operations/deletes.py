@@ -109,7 +109,10 @@ def delete(cluster: Cluster, resource: Resource, key: ObjectKey, opts: DeleteOpt
 
 
 def _final_state(cluster: Cluster, resource: Resource, stored: Record) -> Record:
-    """Return a removed object's final state, with a zero grace period if its kind has one."""
+    """Return the record to report for a removed object.
+
+    For a kind with graceful deletion, it has a deletionTimestamp and a grace period of zero.
+    """
     if strategy.of(resource).graceful is None:
         return stored
     document = stored.copy()
@@ -201,7 +204,10 @@ CLEANUP = "customresourcecleanup.apiextensions.k8s.io"
 
 
 def _mark_definition(cluster: Cluster, document: Json) -> bool:
-    """Add the cleanup finalizer, which keeps a CRD until its custom resources are deleted."""
+    """Mark a CRD as terminating, and return whether it has finalizers.
+
+    The first call adds the cleanup finalizer, which keeps the CRD until its custom resources are deleted.
+    """
     meta = document["metadata"]
     if not meta.get("deletionTimestamp"):
         meta["deletionTimestamp"] = cluster.now()

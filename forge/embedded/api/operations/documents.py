@@ -135,7 +135,10 @@ def _served_entries(cluster: Cluster, resource: Resource, old: Json | None) -> J
 
 
 def zero_object(resource: Resource) -> Json:
-    """Return the baseline for a new object's managedFields: the zero struct of a built-in kind."""
+    """Return the empty object that a new object is compared with to compute its managedFields.
+
+    This is the zero Go struct for a built-in kind, and {} for a custom resource.
+    """
     if resource.custom is not None:
         return {}
     return gostruct.empty(data.full_name(resource.group, resource.version, resource.kind))

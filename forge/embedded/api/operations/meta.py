@@ -151,7 +151,7 @@ def _finalizer_causes(finalizers: list[str], *, core: bool) -> list[Cause]:
 
 
 def validate_update(new: Json, old: Json) -> list[Cause]:
-    """Reject new finalizers on an object that is being deleted."""
+    """Return an error if an update adds finalizers to an object that is being deleted."""
     before, after = old.get("finalizers") or [], new.get("finalizers") or []
     added = sorted(set(after) - set(before))
     if old.get("deletionTimestamp") and added:

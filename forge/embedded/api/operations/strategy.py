@@ -18,7 +18,7 @@ from forge.embedded.api.schema.validate import validate as validate_schema
 
 
 def _no_defaults(document: Json) -> None:
-    """Apply no defaults."""
+    """Do nothing. This is the `default` hook of a kind that has no defaults."""
 
 
 def _no_create(cluster: Cluster, document: Json) -> None:
@@ -81,7 +81,7 @@ def register(storage: str, strategy: Strategy) -> None:
 
 
 def of(resource: Resource) -> Strategy:
-    """Return the strategy of a built-in or custom resource."""
+    """Return the hooks that default, prepare and validate objects of a built-in or custom resource."""
     if resource.custom is not None:
         return _custom_strategy(resource.custom.schema, has_status=resource.subresource("status") is not None)
     return _table.get(resource.storage, PLAIN)

@@ -30,7 +30,7 @@ def create(
     *,
     tracked: bool = False,
 ) -> Record:
-    """Store a new object, taking ownership of *document*. Raises ApiError.
+    """Validate and store a new object. The caller must not use *document* afterwards. Raises ApiError.
 
     *tracked* means that an apply has already computed its managedFields.
     """
@@ -105,7 +105,7 @@ def update(
     subresource: str = "",
     tracked: bool = False,
 ) -> Record:
-    """Pass a copy of the object to *change* and store the result. Raises ApiError.
+    """Update a stored object: pass a copy to *change*, then validate and store the result. Raises ApiError.
 
     Removing the last finalizer of a terminating object deletes it.
     """
@@ -127,7 +127,11 @@ def replace(
     subresource: str = "",
     tracked: bool = False,
 ) -> Record:
-    """Replace *stored* with *new*, taking ownership of *new*. See `update`."""
+    """Validate *new* and store it in place of *stored*. The caller must not use *new* afterwards.
+
+    Removing the last finalizer of a terminating object deletes it. *tracked* means that an apply has already
+    computed the managedFields. Raises ApiError.
+    """
     _check_depth(new)
     rules = strategy.of(resource)
     seen = views.view(stored, resource)

@@ -60,7 +60,7 @@ def format_value(value: Any) -> str:
 
 
 def go_repr(value: Any) -> str:
-    """Format a JSON value like Go's `%#v`."""
+    """Format a JSON value like Go's `%#v`, as in `[]interface {}{"a", 1}`."""
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, str):

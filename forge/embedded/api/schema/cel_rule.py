@@ -101,7 +101,7 @@ def _children(node: CelNode, scope: Scope) -> Iterator[tuple[CelNode, Scope]]:
 
 
 def type_of(node: CelNode, scope: Scope) -> Schema | None:
-    """Infer the schema of a node's value, or None if unknown."""
+    """Infer the schema of the value of a CEL expression node, or return None if it is unknown."""
     if node.kind == "ident":
         return scope.get(node.name)
     if node.kind == "select" and not node.tests:

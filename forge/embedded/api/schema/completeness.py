@@ -26,7 +26,10 @@ OUTSIDE_ONLY: Final = (
 
 
 def check(root: Level, schema: Schema, path: str) -> list[Cause]:
-    """Return all errors, structural ones first."""
+    """Return a CRD schema's errors in structure, defaults and CEL rules, in that order.
+
+    Defaults are checked only if the structure is valid.
+    """
     causes = list(_structure(root, path, ""))
     if not causes:
         causes = list(_defaults(schema, path, root=True))

@@ -78,7 +78,10 @@ class Schema:
         return self.list_type not in ("set", "map")
 
     def child(self, key: str) -> Schema | None:
-        """Return the schema of the property *key*, or None if it is undeclared."""
+        """Return the schema of the property *key*, falling back to that of additionalProperties.
+
+        Returns None if there is neither.
+        """
         found = self.properties.get(key)
         return self.additional if found is None else found
 

@@ -16,7 +16,7 @@ def prune(obj: JSON, schema: Schema) -> tuple[JSON, list[str]]:
 
 
 def prune_value(value: Any, schema: Schema) -> tuple[Any, list[str]]:
-    """Prune any JSON value, such as a default."""
+    """Return any JSON value, such as a default, without its unknown fields, and their paths."""
     unknown: list[str] = []
     pruned = _value(value, schema, "", unknown)
     return pruned, unknown

@@ -52,7 +52,10 @@ def validate_default(value: Any, schema: Schema, path: str) -> list[Cause]:
 def _walk(
     value: Any, schema: Schema, location: FieldPath, validator: Any, *, root: bool = False
 ) -> Iterator[Cause]:
-    """Call *validator* at every level of *value*, outermost first."""
+    """Yield the errors that *validator* finds at each level of *value*, outermost first.
+
+    With *root*, the top level and its metadata are skipped.
+    """
     if not root:
         yield from validator(value, schema, location)
     if isinstance(value, list) and schema.items is not None:

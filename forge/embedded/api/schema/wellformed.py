@@ -25,7 +25,10 @@ Level = Mapping[str, Any]
 
 
 def check(root: Level, path: str) -> list[Cause]:
-    """Return all errors in *root*, the schema at *path* in the CRD."""
+    """Return the errors of the first validation pass over *root*, the schema at *path* in the CRD.
+
+    If the top level is invalid, the levels below it are not checked.
+    """
     causes = list(_root(root, path))
     return causes or list(_walk(root, path))
 

@@ -154,7 +154,11 @@ def _finalize(before: JSON, config: JSON, outcome: tuple[JSON, Managers], write:
 def _retry_over_last_applied(
     before: JSON, config: JSON, managers: Managers, write: WriteContext, found: ApplyConflicts
 ) -> tuple[JSON, Managers] | ApplyConflicts:
-    """Let kubectl take over the fields in its client-side last-applied annotation without a conflict."""
+    """Retry kubectl's apply with force if only fields that it applied client-side conflict.
+
+    These are the fields in the last-applied annotation. If other fields conflict, those conflicts are
+    returned.
+    """
     allowed = last_applied.field_paths(before, write.schema)
     left = tuple(c for c in found.conflicts if c.path not in allowed)
     if left:

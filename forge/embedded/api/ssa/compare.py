@@ -58,7 +58,7 @@ def _compare(old: Any, new: Any, schema: Schema, path: Path, found: FieldDiff) -
 
 
 def _walk(kind: ValueShape, old: Any, new: Any, schema: Schema, path: Path, found: FieldDiff) -> bool:
-    """Compare two values and return whether they were treated as a leaf."""
+    """Record the differences between two values in *found*, and return whether they were leaves."""
     if kind is ValueShape.MAP and (as_map(old) or as_map(new)):
         _maps(as_map(old), as_map(new), schema, path, found)
         return False

@@ -17,7 +17,7 @@ ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
 
 
 def field_paths(live: JSON, schema: Schema) -> set[Path]:
-    """Return the field paths in the annotation, or none if it is unreadable."""
+    """Return the field paths in the last-applied annotation, or an empty set if it is unreadable."""
     try:
         last = json.loads(_annotations(live).get(ANNOTATION) or "")
     except (ValueError, TypeError, RecursionError):
@@ -28,7 +28,7 @@ def field_paths(live: JSON, schema: Schema) -> set[Path]:
 
 
 def refresh(obj: JSON, applied: JSON) -> JSON:
-    """Set the annotation to *applied* if *obj* already has one."""
+    """Return *obj* with its last-applied annotation set to *applied*, if it has that annotation."""
     annotations = _annotations(obj)
     if ANNOTATION not in annotations:
         return obj
@@ -43,7 +43,7 @@ def _annotations(obj: JSON) -> JSON:
 
 
 def _text(applied: JSON) -> str:
-    """Serialize *applied* as kubectl does, without the annotation itself."""
+    """Serialize *applied* as kubectl does for the last-applied annotation, leaving that one out."""
     metadata = dict(applied.get("metadata") or {})
     if "annotations" in metadata:
         metadata["annotations"] = {k: v for k, v in _annotations(applied).items() if k != ANNOTATION}

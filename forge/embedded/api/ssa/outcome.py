@@ -45,7 +45,7 @@ class ApplyConflicts:
 
     @property
     def message(self) -> str:
-        """The Status message."""
+        """The message of the 409 Status, which lists the conflicting fields by manager."""
         count = len(self.conflicts)
         if count == 1:
             only = self.conflicts[0]

@@ -41,7 +41,7 @@ def shape(schema: Schema, value: Any) -> ValueShape:
 
 
 def child(schema: Schema, key: str) -> Schema:
-    """Return the schema of a map value, or the deduced schema if it is undeclared."""
+    """Return the schema of the value at *key* in a map, or an accept-anything schema if it has none."""
     found = schema.child(key)
     return DEDUCED if found is None else found
 
@@ -51,7 +51,10 @@ def item_type(schema: Schema) -> Schema:
 
 
 def step_of(item: Any, schema: Schema) -> str:
-    """Return a list item's path element. Raises ListKeyError."""
+    """Return the FieldsV1 path element that identifies a list item, such as `k:{"name":"a"}`.
+
+    Raises ListKeyError if the item has no valid key.
+    """
     return _map_item_step(item, schema) if schema.list_type == "map" else _set_item_step(item)
 
 

@@ -76,7 +76,10 @@ class Watcher:
         self._wakeup.set()
 
     async def take(self) -> bytes:
-        """Wait for frames and return all that are queued. Returns b"" once dropped or closed."""
+        """Wait for encoded events, and return all that are queued.
+
+        Returns b"" if the watcher was dropped, or is closed and has nothing left in its queue.
+        """
         while not self._queue and not self.dropped and not self.closed:
             self._wakeup.clear()
             await self._wakeup.wait()

@@ -45,7 +45,7 @@ def _decoded_size(value: str | None) -> int:
 
 
 def _immutable(parts: tuple[str, ...], new: Json, old: Json) -> list[Cause]:
-    """Reject changes to the data or the flag of an object marked `immutable`."""
+    """Return errors for changes to the data fields *parts*, or the flag, of an `immutable` object."""
     if not old.get("immutable"):
         return []
     causes = [] if new.get("immutable") else [status.field_forbidden("immutable", _IMMUTABLE_ERROR)]

@@ -137,7 +137,10 @@ def column_causes(columns: list[Json], path: str) -> list[Cause]:
 
 
 def selectable_causes(fields: list[Json], schema: Json, path: str) -> list[Cause]:
-    """Require selectable fields to be strings, booleans or integers that the schema declares."""
+    """Return errors for selectable fields that are repeated, undeclared or of an unsupported type.
+
+    Only strings, booleans and integers can be selected.
+    """
     found: list[Cause] = []
     seen: set[str] = set()
     for index, field in enumerate(fields):

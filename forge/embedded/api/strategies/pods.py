@@ -76,7 +76,7 @@ def _default_field_ref(item: Json) -> None:
 
 
 def spec_causes(spec: Json, path: str) -> list[Cause]:
-    """Validate the pod spec at *path*."""
+    """Validate a pod spec's volumes and containers. *path* prefixes the field paths in errors."""
     # A volume with two sources is invalid, so it cannot be mounted.
     volumes = {v.get("name", "") for v in spec.get("volumes") or [] if len(v) <= 2}
     found = _volume_causes(spec.get("volumes") or [], f"{path}.volumes")

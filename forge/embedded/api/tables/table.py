@@ -99,7 +99,10 @@ class TableEncoder:
 
     @property
     def key(self) -> Hashable:
-        """The cache key. It is unique for the first frame, which cannot be shared."""
+        """The key under which watchers with the same format share encoded events.
+
+        It is unique for the first event, which includes the column definitions and so cannot be shared.
+        """
         return object() if self._with_columns else self._shared
 
     def frame(self, type_: str, record: Record) -> bytes:

@@ -68,7 +68,10 @@ class DeploymentController(BaseController):
         return rollout.deadline_in_s(deployment | {"status": status}, self.cluster.clock())
 
     def _awaits_old_pods(self, deployment: Json, old: Sequence[Json]) -> bool:
-        """Whether a Recreate still has terminating pods, which their ReplicaSets no longer count."""
+        """Whether a Recreate rollout must wait for pods of the *old* ReplicaSets to finish terminating.
+
+        Their ReplicaSets no longer count such pods.
+        """
         is_recreate = dig(deployment, "spec", "strategy", "type") == "Recreate"
         if not is_recreate or any(one["spec"].get("replicas") for one in old):
             return False
@@ -97,7 +100,10 @@ class DeploymentController(BaseController):
         return found
 
     def _create_replica_set(self, deployment: Json, sets: Sequence[Json]) -> Json | None:
-        """Create the current template's ReplicaSet. On a name collision, count it and return None."""
+        """Create the ReplicaSet for the Deployment's current template.
+
+        If its name is taken, increment `status.collisionCount` and return None.
+        """
         collisions = int(dig(deployment, "status", "collisionCount") or 0)
         template_hash = rollout.template_hash(deployment["spec"]["template"], collisions)
         name = f"{name_of(deployment)}-{template_hash}"

@@ -33,7 +33,7 @@ _HEADLESS = "service.kubernetes.io/headless"
 
 
 def slices(service: Json, found: Sequence[Json]) -> list[Json]:
-    """Build the slices of a Service with a selector from the pods in its namespace."""
+    """Build the EndpointSlices of a Service with a selector. *found* holds the pods in its namespace."""
     chosen = [pod for pod in found if _selects(service, pod)]
     by_ports: dict[str, tuple[list[Json], list[Json]]] = {}
     for pod in chosen:

@@ -21,7 +21,7 @@ NOT_READY = "node.kubernetes.io/not-ready"
 UNREACHABLE = "node.kubernetes.io/unreachable"
 _TAINTS = {"False": NOT_READY, "Unknown": UNREACHABLE}
 _LEASE_S = 40
-"""The kubelet's default lease duration."""
+"""The kubelet's default lease duration, in seconds."""
 _REASON = "NodeStatusUnknown"
 _MESSAGE = "Kubelet stopped posting node status."
 

@@ -115,7 +115,10 @@ def _present(replica_set: Json) -> int:
 
 
 def _scale(limit: RolloutBounds, sets: Sequence[Json]) -> dict[str, int]:
-    """Scale ReplicaSets proportionally, giving the remainder to the largest."""
+    """Return the changed replica counts, by UID, that spread the desired replicas over *sets*.
+
+    The ReplicaSets are scaled in proportion to their sizes, and the largest gets the remainder.
+    """
     active = sorted((s for s in sets if _size(s)), key=_size, reverse=True)
     if not active:
         newest = max(sets, key=revision, default=None)
@@ -133,7 +136,10 @@ def _scale(limit: RolloutBounds, sets: Sequence[Json]) -> dict[str, int]:
 
 
 def _recreate(limit: RolloutBounds, new: Json, old: Sequence[Json]) -> dict[str, int]:
-    """Run the Recreate strategy: remove all old pods before creating new ones."""
+    """Return the next replica counts, by UID, of a Recreate rollout.
+
+    The old ReplicaSets go to 0 first, and the new one grows only once their pods are gone.
+    """
     going = {uid_of(s): 0 for s in old if _size(s)}
     if going or any(_present(s) for s in old):
         return going
@@ -152,7 +158,11 @@ def _roll(limit: RolloutBounds, new: Json, old: Sequence[Json]) -> dict[str, int
 
 
 def _scale_down(limit: RolloutBounds, size: int, new: Json, old: Sequence[Json]) -> dict[str, int]:
-    """Shrink old ReplicaSets: unavailable pods first, then as far as maxUnavailable allows."""
+    """Return the reduced replica counts of old ReplicaSets, by UID, during a rolling update.
+
+    Unavailable pods go first, then as many as maxUnavailable allows. *size* is the new ReplicaSet's next
+    size.
+    """
     left = {uid_of(s): _size(s) for s in old}
     total = size + sum(left.values())
     least = limit.replicas - limit.unavailable

@@ -20,7 +20,7 @@ It is shorter than the kubelet's (10 s doubling to 5 min), to keep labs fast.
 """
 
 RETRY_S = 3.0
-"""The retry interval for an unmapped image or a program that failed to start."""
+"""The seconds between attempts to start a container whose image is unmapped or whose start failed."""
 
 KILLED = 137
 _ENDED = (ProcessPhase.COMPLETED, ProcessPhase.FAILED, ProcessPhase.STOPPED, ProcessPhase.BROKEN)
@@ -55,7 +55,7 @@ class ContainerState:
 
 @dataclass(frozen=True, slots=True)
 class ContainerAction:
-    """Start the container now, check again after `wait_s`, or wait for an event."""
+    """The next action for a container: start it, check again after `wait_s`, or wait for an event."""
 
     start: bool = False
     wait_s: float | None = None

@@ -31,7 +31,10 @@ from forge.embedded.process.supervisor import Supervisor
 
 log = logging.getLogger("forge.embedded.node.kubelet")  # a stable name: it appears in the JSON log
 _RENEW_S = 60.0
-"""The Node heartbeat interval. No Lease is needed, because the node shares the API server's process."""
+"""The seconds between Node heartbeats.
+
+No Lease is needed, because the node shares the API server's process.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +137,7 @@ class Kubelet:
                     shutil.rmtree(location, ignore_errors=True)
 
     def _dispatch_pod(self, pod: Json) -> None:
-        """Start the pod's worker, or wake the existing one."""
+        """Start the pod's worker, or wake the existing one. A pod of another node is ignored."""
         node = pod["spec"].get("nodeName")
         if self._group is None or node not in (None, "", self.config.name):
             return

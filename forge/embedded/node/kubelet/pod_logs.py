@@ -27,7 +27,7 @@ from forge.embedded.process.spec import ProcessStatus
 from forge.embedded.process.supervisor import Supervisor
 
 _POLL_S = 0.05
-"""The poll interval when following a log."""
+"""The seconds between polls when following a log."""
 
 _FOLLOW_TIMEOUT_S = 4 * 3600.0
 _TRUE = ("true", "1", "True")

@@ -131,7 +131,7 @@ def _conditions(
 
 
 def _gates(pod: Json, conditions: Sequence[Json]) -> str:
-    """Describe the pod's unmet readiness gates, or return ""."""
+    """Return a message that lists the pod's unmet readiness gates, or "" if all are met."""
     current = {c["type"] for c in conditions if c.get("status") == "True"}
     wanted = [g["conditionType"] for g in dig(pod, "spec", "readinessGates") or []]
     closed = [name for name in wanted if name not in current]

@@ -40,7 +40,7 @@ Deleting such a pod ignores its grace period.
 
 @dataclass(slots=True)
 class PodWorker:
-    """Run the containers of one pod UID."""
+    """The worker that runs one pod, from scheduling it to stopping and cleaning up its containers."""
 
     deps: KubeletDependencies
     uid: str
@@ -177,7 +177,11 @@ class PodWorker:
                 state.started = state.ready = False
 
     def _start_containers(self, pod: Json, address: str, now: float) -> list[float | None]:
-        """Start init containers in order, then the main ones. Returns each one's requeue delay."""
+        """Start the containers that are due: the init containers in order, then the main ones.
+
+        Sidecars are stopped once all main containers have finished. Returns a requeue delay in seconds, or
+        None, for each container that was considered.
+        """
         policy = pod["spec"].get("restartPolicy") or "Always"
         waits: list[float | None] = []
         for container in pod["spec"].get("initContainers") or []:
@@ -226,7 +230,10 @@ class PodWorker:
         return all(self._is_finished(c, policy) for c in pod["spec"]["containers"])
 
     def _start(self, pod: Json, container: Json, address: str, now: float) -> float | None:
-        """Start a container. Returns the retry delay in seconds if that fails."""
+        """Start a container and its probes. Returns the retry delay in seconds if that fails.
+
+        If its fork server is still importing modules, nothing starts yet, and the worker is woken afterwards.
+        """
         name, state = container["name"], self.states[container["name"]]
         spec = process_spec.build(self.deps, self._volumes, pod, container, address)
         if isinstance(spec, process_spec.StartFailure):
@@ -266,7 +273,10 @@ class PodWorker:
             self._warn(pod, name, "BackOff", why.message)
 
     def _terminate(self, pod: Json | None) -> bool:
-        """Stop the containers. Once all have exited, delete the Pod and return True."""
+        """Begin to stop the containers, and return whether all of them have exited.
+
+        Once they have, the Pod object is deleted too. *pod* is None if it is already gone.
+        """
         known = pod or self._pod
         grace_s = _last_grace_s(pod, known)
         self._prober.end_all()

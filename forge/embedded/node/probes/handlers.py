@@ -78,7 +78,7 @@ async def check(target: ProbeTarget, action: Json, timeout_s: float) -> ProbeRes
 
 
 async def hook(target: ProbeTarget, handler: Json, timeout_s: float) -> str:
-    """Run a lifecycle hook and return its error, or ""."""
+    """Run a lifecycle hook, and return its error message, or "" if it succeeded."""
     if "sleep" in handler:
         await asyncio.sleep(min(float(handler["sleep"].get("seconds") or 0), timeout_s))
         return ""

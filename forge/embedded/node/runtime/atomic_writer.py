@@ -10,7 +10,10 @@ from forge.embedded.node.runtime.volumes import VolumeFile
 
 
 def project(volume: Path, files: Mapping[str, VolumeFile]) -> bool:
-    """Write *files* to the volume, or return False if they are unchanged. Raises OSError."""
+    """Atomically replace a volume's files with *files*, and return whether anything changed.
+
+    Raises OSError.
+    """
     volume.mkdir(parents=True, exist_ok=True)
     wanted = {_safe_path(path): (file.content, file.mode) for path, file in files.items()}
     if (volume / atomic.DATA).exists() and _read_files(atomic.current_version(volume)) == wanted:

@@ -30,7 +30,7 @@ class VolumeManager:
     tokens: dict[tuple[str, int], tuple[str, float]] = field(default_factory=dict)
 
     def refresh(self, pod: Json) -> str:
-        """Update all volumes and return the first error, or ""."""
+        """Write the pod's volumes to disk. Stops at the first error and returns it, or "" on success."""
         for volume in pod["spec"].get("volumes") or []:
             location = self._volume_path(pod, volume)
             if volumes.is_directory(volume):
