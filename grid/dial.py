@@ -15,7 +15,7 @@ from typing import Any, Final
 import aiohappyeyeballs
 
 HEAD_START_S: Final = 0.25
-"""Time that an address gets before the next one is tried as well."""
+"""The seconds that one address gets to connect before the next one is tried as well."""
 
 
 @lru_cache(maxsize=4096)
@@ -39,7 +39,10 @@ async def dial(host: str, port: int) -> dict[str, Any]:
 
 
 async def dial_any(addresses: Sequence[tuple[str, int]]) -> dict[str, Any]:
-    """Like `dial`, for IP addresses. The caller must use the result, which may hold a connected socket."""
+    """Return the keyword arguments for `create_connection` to reach one of several IP addresses.
+
+    They are raced, and the result then holds a connected socket, which the caller must use.
+    """
     if len(addresses) == 1:
         return {"host": addresses[0][0], "port": addresses[0][1]}
     infos = [

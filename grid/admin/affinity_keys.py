@@ -82,7 +82,10 @@ def read_held(folder: GridFolder, site: str) -> AffinityKeys | None:
 
 
 def write_held(folder: GridFolder, site: str, keys: AffinityKeys) -> None:
-    """Replace the affinity keys in a site's folder, and report how they reach the site's edge."""
+    """Replace the affinity keys in a site's folder, and report how they reach the site's edge.
+
+    For a site on Kubernetes, a patch file for its Secret is written too.
+    """
     if host.is_host(folder, site):
         _write_files(folder, site, keys)
     else:

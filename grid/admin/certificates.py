@@ -84,7 +84,10 @@ def site_ca(
 
 
 def leaf(key: Key, host: str, issuer: Issuer | None, now: datetime) -> x509.Certificate:
-    """Issue a server and client certificate that lasts as long as *issuer*; self-signed without one."""
+    """Issue a certificate for *host*, for server and client use, that expires with *issuer*.
+
+    Without an issuer it is self-signed.
+    """
     usage = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
     return (
         _builder(common_name(host.partition(".")[0]), key.public_key(), issuer, now)

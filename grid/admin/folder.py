@@ -35,12 +35,18 @@ _MALFORMED = (ValueError, TypeError, LookupError, RecursionError, UnsupportedAlg
 
 
 class AdminError(Exception):
-    """A command cannot go on. The message says why and what to do, and quotes no file."""
+    """The error that ends a grid-admin command.
+
+    Its message says why and what to do, and never quotes a file's content.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class GridFolder:
-    """Reads and writes files by their relative name. `report` receives a line for each write."""
+    """A grid's folder, whose files are read and written by relative name.
+
+    `report` receives progress lines, such as one for each write, and `warn` receives warnings.
+    """
 
     root: Path
     report: Callable[[str], None]

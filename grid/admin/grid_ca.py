@@ -57,7 +57,10 @@ def _refuse_invalid_trust(folder: GridFolder, invalid: ValidationError) -> None:
 
 
 def signing_ca(folder: GridFolder, trust: NetworkTrust) -> tuple[int, Issuer]:
-    """Return the newest CA that the grid trusts, with its number."""
+    """Return the number, certificate and key of the newest CA in the folder that *trust* lists.
+
+    Raises AdminError if there is none, or its key is wrong.
+    """
     for number in range(folder.latest(_CA), 0, -1):
         ca = folder.read(_CA.format(number), x509.load_pem_x509_certificate, AT_THE_CA)
         if ca in authorities(trust.ca_bundle):

@@ -33,7 +33,11 @@ def is_host(folder: GridFolder, site: str) -> bool:
 def write_files(
     folder: GridFolder, invitation: Invitation, trust: NetworkTrust, options: SiteOptions, host: HostOptions
 ) -> None:
-    """Write the resources, configurations and units that a site does not have yet."""
+    """Write the resources, configurations and systemd units that a site without Kubernetes lacks.
+
+    Existing files are kept. The folder is then checked as its operator would check it, the state folder is
+    prepared, and the next steps are reported.
+    """
     site = invitation.site
     root = folder.root / site
     usage_file = layout.USAGE_FILE_OF_0_5 if (root / layout.USAGE_FILE_OF_0_5).exists() else layout.USAGE_FILE
@@ -79,7 +83,11 @@ def _prepare_state(root: Path) -> None:
 
 
 def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> list[str]:
-    """Replace the GridNetwork's `trust`, keeping the file's comments. Returns the newly revoked sites."""
+    """Replace `trust` in a site's GridNetwork file, and return the newly revoked sites.
+
+    The file's comments are kept. Raises AdminError if the change would undo a revocation, a grant or a CA's
+    removal.
+    """
     name = f"{site}/{host_documents.NETWORK}"
     text = folder.read(name, bytes.decode, _BY_HAND)
     network = folder.read(name, yaml.safe_load, _BY_HAND)
@@ -129,7 +137,7 @@ def _parse_trust(content: bytes) -> NetworkTrust:
 
 
 def _with_trust(text: str, trust: object) -> str:
-    """Replace the lines of `spec.trust` in a document in block style."""
+    """Return the YAML *text* with the lines of `spec.trust` replaced, leaving all other lines alone."""
     _, spec = _entry(yaml.compose(text, yaml.SafeLoader), "spec")
     key, last = _entry(spec, "trust")
     # A block's own end lies after any comment that follows it.

@@ -39,7 +39,7 @@ class SharedKeys(NamedTuple):
 
     @property
     def affinity_text(self) -> bytes:
-        """The affinity key as an edge reads it."""
+        """The affinity key in hexadecimal, which is the form in an edge's key file."""
         return self.affinity.hex().encode()
 
     @property
@@ -73,7 +73,7 @@ class Invitation(msgspec.Struct, frozen=True):
         return next((ca for ca in authorities if verify_signature(pem(ca), self.signature, message)), None)
 
     def grant(self) -> Grant:
-        """Return the grant in the certificate. Verify the invitation first."""
+        """Return the region, zone and labels that the certificate grants. Verify the invitation first."""
         return read_grant(x509.load_pem_x509_certificate(self.certificate.encode()))
 
     def shared_keys(self, key: Key) -> SharedKeys:
@@ -82,7 +82,10 @@ class Invitation(msgspec.Struct, frozen=True):
         return SharedKeys(both[:32], both[32:])
 
     def affinity_keys(self, key: Key) -> tuple[bytes, ...]:
-        """Return the keys that a new edge accepts, beginning with the one to use. Raises AdminError."""
+        """Decrypt the affinity keys that a new edge accepts, with the one to encrypt with first.
+
+        *key* is the site's private key. Raises AdminError.
+        """
         if self.keyring is msgspec.UNSET:
             return (self.shared_keys(key).affinity_text,)
         ephemeral = ec.EllipticCurvePublicKey.from_encoded_point(key.curve, self.ephemeral_key)

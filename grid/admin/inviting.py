@@ -54,7 +54,11 @@ def request(folder: GridFolder, site: str) -> None:
 def invite(
     folder: GridFolder, site: str, options: InviteOptions, now: datetime, *, is_first: bool = False
 ) -> None:
-    """Certify a site's key for its name and its grant, and encrypt the shared keys to it."""
+    """Write a site's invitation: a certificate for its key, and the shared keys encrypted to it.
+
+    The certificate also grants a region, zone and labels. The CA's folder records the site's key and that
+    grant. An invitation that is still current is kept.
+    """
     trust = read_trust(folder)
     ledger = f"_ca/issued/{site}.pem"
     refuse_revoked(folder, site, trust)

@@ -22,7 +22,10 @@ from grid.seal.grant import Grant
 
 
 def join(folder: GridFolder, site: str, options: SiteOptions, now: datetime) -> None:
-    """Write a site's Secrets from its invitation, and its chart values or the files of a machine."""
+    """Write a site's Secrets from its invitation, and its chart values.
+
+    A site without Kubernetes gets its resources, configurations and systemd units instead of chart values.
+    """
     refuse_other_platform(folder, site, options)
     trust = read_trust(folder)
     invitation, issuer = accept_invitation(folder, site, trust)

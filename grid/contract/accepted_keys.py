@@ -16,7 +16,10 @@ MIN_KEY_BYTES: Final = 16  # a shorter key could be brute-forced
 
 
 def parse_accepted(content: bytes) -> tuple[bytes, ...]:
-    """Return the keys in the file's order. Raises ValueError, which names the line and quotes nothing."""
+    """Parse a file of accepted affinity keys, and return them in order.
+
+    Raises ValueError, which gives the line number but not the line.
+    """
     keys = []
     for number, line in enumerate(content.removeprefix(codecs.BOM_UTF8).splitlines(), 1):
         if not line.strip():
@@ -33,5 +36,5 @@ def parse_accepted(content: bytes) -> tuple[bytes, ...]:
 
 
 def render_accepted(keys: Iterable[bytes]) -> bytes:
-    """Return the file's content, with each key once."""
+    """Return the content of a file of accepted affinity keys: each key once, in Base64, on its own line."""
     return b"".join(base64.b64encode(key) + b"\n" for key in dict.fromkeys(keys))

@@ -24,7 +24,10 @@ def number(value: float) -> str:
 
 
 def _round_integers(value: Any) -> Any:
-    """Round unsafe integers to doubles. The library rejects them, but unknown overlay fields may have any."""
+    """Return a JSON value with integers beyond 2**53 - 1 converted to floats.
+
+    The canonicalization library rejects such integers, but unknown overlay fields may have any.
+    """
     if isinstance(value, dict):
         return {key: _round_integers(item) for key, item in value.items()}
     if isinstance(value, list | tuple):

@@ -102,12 +102,12 @@ def read_flat(document: fields.Json) -> Overlay:
 
 
 def _names(value: object) -> frozenset[str]:
-    """Read an advisory list of names. Invalid entries are no reason to reject the routes."""
+    """Read an optional list of names, skipping invalid entries instead of rejecting the overlay."""
     return frozenset(name for name in (value if isinstance(value, list) else ()) if isinstance(name, str))
 
 
 def _routes(value: object) -> frozenset[tuple[str, str, bool]]:
-    """Read an advisory list of routes, without its invalid entries."""
+    """Read an optional list of (model, cluster, is external) routes, skipping invalid entries."""
     routes = set()
     for entry in value if isinstance(value, list) else ():
         match entry:
@@ -119,7 +119,7 @@ def _routes(value: object) -> frozenset[tuple[str, str, bool]]:
 
 
 def _times(value: object) -> dict[str, int]:
-    """Read an advisory mapping of names to Unix seconds, without its invalid entries."""
+    """Read an optional mapping of names to Unix seconds, skipping invalid entries."""
     if not isinstance(value, dict):
         return {}
     return {name: at for name, at in value.items() if type(at) is int and 0 < at < _YEAR_10000_S}

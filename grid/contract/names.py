@@ -58,7 +58,9 @@ def site_cluster(site: str) -> str:
 
 
 def api_cluster(site: str, provider: str, sites: Iterable[str]) -> str:
-    """Return the default cluster of a provider outside the grid, or the site's if the name is too long.
+    """Return the default upstream cluster name for a provider outside the grid, such as a paid API.
+
+    If that name would be too long, the site's shared cluster is returned.
 
     Args:
         sites: The names of all known sites.

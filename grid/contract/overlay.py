@@ -121,7 +121,7 @@ class Candidate:
 
     @property
     def cluster_names(self) -> tuple[str, ...]:
-        """The cluster names under which a gateway's settings apply to it, in order of precedence."""
+        """The cluster names under which a gateway's settings apply to this candidate, by precedence."""
         if not self.former_cluster:
             return (self.cluster,)
         return (self.listed_cluster or self.cluster, self.former_cluster)

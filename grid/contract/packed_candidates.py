@@ -35,7 +35,10 @@ _PER_LINE = 1_024  # keeps a line within the limits of `decode`
 
 
 def pack_candidates(candidates: Iterable[Candidate]) -> PackedCandidates:
-    """Pack *candidates* without their scores, grouped by what they share."""
+    """Compress candidates that do not fit in an overlay's list, leaving out their scores.
+
+    Candidates that differ only in name and rank are grouped on one line.
+    """
     groups: dict[object, list[Candidate]] = {}
     for candidate in candidates:
         groups.setdefault(_shared_values(candidate), []).append(candidate)
@@ -53,7 +56,10 @@ def pack_candidates(candidates: Iterable[Candidate]) -> PackedCandidates:
 def read_packed(
     document: fields.Json, consumer: fields.Json, listed: tuple[Candidate, ...]
 ) -> PackedCandidates | None:
-    """Parse and verify a document's packed candidates, if it has any. Raises OverlayRejected."""
+    """Parse and verify a document's compressed candidates, or return None if it has none.
+
+    Raises OverlayRejected.
+    """
     if "packed_candidates" not in document and "packed_digest" not in consumer:
         return None
     text = fields.text(fields.required(document, "packed_candidates"), "packed_candidates")

@@ -51,7 +51,10 @@ class TopologyRejected(ValueError):
 
 
 class UpstreamCredential(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A key of a Secret in the gateway's namespace. `header` applies to api_key."""
+    """A reference to the credential for an upstream: a key of a Secret in the gateway's namespace.
+
+    `header` is the request header for the strategy `api_key`.
+    """
 
     strategy: Literal["bearer_token", "api_key"]
     secret: Name
@@ -150,7 +153,7 @@ class _Stored(Topology, frozen=True):
 
 
 def upstream(**fields: object) -> Upstream:
-    """Build a cluster with the checks of `parse_topology`. Raises TopologyRejected."""
+    """Build an Upstream from *fields*, with the checks of `parse_topology`. Raises TopologyRejected."""
     try:
         return msgspec.convert(fields, Upstream)
     except msgspec.ValidationError as error:

@@ -1,4 +1,4 @@
-"""Who set each field of a resource: the operator, or a person or tool."""
+"""Track who set each field of a resource: the operator, or a person or tool."""
 
 from __future__ import annotations
 

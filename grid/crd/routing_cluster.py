@@ -15,7 +15,9 @@ _INSIDE_THE_GRID = ("local", "remote")
 def routing_cluster(
     provider: InferenceProvider, site: str, networks: Iterable[GridNetwork], sites: Iterable[str]
 ) -> tuple[str, str]:
-    """Return a provider's cluster at *site*, and the cluster that it had up to 0.9.0 if that differs.
+    """Return the name of a provider's upstream cluster at *site*, and its former name or "".
+
+    The former name is the one that releases up to 0.9.0 used, if that differs.
 
     Args:
         sites: The names of all known sites.

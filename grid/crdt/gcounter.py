@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 LIMIT = 2**63 - 1
-"""The largest signed 64-bit integer, so that other languages and databases can read the value."""
+"""The cap on a counter's value: the largest signed 64-bit integer, which other languages can read."""
 
 MAX_ORIGINS = 256
 """Maximum slots per counter, as in praxis-proxy's Grid. A typical mesh has tens of sites."""
@@ -28,17 +28,23 @@ class GCounter:
         return min(LIMIT, sum(self.slots.values()))
 
     def add(self, origin: str, amount: int) -> GCounter:
-        """Add *amount* to the origin's slot, subject to MAX_ORIGINS. Raises ValueError if negative."""
+        """Return a copy with *amount* added to the count of *origin*.
+
+        At most MAX_ORIGINS origins are kept. Raises ValueError if *amount* is negative.
+        """
         if amount < 0:
             raise ValueError("cannot add a negative amount to a grow-only counter")
         return self.merge(GCounter({origin: min(LIMIT, self.slots.get(origin, 0) + amount)}))
 
     def only(self, origin: str) -> GCounter:
-        """Return a counter with only *origin*'s slot, the only one that the origin may publish."""
+        """Return a counter with only the count of *origin*, which is all that this origin may publish."""
         return GCounter({o: count for o, count in self.slots.items() if o == origin})
 
     def merge(self, other: GCounter) -> GCounter:
-        """Take the maximum of each slot, keeping the first MAX_ORIGINS origins by name."""
+        """Return the merged counter, with the higher count for each origin.
+
+        Only the first MAX_ORIGINS origins by name are kept.
+        """
         slots = dict(self.slots)
         for origin, count in other.slots.items():
             if count > slots.get(origin, 0):

@@ -22,7 +22,7 @@ Dot = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """The causal context: a version vector (`upto`) plus the dots above gaps (`beyond`)."""
+    """The adds that a replica has seen: a count per origin (`upto`), plus those after a gap (`beyond`)."""
 
     upto: Mapping[str, int] = field(default_factory=dict)
     beyond: frozenset[Dot] = frozenset()
@@ -57,7 +57,10 @@ class Context:
 
 @dataclass(frozen=True, slots=True)
 class OrSet(Generic[T]):
-    """An add-wins set. `dots` maps each item to its non-empty set of dots."""
+    """An observed-remove set, in which an add wins over a concurrent remove.
+
+    `dots` maps each item to the ids, as (origin, count), of the adds that put it there.
+    """
 
     dots: Mapping[T, frozenset[Dot]] = field(default_factory=dict)
     context: Context = field(default_factory=Context)
@@ -67,7 +70,10 @@ class OrSet(Generic[T]):
         return frozenset(self.dots)
 
     def add(self, item: T, origin: str, *, floor: int = 0) -> OrSet[T]:
-        """Add *item* under a new dot. *floor* is the highest count that *origin* is known to have used."""
+        """Return a copy with *item* added by *origin*, under a new (origin, count) id.
+
+        *floor* is the highest count that *origin* is known to have used.
+        """
         dot = (origin, max(floor, self.context.highest(origin)) + 1)
         return OrSet({**self.dots, item: frozenset({dot})}, self.context.with_dots({dot}))
 
@@ -85,7 +91,7 @@ class OrSet(Generic[T]):
         return OrSet(merged, self.context.merge(other.context))
 
     def forget(self, origins: Collection[str]) -> OrSet[T]:
-        """Drop the dots and context of origins that have permanently left.
+        """Return a copy without the adds, and the record of adds, of origins that have permanently left.
 
         Merging with a replica that has not dropped them restores them.
         """

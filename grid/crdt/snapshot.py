@@ -21,12 +21,12 @@ P = TypeVar("P")
 MAX_SHARES = 1024
 """Maximum (network, origin) pairs; equal to the size of the membership table."""
 MAX_PROVIDERS = 4096
-"""Maximum providers per share, including tombstones."""
+"""The most providers in one site's replicated state, including the tombstones of removed ones."""
 MAX_TENANTS = 1024
-"""Maximum spend counters per share, as in praxis-proxy's Grid."""
+"""The most tenants' spend counters in one site's replicated state, as in praxis-proxy's Grid."""
 
 ShareKey = tuple[str, str]
-"""Identifies a share as (network, origin)."""
+"""The key of one site's replicated state: (network, origin site)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ class Share(Generic[P]):
 
 @dataclass(frozen=True, slots=True)
 class Snapshot(Generic[P]):
-    """All known shares, keyed by (network, origin)."""
+    """The replicated state of all known sites: one `Share` for each (network, origin site)."""
 
     shares: Mapping[ShareKey, Share[P]] = field(default_factory=dict)
 
@@ -74,7 +74,7 @@ class Snapshot(Generic[P]):
         return self.shares.get((network, origin), Share())
 
     def with_share(self, network: str, origin: str, share: Share[P]) -> Snapshot[P]:
-        """Return a copy with *share* merged in."""
+        """Return a copy with *share* merged into the replicated state of the site *origin*."""
         return self.merge(Snapshot({(network, origin): share}))
 
     def with_instead(self, network: str, origin: str, share: Share[P]) -> Snapshot[P]:
@@ -95,7 +95,7 @@ class Snapshot(Generic[P]):
         return mine.merge(theirs)
 
     def delta(self, known: Snapshot[P]) -> Snapshot[P]:
-        """Return the shares and provider writes that *known* needs in order to catch up."""
+        """Return the part of this snapshot that a replica with the snapshot *known* needs to catch up."""
         news = {}
         for key, share in self.shares.items():
             theirs = known.shares.get(key, Share())
@@ -106,7 +106,7 @@ class Snapshot(Generic[P]):
         return Snapshot(news)
 
     def without(self, origins: Iterable[str]) -> Snapshot[P]:
-        """Return a copy without the shares of origins that have permanently left."""
+        """Return a copy without the replicated state of the sites *origins*, which have permanently left."""
         gone = set(origins)
         return Snapshot({key: share for key, share in self.shares.items() if key[1] not in gone})
 

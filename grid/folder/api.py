@@ -62,7 +62,10 @@ class FolderApi:
     """
 
     def __init__(self, root: Path) -> None:
-        """Claim the folder and load its state. Blocks; raises OSError, FolderError."""
+        """Lock the folder, load its state, and write its ConfigMaps' files.
+
+        Blocks, and raises OSError or FolderError.
+        """
         self.write_error = ""  # that of the latest write
         self._root = root
         self._lock_file = state.lock(root)
@@ -241,7 +244,7 @@ class FolderApi:
         self.write_error = ""
 
     def _announce(self, verb: str, key: ObjectKey, stored: StoredObject) -> Document:
-        """Give a change the next version, and wake the watches."""
+        """Give a change the next resource version, wake the watches, and return the object as served."""
         self._version += 1
         document = stored.served(self._version)
         self._history.append(_Change(self._version, key, WatchEvent(verb, document)))

@@ -150,7 +150,10 @@ def read_declared(root: Path, namespace: str, needed: tuple[Reference, ...] = ()
 
 
 def read_contents(root: Path) -> Contents:
-    """Read every manifest file, except hidden ones such as an editor's. Blocks."""
+    """Return the content of each manifest file, or a message that says why it cannot be read.
+
+    Hidden files, such as an editor's, are skipped. Blocks.
+    """
     contents: dict[Path, bytes | str] = {}
     for folder in (root / RESOURCES, root / SECRETS):
         try:

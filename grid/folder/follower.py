@@ -39,7 +39,10 @@ class FolderFollower:
             await self.poll()
 
     async def poll(self) -> None:
-        """Read the files. A change counts once two reads agree, since an editor may be halfway through."""
+        """Read the site's files, and apply any change once two reads in a row agree.
+
+        The second read is needed because an editor may be halfway through a write.
+        """
         contents = await asyncio.to_thread(read_contents, self.root)
         is_settled = contents == self._last_read
         self._last_read = contents

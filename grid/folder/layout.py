@@ -33,7 +33,10 @@ KEY_PATTERN: Final = r"^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]{0,250}$"
 
 
 class FolderError(Exception):
-    """The folder cannot be used. Each problem names a file and says what to do, and quotes no value."""
+    """The error for a site's folder that cannot be used.
+
+    Each problem names a file and says what to do, and quotes no value.
+    """
 
     def __init__(self, *problems: str) -> None:
         super().__init__("\n".join(problems))

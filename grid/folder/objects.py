@@ -20,7 +20,11 @@ class ObjectKey(NamedTuple):
 
 
 class StoredObject(msgspec.Struct, frozen=True):
-    """One object. `declared` comes from a file, `applied` and `status` from the operator."""
+    """An object in a site's folder.
+
+    `declared` holds the fields from the administrator's file, and `applied` and `status` those from the
+    operator.
+    """
 
     uid: str
     generation: int = 0

@@ -17,7 +17,7 @@ class Reference(NamedTuple):
 
     source: the field that names it, or why the site needs it.
     data_key: the entry that a Secret must have.
-    is_token: deleting it withdraws a credential, which is never held back.
+    is_token: it is a provider's token, whose deletion applies at once instead of being undone.
     """
 
     source: str
@@ -82,7 +82,9 @@ def _secret(source: str, given: Document, default_key: str) -> Reference:
 def without_broken_references(
     edited: Documents, before: Documents, needed: tuple[Reference, ...]
 ) -> tuple[dict[ObjectKey, Document], list[tuple[ObjectKey | None, Reference]]]:
-    """Undo the edits that break a reference. Also return the unmet references, each with its holder.
+    """Return the resources with the edits that break a reference undone, and the unmet references.
+
+    Each unmet reference comes with the key of the resource that has it, or None for one in *needed*.
 
     A resource that is still needed stays, and one that now names something absent stays as it was.
     """

@@ -154,5 +154,8 @@ class KubeApi(Protocol):
         ...
 
     async def delete(self, kind: ResourceKind, name: str, namespace: str = "", version: str = "") -> None:
-        """Delete an object, if it exists. Fails with 409 if it has a resourceVersion other than *version*."""
+        """Delete an object, if it exists.
+
+        If *version* is given, fails with 409 if the object has another resourceVersion.
+        """
         ...

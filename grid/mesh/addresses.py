@@ -13,9 +13,9 @@ from grid.dial import is_numeric as is_numeric  # noqa: PLC0414 - part of this m
 
 LOOKUP_S: Final = 5.0
 CACHE_TTL_S: Final = 30.0
-"""DNS cache lifetime. A seed's name may move to another load balancer."""
+"""The seconds that a DNS answer is cached. A seed's name may move to another load balancer."""
 NEGATIVE_TTL_S: Final = 2.0
-"""Cache lifetime of a failed lookup. A headless Service has no records until a Pod is ready."""
+"""The seconds that a failed lookup is cached. A headless Service has no records until a Pod is ready."""
 MAX_DNS_RECORDS: Final = 64
 MAX_CACHED: Final = 256
 

@@ -25,7 +25,8 @@ def update_capabilities(
 
     Models are left out first if the set would exceed *max_bytes*.
 
-    Dots are numbered from the state's *revision*, which survives restarts, so that none is reused.
+    The ids of new entries are numbered from the state's *revision*, which survives restarts, so that none is
+    reused.
     """
     offered = {
         (order, kind, name)

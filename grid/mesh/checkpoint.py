@@ -19,7 +19,7 @@ from grid.swim.tuning import MAX_ADDRESSES
 
 VERSION: Final = 1
 KEY: Final = "memory.json"
-"""The ConfigMap data key."""
+"""The key under which a ConfigMap stores the checkpoint of a SWIM node."""
 
 Count = Annotated[int, msgspec.Meta(ge=0, le=MAX_COUNT)]
 

@@ -51,13 +51,16 @@ from grid.swim.messages import (
 from grid.swim.tuning import MAX_INLINE
 
 REFRESH_S: Final = 10.0
-"""Interval for republishing unchanged state, so that peers see it as fresh."""
+"""The seconds after which unchanged state is published again, so that peers see it as fresh."""
 MIN_PUBLISH_S: Final = 1.0
-"""Minimum interval between metrics-only updates. Other changes are published at once."""
+"""The fewest seconds between metrics-only updates. Other changes are published at once."""
 MIN_LARGE_PUBLISH_S: Final = 5.0
-"""Minimum interval between metrics-only updates that exceed a datagram, which every site must fetch."""
+"""The fewest seconds between metrics-only updates that exceed a datagram.
+
+Every site must fetch such an update.
+"""
 NAME_CONFLICT_S: Final = 60.0
-"""How long a site name conflict is reported after it was last detected."""
+"""The seconds for which a site name conflict is reported after it was last detected."""
 
 _UNTIMED = attrgetter(*{each.name for each in fields(ProviderCapacity)} - {"reading", "age_s", "at"})
 _STATE_BY_EVENT = {
@@ -95,7 +98,10 @@ class GossipReceiver:
         self.heard = LaneStore(self.network)
 
     def handle(self, event: Event, age_s: float, now: float) -> bool:
-        """Process an event and return whether to reconcile. *age_s* is the age of a received fact."""
+        """Process a SWIM event, and return whether it calls for a reconcile.
+
+        *age_s* is the age of the gossiped value that the event carries, if any.
+        """
         match event:
             case MemberUp() | MemberAlive() | MemberSuspect() | MemberDown() | MemberLeft():
                 return self._set_state(event.site, _STATE_BY_EVENT[type(event)], now)
@@ -112,7 +118,10 @@ class GossipReceiver:
                 return False
 
     def verify(self, site: str, now: float) -> bool:
-        """Apply the facts that a site's signature policy accepts, and return whether anything changed."""
+        """Check a site's gossiped values against its signature policy, and store the accepted ones.
+
+        Returns whether anything changed.
+        """
         if (verifier := self._verifiers.get(site)) is None:
             return False
         applied, result = verifier.accepted, verifier.result
@@ -208,7 +217,10 @@ class GossipReceiver:
         return spend != before
 
     def _update_capacities(self, site: str, age_s: float, now: float) -> None:
-        """Decode a site's records. A provider with an invalid record keeps its last one, which goes stale."""
+        """Decode a site's gossiped providers into its capacities.
+
+        A provider with an invalid record keeps its last one, which goes stale.
+        """
         previous = {each.provider: each for each in self._offered.get(site, ())}
         announced = self.heard.snapshot.share(self.network, site).capabilities
         capacities: list[ProviderCapacity] = []
@@ -265,7 +277,12 @@ class GossipPublisher:
     def due(
         self, capacities: Iterable[ProviderCapacity], own: LocalSiteInfo, revision: int, now: float
     ) -> Iterator[tuple[Lane, bytes]]:
-        """Yield the payloads to publish now. *revision* is the state lane's next revision."""
+        """Yield each (lane, payload) that should be gossiped now, and record it as published.
+
+        A lane is one kind of gossiped value. The metadata, gateway and certificate are due when they change,
+        and the state also when it needs a refresh or a new signature. *revision* is the state's next
+        revision.
+        """
         for lane, payload in own.lanes().items():
             if self._payloads.get(lane, b"") != payload:
                 self._payloads[lane] = payload

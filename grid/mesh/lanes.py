@@ -1,4 +1,4 @@
-"""Encode, decode and store the payloads of the four gossip lanes.
+"""Encode, decode and store the four kinds of value, called lanes, that each site gossips.
 
     state     a Share: providers, capabilities, spend     gateway   `host:port` of the site's gateway
     metadata  the site's role and location                cert      its PEM certificate, never a key
@@ -36,7 +36,10 @@ MAX_NAME: Final = 256
 MAX_RECORD: Final = 64 * 1024
 MAX_CAPABILITIES: Final = 16_384
 MAX_DOTS: Final = 64
-"""Maximum OR-Set dots per item. One is enough in practice, since only the origin writes its share."""
+"""The most add ids (dots) that one capability may have in a gossiped state.
+
+One is enough in practice, since only a site itself writes its state.
+"""
 
 Name = Annotated[str, msgspec.Meta(min_length=1, max_length=MAX_NAME)]
 Word = Annotated[str, msgspec.Meta(max_length=MAX_NAME)]
@@ -46,7 +49,7 @@ Dots = Annotated[list[tuple[Name, Count]], msgspec.Meta(max_length=MAX_DOTS)]
 
 
 class LaneRejection(StrEnum):
-    """Reasons for rejecting a lane payload, usable as metric labels."""
+    """Reasons for rejecting a gossiped payload, usable as metric labels."""
 
     VERSION = "lane_version"
     MALFORMED = "lane_malformed"
@@ -88,7 +91,10 @@ _versioned = msgspec.msgpack.Decoder(_Versioned)
 
 
 def write_state(share: Share[bytes], origin: str) -> bytes:
-    """Encode a share deterministically, including only *origin*'s own spend."""
+    """Encode a site's providers, capabilities and spend for gossip, deterministically.
+
+    Only the spend of *origin* itself is included.
+    """
     items = sorted(share.capabilities.dots.items(), key=lambda item: (item[0].kind, item[0].name))
     counted = {tenant: counter.slots.get(origin, 0) for tenant, counter in sorted(share.spend.items())}
     return msgspec.msgpack.encode(
@@ -155,7 +161,10 @@ def read_gateway(payload: bytes) -> str | LaneRejection:
 
 @dataclass(slots=True)
 class LaneStore:
-    """The latest lane values of a network's other sites, by origin. `refused` counts rejections by reason."""
+    """The latest gossiped state, gateway, certificate and metadata of a network's other sites.
+
+    `refused` counts the rejected payloads by reason.
+    """
 
     network: str
     snapshot: Snapshot[bytes] = field(default_factory=Snapshot)
@@ -166,7 +175,7 @@ class LaneStore:
     _revisions: dict[str, int] = field(default_factory=dict)
 
     def handle(self, fact: FactReceived) -> bool:
-        """Store a received fact, unless it is invalid, and return whether anything changed."""
+        """Store a value that another site gossiped, unless it is invalid, and return whether it changed."""
         match fact.lane:
             case Lane.STATE:
                 return self._handle_state(fact)
@@ -180,7 +189,7 @@ class LaneStore:
                 assert_never(fact.lane)
 
     def forget(self, origin: str) -> None:
-        """Drop all values of a site whose tombstone has expired."""
+        """Drop everything that the site *origin* gossiped, once the membership has forgotten it."""
         self.snapshot = self.snapshot.without([origin])
         self._revisions.pop(origin, None)
         for values in (self.gateways, self.certs, self.sites):
@@ -204,7 +213,10 @@ class LaneStore:
         return after != before
 
     def _handle_cert(self, fact: FactReceived) -> bool:
-        """Store a certificate, discarding any payload that may contain a private key."""
+        """Store a gossiped certificate, and return whether it changed.
+
+        A payload that is invalid or may contain a private key is discarded.
+        """
         if isinstance(parse_leaf(fact.payload), CertificateRejection):
             self.refused[LaneRejection.CERTIFICATE] += 1
             return False

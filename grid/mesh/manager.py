@@ -42,7 +42,7 @@ from grid.swim.messages import Event, FactReceived, Lane
 log = logging.getLogger("grid.reconcile.meshing")  # the released value of the `log` field
 PASS_S: Final = 1.0
 ISOLATED_S: Final = 10.0
-"""How long a network may have no live peer before NobodyAnswers is reported.
+"""The seconds that a network may have no live peer before NobodyAnswers is reported.
 
 The usual cause is a key mismatch.
 """
@@ -54,7 +54,7 @@ _ISOLATED = (
 
 @dataclass(slots=True)
 class MeshManager:
-    """The GossipMesh implementation.
+    """Runs one SWIM node for each network, and implements GossipMesh for the reconcile loop.
 
     wake: called when gossip changes anything.
     now: returns Unix seconds.
@@ -115,13 +115,20 @@ class MeshManager:
                 session.receiver.verify(name, self.now())
 
     def stop(self) -> None:
-        """Stop without announcing a leave. Clear the statuses so that a later start counts as unsynced."""
+        """Stop gossiping, without telling peers that this site leaves.
+
+        The statuses are cleared, so that a later start counts as not yet synced.
+        """
         if self._task is not None:
             self._task.cancel()
         self._statuses = {}
 
     def publish(self, capacities: tuple[ProviderCapacity, ...], own: LocalSiteInfo) -> None:
-        """Publish the lanes that changed or are due for a refresh."""
+        """Gossip this site's providers, metadata, gateway and certificate in each network.
+
+        Only the values that have changed, or are due for a refresh, are sent. Nothing is sent while the mesh
+        is not running.
+        """
         mesh, now = self.opened, self.now()
         if mesh is None:
             return

@@ -36,7 +36,8 @@ class ProviderCapacity:
     scopes_routes: its operator keeps the routes of networks apart, as those up to 0.2.0 do not.
     max_concurrency, learned_concurrency: the requests that it runs at once, declared or estimated; or 0.
     waiting, running: the latest sample's request counts; None and 0 if unknown.
-    has_invalid_settings: that is why it is Unavailable. Its site's gateway has no route to it.
+    has_invalid_settings: it is Unavailable because its settings are invalid. Its site's gateway has no route
+        to it.
     former_cluster: if it is a paid API with its own default cluster, the one that it used up to 0.9.0.
     age_s: the report's age when received at `at`. It is stale once its total age exceeds `fresh_for_s`.
     """

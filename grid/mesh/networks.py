@@ -37,7 +37,7 @@ KEY_MISSING: Final = MeshStatus(
     message="spec.seeds requires spec.tls.swimKeyRef, because gossip is always encrypted",
 )
 POLL_S: Final = 10.0
-"""Poll interval for the key Secret. RBAC allows a get by name but no watch."""
+"""The seconds between reads of the gossip key's Secret. RBAC allows a get by name but no watch."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,7 +161,10 @@ class NetworkSupervisor:
             self.site.wake()
 
     async def _ensure_node(self, name: str, config: NetworkConfig, index: int) -> MeshStatus | None:
-        """Start or update one network's node and return its status."""
+        """Start or update one network's SWIM node, save its checkpoint, and return its status.
+
+        Returns None for a network that has neither a gossip key nor seeds.
+        """
         if config.key is None:
             return KEY_MISSING if config.seeds else None
         if index >= MAX_NETWORKS:

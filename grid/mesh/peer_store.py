@@ -17,7 +17,7 @@ from grid.swim.codec import MAX_COUNT
 from grid.swim.node import EMPTY_CHECKPOINT, NodeCheckpoint
 
 RESERVED_REVISIONS: Final = 1000
-"""Revisions reserved per write: nearly three hours at one every ten seconds."""
+"""The gossip revisions that one checkpoint reserves: nearly three hours at one in ten seconds."""
 EVERY_S: Final = 10.0
 
 
@@ -97,13 +97,16 @@ def configmap_name(network: str) -> str:
 
 
 def reserve_revisions(memory: NodeCheckpoint) -> NodeCheckpoint:
-    """Advance each lane's revision by the reserved amount."""
+    """Return a checkpoint with each revision raised by RESERVED_REVISIONS.
+
+    A node that restarts from it thus cannot reuse a revision.
+    """
     revisions = {lane: min(count + RESERVED_REVISIONS, MAX_COUNT) for lane, count in memory.revisions.items()}
     return NodeCheckpoint(memory.incarnation, revisions, memory.peers)
 
 
 def merge_checkpoints(mine: NodeCheckpoint, theirs: NodeCheckpoint) -> NodeCheckpoint:
-    """Take the maximum of each counter, and the peers of *mine*."""
+    """Merge two checkpoints, taking the higher value of each counter and the peers of *mine*."""
     lanes = {**theirs.revisions, **mine.revisions}
     revisions = {lane: max(mine.revisions.get(lane, 0), theirs.revisions.get(lane, 0)) for lane in lanes}
     return NodeCheckpoint(max(mine.incarnation, theirs.incarnation), revisions, mine.peers)

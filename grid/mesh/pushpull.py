@@ -21,7 +21,7 @@ from grid.swim.tuning import MAX_EXCHANGE, MAX_OFFER
 MAX_REQUEST: Final = MAX_OFFER + OVERHEAD
 MAX_FRAME: Final = MAX_EXCHANGE + OVERHEAD
 TIMEOUT_S: Final = 10.0
-"""Timeout for a whole exchange: enough for 8 MB at 10 Mbit/s."""
+"""The timeout in seconds for a whole exchange: enough for 8 MB at 10 Mbit/s."""
 MAX_CONNECTIONS: Final = 16
 """Maximum concurrent connections. Exchanges are rare even with a thousand members."""
 
@@ -73,7 +73,10 @@ class PushPullServer:
         await self._idle.wait()
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Handle one connection."""
+        """Serve one connection: read a request frame, and write the response, if any.
+
+        The connection is closed at once if the server is full or closed.
+        """
         if self._closed or self.connections >= MAX_CONNECTIONS:
             self._counts["exchange_no_place"] += 1
             writer.close()

@@ -1,7 +1,8 @@
 """Sign this site's gossiped state, and verify the state that other sites gossip. No I/O.
 
 The state payload's seventh field is `[gateway, metadata, signature]`, which older operators ignore and relay.
-It repeats those two lanes, so one signature covers everything that affects routing. The signature also covers
+It repeats the separately gossiped gateway and metadata, so one signature covers everything that affects
+routing. The signature also covers
 the grid id, origin and revision, so old state cannot be republished as new.
 """
 
@@ -37,7 +38,10 @@ _signature = msgpack.Decoder(tuple[bytes, bytes, bytes])
 def sign_state(
     lanes: Mapping[Lane, bytes], key: SigningKey, grid_id: str, origin: str, revision: int
 ) -> bytes:
-    """Return the state lane's payload with a signature."""
+    """Return this site's state payload, with a signature that also covers its gateway and metadata.
+
+    *lanes* holds those three payloads.
+    """
     fields, gateway, metadata = _fields.decode(lanes[Lane.STATE]), lanes[Lane.GATEWAY], lanes[Lane.METADATA]
     signature = key.sign(msgpack.encode((_CONTEXT, grid_id, origin, revision, fields, gateway, metadata)))
     fields.insert(_SIGNATURE_FIELD, msgspec.Raw(msgpack.encode((gateway, metadata, signature))))
@@ -47,7 +51,10 @@ def sign_state(
 def verify_state(
     state: FactReceived, certificates: Iterable[bytes], grid_id: str
 ) -> dict[Lane, FactReceived]:
-    """Return the facts that a state's signature covers, or nothing if no certificate verifies it."""
+    """Return the signed state, gateway and metadata in a gossiped state, by lane.
+
+    The result is empty if none of *certificates* verifies the signature.
+    """
     try:
         fields = _fields.decode(state.payload)
         gateway, metadata, signature = _signature.decode(fields.pop(_SIGNATURE_FIELD))
@@ -105,7 +112,7 @@ def signature_policy(site: GridSite, networks: tuple[GridNetwork, ...] = ()) -> 
 
 @dataclass(slots=True)
 class OriginVerifier:
-    """Verifies one site's gossiped facts, and decides which of them to accept.
+    """Verifies the signatures on one site's gossiped values (facts), and decides which to accept.
 
     It keeps the latest facts, because the site's state, certificate and pins arrive in any order.
 
@@ -149,7 +156,7 @@ class OriginVerifier:
             self.result = result
 
     def grant(self) -> Grant | None:
-        """Return what the CA granted in the site's newest trusted certificate; None without one."""
+        """Return the region, zone and labels granted in the site's newest trusted certificate, or None."""
         identity = self._policy.identity
         if identity is None or not self._certificates:
             return None

@@ -42,14 +42,20 @@ def listed_grants(trust: NetworkTrust) -> dict[str, Grant]:
 
 
 def named_identity(name: str, trust: NetworkTrust | None) -> CaIdentity | None:
-    """Return the identity that a network's CA gives a site name, if it gives one."""
+    """Return the CA bundle and DNS name that identify the site *name* under a network's *trust*.
+
+    Returns None without *trust*, or if the name is revoked or invalid.
+    """
     if trust is None or is_revoked(name, trust) or not SITE_NAME.fullmatch(name):
         return None
     return CaIdentity(trust.ca_bundle, f"{name}.{trust.domain}")
 
 
 def ca_identity(site: GridSite, networks: Iterable[GridNetwork]) -> CaIdentity | None:
-    """Return a site's identity under the CA of its gridNetworkRef. Pins take precedence."""
+    """Return the CA bundle and DNS name that identify a site in its gridNetworkRef, or None.
+
+    A site with pinned certificates has none, because pins take precedence.
+    """
     own = site.spec.trust
     if own is not None and (own.canonical_fingerprints or own.cert_fingerprint is not None):
         return None
@@ -60,7 +66,7 @@ def ca_identity(site: GridSite, networks: Iterable[GridNetwork]) -> CaIdentity |
 
 
 def revoked_by(site: GridSite, networks: Iterable[GridNetwork]) -> str:
-    """Return one of the site's networks that revokes it, or ""."""
+    """Return the name of one of the site's networks that revokes it, or ""."""
     for network in networks:
         trust = network.spec.trust
         if trust and is_revoked(site.metadata.name, trust) and network.metadata.name in site.networks:

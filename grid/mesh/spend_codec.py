@@ -1,4 +1,4 @@
-"""Encode and decode the spend in the gossip state lane.
+"""Encode and decode the spend in a site's gossiped state.
 
 The state's sixth field has the site's all-time cents by tenant. Everything else is a map in a trailing field,
 which older operators ignore, relay and include when they verify a signature.
@@ -18,7 +18,7 @@ from grid.mesh.lanes import Count, Name, Word
 
 ALL_TIME: Final = ""
 SpendKey = tuple[str, str]
-"""A period such as `2026-12-01/monthly`, or ALL_TIME, and a tenant."""
+"""The key of an amount of spend: a period, such as `2026-12-01/monthly` or ALL_TIME, and a tenant."""
 Amounts = Mapping[SpendKey, int]
 _ByPeriod = dict[Word, dict[Name, Count]]
 _ALL_TIME_FIELD: Final = 5

@@ -1,4 +1,4 @@
-"""Encode and decode the provider records in the gossip state lane.
+"""Encode and decode the provider records in a site's gossiped state.
 
 A record is a compact positional array that later versions may extend. It carries ages instead of timestamps,
 and never credentials. Decoding validates names, sizes and numbers.

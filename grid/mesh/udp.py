@@ -45,7 +45,7 @@ It holds the datagrams that arrive during a long reconcile.
 READS_AT_ONCE: Final = 64
 
 Report = Callable[[str, Event], None]
-"""Callback that receives a network name and a membership event."""
+"""A callback that receives a network's name and one of its SWIM events."""
 
 
 class TooManyNetworks(ValueError):
@@ -58,7 +58,7 @@ class HostedNetwork:
 
     Attributes:
         was_called: A peer has connected over TCP. Until then this site may be behind NAT, where nobody can
-            fetch its large facts, so it sends each in an exchange of its own.
+            fetch its large values, so it sends each in an exchange of its own.
     """
 
     network: str
@@ -133,7 +133,10 @@ class MeshTransport(asyncio.DatagramProtocol):
         hosted.node.view.counts["rekeyed"] += 1
 
     def publish(self, network: str, lane: Lane, payload: bytes) -> None:
-        """Gossip *payload* on a lane. Raises EncodeError, changing nothing, if it is too large."""
+        """Gossip *payload* as this site's new value of the kind *lane*.
+
+        Raises EncodeError, changing nothing, if it is too large.
+        """
         hosted = self.hosted[network]
         view = hosted.node.view
         before = view.facts.get(lane, view.me.site)
@@ -153,7 +156,7 @@ class MeshTransport(asyncio.DatagramProtocol):
         self._perform(hosted, hosted.node.readvertise(address, self._loop.time()))
 
     def age_s(self, network: str, lane: Lane, origin: str) -> float | None:
-        """Return the estimated seconds since *origin* published its current value on *lane*."""
+        """Return the estimated seconds since *origin* published its value of the kind *lane*, or None."""
         held = self.hosted[network].node.view.facts.get(lane, origin)
         return None if held is None else max(0.0, self._loop.time() - held.published_at)
 
@@ -181,7 +184,7 @@ class MeshTransport(asyncio.DatagramProtocol):
         self.counts["receive_error"] += 1
 
     def answer(self, frame: bytes) -> bytes | None:
-        """Respond to a peer's push/pull request."""
+        """Return the encrypted response to a peer's push/pull request, or None to drop the request."""
         opened = self._open(frame, MAX_FRAME)
         if opened is None:
             return None

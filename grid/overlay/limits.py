@@ -14,7 +14,10 @@ MAX_ROUTED_BYTES = 900_000
 
 
 def allocate_slots(counts: Sequence[int], room: int) -> list[int]:
-    """Divide *room* candidate slots among capabilities round-robin."""
+    """Divide *room* places in an overlay among capabilities, one at a time in turn.
+
+    *counts* has each capability's number of candidates, and the result the number that it may keep.
+    """
     shares, takers = [0] * len(counts), list(range(len(counts)))
     while takers := [number for number in takers if counts[number] > shares[number]][:room]:
         for number in takers:
@@ -42,7 +45,10 @@ def trim_to_size(
 
 
 def pack_to_size(candidates: Sequence[Candidate], listed_texts: Sequence[str]) -> PackedCandidates | None:
-    """Pack the best-ranked *candidates* that fit beside the listed ones."""
+    """Compress the best-ranked *candidates* that fit in the ConfigMap beside *listed_texts*.
+
+    Returns None if none fit.
+    """
     room = MAX_ROUTED_BYTES - len("".join(listed_texts).encode())
     kept = sorted(candidates, key=attrgetter("rank"))
     while kept:

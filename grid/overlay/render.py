@@ -118,7 +118,7 @@ def render(
     renew: bool = True,
     pace: bool = False,
 ) -> RenderedOverlay:
-    """Render the overlay for *target*.
+    """Render the overlay for *target*, or return *previous* again if no new one is due.
 
     offers: keyed by (kind, name).
     previous: the gateway's last overlay, which supplies the prior order and revision.
@@ -217,7 +217,10 @@ def _cut_capabilities(rankings: Sequence[CachedRanking], kept: Sequence[Candidat
 
 
 def _unavailable_models(rankings: Sequence[CachedRanking], cut: Offers) -> Iterator[str]:
-    """Yield the models that are down or *cut*, without revealing those that the gateway may not use."""
+    """Yield the models that have no candidate because they are down or were *cut* by the limits.
+
+    Models that the gateway may not use are not revealed, and the list is limited in size.
+    """
     size = 0
     down = (
         cached.offers[0]
@@ -348,7 +351,10 @@ def _candidate(scored: ScoredOffer, place: int) -> Candidate:
 def _apply_limits(
     rankings: Sequence[CachedRanking],
 ) -> tuple[tuple[Candidate, ...], tuple[str, ...], PackedCandidates | None]:
-    """Return the listed candidates, their JSON lines, and as many of the others as fit, packed."""
+    """Return the candidates for an overlay's plain list, their JSON lines, and the rest compressed.
+
+    The compressed part holds as many as fit, and is None if none remain or fit.
+    """
     counts = [len(cached.ranking.offers) for cached in rankings]
     shares = list(zip(rankings, allocate_slots(counts, MAX_CANDIDATES), strict=True))
     listed, texts = trim_to_size(

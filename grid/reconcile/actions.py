@@ -66,7 +66,7 @@ class RemoveOverlay:
 
 @dataclass(frozen=True, slots=True)
 class Emit:
-    """Record a Kubernetes Event about a resource."""
+    """An action: record a Kubernetes Event about a resource."""
 
     kind: str
     name: str

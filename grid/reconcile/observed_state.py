@@ -174,7 +174,8 @@ class ObservedState:
     local_gateway: the `host:port` at which this site reaches its own gateway, or "" for its gatewayEndpoint.
     own_certificate: the PEM that this site gossips.
     discovered: the result of each provider's modelDiscovery, once it has run.
-    recent_statuses: like `gateways`, over the replicas that were read lately; None once one does not answer.
+    recent_statuses: like `gateways`, over the replicas that were read lately; None if no recent read got an
+        answer.
     """
 
     site: str
@@ -223,7 +224,10 @@ class ObservedState:
         return next((site for site in self.sites if site.metadata.name == name), None)
 
     def mesh_key(self, site: GridSite) -> tuple[str, str]:
-        """Return the (network, site) that a site's status follows: the network where it is most alive."""
+        """Return the (network, site) key whose gossip membership decides a site's status.
+
+        For a site in several networks, that is the network where its membership is healthiest.
+        """
         name = site.metadata.name
         primary = (site.spec.grid_network_ref, name)
         if not site.spec.additional_network_refs:

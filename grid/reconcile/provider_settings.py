@@ -22,7 +22,7 @@ CATEGORIES = {category.value: category for category in BackendKind}
 
 
 class SettingsError(NamedTuple):
-    """A condition's reason and message."""
+    """An error in a provider's settings, as the reason and message of a status condition."""
 
     reason: str
     message: str
@@ -84,7 +84,10 @@ def discovery_error(provider: InferenceProvider, namespace: str) -> SettingsErro
 
 
 def _tls_error(probe: str, tls: EndpointTls, url: str, namespace: str) -> SettingsError | None:
-    """Check that a probe uses TLS only with https, and only the Secrets mounted from *namespace*."""
+    """Return an error unless a probe's `tls` is for an https URL and uses only mounted Secrets.
+
+    *namespace* is the operator's.
+    """
     if not url.startswith("https://"):
         return SettingsError(f"{probe}TlsWithoutHttps", "tls requires an https endpoint")
     if not _is_mounted(tls, namespace):

@@ -178,7 +178,7 @@ def admit(
 def _count_sample(
     admitted: AdmissionState, sample: LoadSample, policy: HysteresisPolicy, now: float
 ) -> AdmissionState:
-    """Extend the streaks that *sample* belongs to, and reset the others."""
+    """Update the counts of consecutive overloaded, empty and healthy samples with *sample*."""
     bad = absent = good = 0
     good_since = admitted.good_since
     # Only recovery from an overload has to reach the lower exit threshold.
@@ -216,7 +216,7 @@ def is_stable(admitted: AdmissionState, policy: HysteresisPolicy) -> bool:
 
 
 def _apply_limit(admitted: AdmissionState, limit: AdmissionLimit, now: float) -> AdmissionState:
-    """Apply a limit and reset recovery, so that the hold-down starts when the limit ends.
+    """Take the state that a limit such as a drain sets, and reset the count of healthy samples.
 
     A new provider stays in AWAITING_SAMPLE under an existing_only limit, so its first sample still opens it.
     """

@@ -54,7 +54,7 @@ def external_egress(offer: Offer, view: GatewayView) -> Refusal | None:
 
 
 def trust(offer: Offer, view: GatewayView) -> Refusal | None:  # noqa: ARG001 (all have one signature)
-    """Reject providers at sites whose certificate is not verified."""
+    """Reject providers that are not trusted, such as those at a site that is not Active."""
     return None if offer.trusted else Refusal.SITE_NOT_ACTIVE
 
 

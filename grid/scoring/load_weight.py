@@ -57,7 +57,7 @@ def backlog(signals: Signals, waiting: int | None, weights: Weights) -> float:
 
 
 def weigh(before: LoadWeight, own: float, least: float, running: int, now: float) -> LoadWeight:
-    """Return a provider's load weight, updated with the backlog from one more scrape.
+    """Return the percentage of its weight that load leaves a provider, after one more scrape.
 
     own, least: the `backlog` of the provider, and of the least loaded one that serves the same model.
     running: its running requests, or 0 if unknown. A larger server has larger bursts.

@@ -56,7 +56,7 @@ class ScoredOffer(NamedTuple):
 
 
 class RejectedOffer(NamedTuple):
-    """An offer and the constraint that rejected it."""
+    """An offer that was left out of a ranking, with the constraint that rejected it."""
 
     offer: Offer
     refusal: Refusal

@@ -41,7 +41,7 @@ def bundle_der(bundle: str) -> bytes:
 
 
 def has_name(certificate: x509.Certificate, dns_name: str) -> bool:
-    """Return whether a certificate has exactly this DNS name.
+    """Return whether *dns_name* is one of a certificate's alternative names.
 
     Wildcards do not match, because one certificate could then speak for every site.
     """
@@ -63,7 +63,11 @@ def trusted_until(pem: bytes, identity: CaIdentity) -> float:
 
 @functools.lru_cache(maxsize=4096)
 def granted(pem: bytes, identity: CaIdentity) -> Grant:
-    """Return the grant in the certificate that the CA itself signed, if a PEM chain proves *identity*."""
+    """Return the region, zone and labels that the CA granted in a PEM chain.
+
+    They are read from the certificate that the CA itself signed, and are empty unless the chain proves
+    *identity*.
+    """
     below_ca = _longest_lasting_path(pem, identity)[:-1]
     return read_grant(below_ca[-1]) if below_ca else NO_GRANT
 

@@ -38,7 +38,7 @@ NO_GRANT: Final = Grant()
 
 
 def read_grant(certificate: x509.Certificate) -> Grant:
-    """Return the grant in a certificate, without verifying the certificate."""
+    """Return the region, zone and labels granted in a certificate, without verifying it."""
     for attribute in certificate.subject.get_attributes_for_oid(DESCRIPTION):
         if str(attribute.value).startswith(_PREFIX):
             return parse_grant(str(attribute.value))

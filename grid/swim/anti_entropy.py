@@ -22,7 +22,7 @@ SUSPECTS_AT_ONCE = 8
 """Suspects pinged per period. If a whole region fails, other nodes cover the rest."""
 
 PUSHES_AT_ONCE = 3
-"""How many members a large fact is pushed to, which then pass it on.
+"""How many members a large payload is pushed to, which then pass it on.
 
 It is more than one because some of them may be behind NAT too.
 """
@@ -98,7 +98,9 @@ class AntiEntropy:
         return facts.next_fetch(self._cooldowns) if facts.fetches else None
 
     def compare(self, message: Message, now: float) -> None:
-        """Push/pull on a digest mismatch: at once if gossip has settled, otherwise once per interval.
+        """Start a push/pull with the sender if its digest differs from ours.
+
+        That happens at once if gossip has settled, and otherwise once per interval.
 
         A node that has never synchronised does not wait. Its welcome may have been lost, as happens while its
         Service has no endpoint yet, and a grid whose metrics keep changing never settles.

@@ -23,7 +23,10 @@ An update is skipped if it is too large for the remaining space.
 
 @dataclass(frozen=True, slots=True)
 class RetransmitLimit:
-    """Transmissions per update. `own` applies to updates about `site`, which at first only this node has."""
+    """How many times a node sends each gossip update.
+
+    `own` applies to updates about `site`, which at first only this node has, and `each` to all others.
+    """
 
     each: int
     site: str = ""
@@ -61,7 +64,10 @@ class BroadcastQueue:
             del self._tiers[transmits][key]
 
     def take(self, room: int, budget: RetransmitLimit) -> tuple[list[str], int]:
-        """Return the keys that fit and the bytes left, dequeuing those that reach the retransmit limit."""
+        """Pick the updates that fit in *room* bytes, and return their keys and the bytes left.
+
+        Each counts as sent once more, and leaves the queue when it reaches the retransmit limit.
+        """
         taken = self._fitting(room)
         for key, size, transmits in taken:
             room -= size
@@ -92,7 +98,10 @@ class BroadcastQueue:
 
 
 class Outbox:
-    """The broadcast queues: membership updates keyed by site, and lane facts keyed by origin."""
+    """The gossip waiting to be sent: a queue of membership updates, and one of facts for each lane.
+
+    Updates are keyed by site, and facts by the site that published them.
+    """
 
     __slots__ = ("_turn", "_waiting", "lanes", "updates")
 
@@ -107,7 +116,10 @@ class Outbox:
         return not any(self._waiting)
 
     def take(self, room: int, budget: RetransmitLimit) -> tuple[list[str], list[tuple[Lane, str]]]:
-        """Select the sites and (lane, origin) pairs to piggyback on one message."""
+        """Pick the updates and facts to add to one message, as site names and (lane, origin) pairs.
+
+        They count as sent once more.
+        """
         updates, unused = self.updates.take(room // UPDATES_SHARE, budget)
         room -= room // UPDATES_SHARE - unused
         facts: list[tuple[Lane, str]] = []

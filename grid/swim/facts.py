@@ -1,4 +1,4 @@
-"""Store facts: the latest versioned payload that each origin published on each lane.
+"""Store facts: the latest payload that each site (origin) published on each channel (lane).
 
 A fact too large for a datagram is announced by digest, and fetched from the announcer by push/pull unless the
 payload is already stored.
@@ -24,7 +24,7 @@ Key = tuple[Lane, str]
 """Identifies a fact as (lane, origin)."""
 
 FETCH_TRIES = 5
-"""Fetch attempts before leaving a fact to the periodic push/pull."""
+"""How often an announced payload is fetched before it is left to the periodic push/pull."""
 
 
 def digest_of(payload: bytes) -> bytes:
@@ -33,7 +33,10 @@ def digest_of(payload: bytes) -> bytes:
 
 @dataclass(slots=True)
 class StoredFact:
-    """A fact with its payload. `published_at` is on the local clock."""
+    """One site's latest gossip payload on one channel (lane), as this node stores it.
+
+    `published_at` is on the local clock.
+    """
 
     lane: Lane
     origin: str
@@ -77,7 +80,7 @@ class PendingFetch:
 
 
 class FactStore:
-    """Stores up to `limit` facts and maintains a digest over all of them."""
+    """Stores the gossip payloads (facts) of all sites, up to `limit`, and a digest over them."""
 
     __slots__ = ("_stored", "digest", "fetches", "limit")
 
@@ -103,7 +106,10 @@ class FactStore:
         return self._store(StoredFact(lane, origin, revision, digest_of(payload), payload, now))
 
     def apply(self, fact: Fact, holder: str, now: float) -> StoredFact | None:
-        """Store and return a received fact. Return None if it is not newer or its payload must be fetched."""
+        """Store and return a received fact, or return None if it is not newer or the store is full.
+
+        If its payload is missing, schedule a fetch from the address *holder* and return None.
+        """
         key = (fact.lane, fact.origin)
         stored = self._stored.get(key)
         if stored is not None and (fact.revision, fact.digest) <= (stored.revision, stored.digest):
@@ -128,7 +134,7 @@ class FactStore:
                 self.digest ^= stored.checksum()
 
     def orphaned_origins(self, known: Mapping[str, object], published_before: float) -> list[str]:
-        """Return the non-member origins that have facts older than the given time."""
+        """Return the sites that are not in *known* and have a fact older than *published_before*."""
         return [
             h.origin
             for h in self._stored.values()

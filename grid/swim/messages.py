@@ -32,7 +32,7 @@ class Lane(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Fact:
-    """A versioned payload that one origin published on one lane.
+    """A versioned payload that one site (`origin`) published on one gossip channel (`lane`).
 
     revision: counts the origin's writes to the lane.
     age_s: the sum of the times that nodes have stored it, excluding transit.

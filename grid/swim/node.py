@@ -28,7 +28,7 @@ LEAVE_COPIES = 8
 
 @dataclass(frozen=True, slots=True)
 class NodeCheckpoint:
-    """The counters and peer addresses, most useful first, that a node needs after a restart."""
+    """What a node saves for a restart: its counters, and peer addresses with the most useful first."""
 
     incarnation: int
     revisions: Mapping[Lane, int]
@@ -143,7 +143,7 @@ class SwimNode:
         return self._finish(now)
 
     def push(self, now: float) -> list[Output]:
-        """Start a push/pull with a few members, for a site whose large facts they cannot fetch."""
+        """Start a push/pull with a few members, to send them large payloads that they cannot fetch."""
         if self.has_left:
             return []
         self._anti_entropy.push(now)
@@ -230,7 +230,10 @@ class SwimNode:
     # Timers
 
     def _advance_clock(self, now: float) -> float:
-        """Return the start of the next protocol period. The first call picks a random phase."""
+        """Start the timers on the first call, detect pauses, and return when the next period starts.
+
+        The first period starts at a random offset.
+        """
         if self._round_at is None:
             self._round_at = now + self._tuning.probe_interval_s * self._rng.random()
             self._anti_entropy.start(now)

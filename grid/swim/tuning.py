@@ -18,7 +18,7 @@ MAX_OFFER: Final = 1024 * 1024
 MAX_MEMBERS: Final = 1024
 """Membership list capacity, including this node and tombstones, as in praxis-proxy's Grid."""
 MAX_PAYLOAD: Final = 1024 * 1024
-"""Maximum bytes in one fact: a thousand provider records."""
+"""Maximum bytes in one gossip payload: a thousand provider records."""
 MAX_INLINE: Final = 900
 """The largest payload sent inside a datagram. Larger ones are announced by digest."""
 MAX_ADDRESSES: Final = 64
@@ -27,7 +27,10 @@ MAX_RELAYS: Final = 1024
 """Maximum concurrent indirect probes on behalf of other members."""
 
 SMALL_GROUP: Final = 32
-"""The largest group that uses the base k: one false suspicion in fifty periods at 5% loss."""
+"""The largest group that uses the base number of indirect probes (k).
+
+It has one false suspicion in fifty periods at 5% loss.
+"""
 INDIRECT_PROBE_LOSS: Final = 0.185
 """Probability that an indirect probe (four datagrams) fails at 5% loss: 1 - .95**4."""
 

@@ -98,7 +98,10 @@ class MembershipView:
         return member.encoded if member else None
 
     def update_to_refute(self, update: MemberUpdate) -> bytes | None:
-        """Return the encoded update that a sender must refute: suspect, gone, or another instance."""
+        """Return our encoded record of a sender if the sender must refute it, or else None.
+
+        It must if our record wins over *update* and shows it as suspect, gone, or another instance.
+        """
         member = self.table.get(update.site)
         if member is None or member.update is update or not member.update.overrides(update):
             return None
@@ -281,7 +284,10 @@ class MembershipView:
         )
 
     def _apply_own_fact(self, fact: Fact, holder: str, now: float) -> None:
-        """Adopt a fact that this site published before a restart, or supersede it if we have our own."""
+        """Handle a received fact that this site itself published, such as before a restart.
+
+        Adopt it if we have none on its lane. If it is newer than ours, republish ours with a higher revision.
+        """
         stored = self.facts.get(fact.lane, self.me.site)
         self.revisions[fact.lane] = max(self.revisions.get(fact.lane, 0), fact.revision)
         if stored is None:

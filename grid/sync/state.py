@@ -26,7 +26,7 @@ class SyncOutcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SyncState:
-    """The last known good overlay.
+    """The syncer's state: the last valid overlay, and any current problem with the ConfigMap.
 
     good, overlay: its bytes and parsed form; None before the first.
     accepted_at: when it was accepted.
@@ -52,7 +52,7 @@ class SyncStep:
 
 
 def initial_state(existing: bytes | None, expected: Scope, now: float) -> SyncState:
-    """Use an existing output file as the rollback baseline, if it is valid."""
+    """Return the start-up state, with the existing output file as the last good overlay if valid."""
     if existing is None:
         return SyncState()
     try:
@@ -62,7 +62,10 @@ def initial_state(existing: bytes | None, expected: Scope, now: float) -> SyncSt
 
 
 def on_document(state: SyncState, text: str | None, expected: Scope, now: float) -> SyncStep:
-    """Validate the ConfigMap's *text*, which is None if the data key is missing."""
+    """Decide whether to accept, ignore or reject the overlay in the ConfigMap.
+
+    *text* is None if the data key is missing.
+    """
     try:
         if text is None:
             raise OverlayRejected(RejectReason.MISSING_KEY)

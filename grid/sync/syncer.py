@@ -175,7 +175,10 @@ class OverlaySyncer:
             log.info("overlay seen", extra=fields)
 
     async def _commit(self, step: SyncStep) -> bool:
-        """Write the file, then advance the state. A failed write stays pending until it is superseded."""
+        """Write the file if the step asks for it, then adopt its state.
+
+        Return False if the write fails. A new overlay then stays pending until it is written or superseded.
+        """
         if step.write is not None and not await self._write(step.write):
             self._pending = step if step.outcome is SyncOutcome.ACCEPTED else self._pending
             return False

@@ -36,7 +36,7 @@ class AdminResponse:
 
 @dataclass(frozen=True, slots=True)
 class AdminRoute:
-    """An admin endpoint. `answer` receives the request body, which is empty for GET, and must do no I/O.
+    """An admin endpoint. `answer` receives the request body, and must do no I/O.
 
     refresh: awaited before each answer, to fetch state from another process.
     takes_query: `answer` receives the query string instead of the body.

@@ -77,7 +77,7 @@ async def _fill(snapshot: Snapshot, kube: KubeApi, namespace: str, now: datetime
 
 
 async def _public_url(gateway: GatewayView, kube: KubeApi) -> str:
-    """Return the address of the Service that has the gateway's name, as in the charts."""
+    """Return the https URL of the Service with the gateway's name, as in the charts, or "" if none."""
     try:
         service = await kube.get(SERVICE, gateway.name, gateway.namespace)
     except KubeError as error:

@@ -20,7 +20,7 @@ from grid.admin.status.snapshot import Snapshot
 from grid.folder import layout
 
 _RECORD_S = 10.0
-"""How long to wait for a cluster's operator to record the results of the probe requests."""
+"""The seconds to wait for a cluster's operator to record the results of the probe requests."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +78,10 @@ def _sources(options: StatusOptions, now: Callable[[], datetime]) -> list[_Sourc
 
 
 def _probed(source: _Source, options: StatusOptions) -> Snapshot:
-    """Send a request for each model in use, and return the site's state after that."""
+    """Send a probe request for each model in use, and return the site's snapshot with the results.
+
+    It waits a short while for the operator to record their outcomes.
+    """
     snapshot = source.read()
     models = models_to_probe(snapshot)
     if not models:

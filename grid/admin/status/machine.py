@@ -155,7 +155,7 @@ def _read_status(address: str) -> GatewayStatus | None:
 
 
 def _unready_reasons(address: str) -> list[str] | None:
-    """Return the lines of a failing /readyz, or None if nothing answers."""
+    """Return the lines of a failing /readyz, [] if it passes, or None if nothing answers."""
     response = _get(address, "/readyz")
     if response is None:
         return None

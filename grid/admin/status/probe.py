@@ -76,7 +76,7 @@ class ProbeFailure(NamedTuple):
 
 
 OfferKey = tuple[str, str, str]
-"""A model's name, a site and a cluster."""
+"""The key of one provider's offer of a model: the model's name, the site and the cluster."""
 
 
 @dataclass(slots=True)
@@ -85,9 +85,9 @@ class ProbeResults:
 
     Attributes:
         models: By model, the result of a request that the edge routed as any other.
-        offers: The results of the providers that were asked.
+        offers: The result for each provider that was asked.
         skipped: Why a provider that takes new sessions was not asked.
-        first_names: For each second name of a model, the name that was asked for instead.
+        first_names: For each `MODEL:latest` alias that was skipped, the name that was probed instead.
     """
 
     models: dict[str, ProbeFailure | None] = field(default_factory=dict)
@@ -101,7 +101,7 @@ class EdgeClient:
     """A client of one edge.
 
     Attributes:
-        certificate: The edge's own, in DER, which is trusted under any name.
+        certificate: The edge's own certificate in DER, which is trusted under any host name.
         affinity_key: Signs the tickets that name a candidate; empty if it is not at hand.
     """
 
@@ -191,7 +191,11 @@ class EdgeClient:
         return headers
 
     def _connect(self) -> HTTPConnection:
-        """Return an open connection to a server that has proved to be the edge."""
+        """Open a connection to the edge.
+
+        Over HTTPS, the server must have the pinned certificate or one that is valid for its name. Raises
+        AdminError.
+        """
         parts = urlsplit(self.url)
         try:
             if parts.scheme == "http":

@@ -15,7 +15,9 @@ from grid.contract.overlay import Admission
 
 
 def run_probes(client: EdgeClient, snapshot: Snapshot, models: list[str]) -> ProbeResults:
-    """Probe the sorted *models*, skipping a `:latest` alias of a model that was already probed.
+    """Probe each of the sorted *models*, and each of its providers if several take new sessions.
+
+    A `:latest` alias of a model that was already probed is skipped.
 
     Raises AdminError if no request can be sent.
     """

@@ -182,7 +182,7 @@ class ActionApplier:
 
 
 def _target(action: Action) -> str:
-    """Return the object that an action affects."""
+    """Return the kind and name of the object that an action affects, as one string."""
     if isinstance(action, WriteStatus | Emit):
         return f"{action.kind} {action.name}"
     if isinstance(action, WriteSite | RemoveSite):

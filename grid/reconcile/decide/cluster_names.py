@@ -80,7 +80,7 @@ def settle_names(
     stored: Iterable[Candidate],
     context: NetworkContext,
 ) -> Offers:
-    """Return a gateway's offers without those whose contested cluster name leads to another site.
+    """Return a gateway's offers without those whose shared cluster name leads to another site.
 
     If the operator does not render a name's address, the name may lead to any of its users. Each of its
     offers then gets the constraints of them all. *stored* has the candidates that stand in for silent sites.

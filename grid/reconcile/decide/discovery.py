@@ -93,7 +93,10 @@ def _listed_grants(observed: ObservedState) -> dict[tuple[str, str], Grant]:
 
 
 def _grant_writes(observed: ObservedState, listed: Mapping[tuple[str, str], Grant]) -> Iterator[WriteSite]:
-    """Apply the listed grants without waiting for gossip: a silent site can still call a gateway."""
+    """Yield the writes that give discovered GridSites their entries in `trust.grants`.
+
+    They do not wait for gossip, because a silent site can still call a gateway.
+    """
     for site in observed.sites:
         grant = listed.get((site.spec.grid_network_ref, site.metadata.name))
         if grant is not None and fields.is_discovered(site):
@@ -148,7 +151,7 @@ def _update_site(
 
 
 def _bound(site: GridSite, grant: Grant, wanted: dict[FieldPath, str]) -> dict[FieldPath, str]:
-    """Return *wanted* with a trusted site's region and zone taken from its grant, or else unchanged.
+    """Return *wanted* with a trusted site's region and zone from its grant, or else from its spec.
 
     Labels that the operator set from an earlier grant, and that *wanted* lacks, are cleared.
     """

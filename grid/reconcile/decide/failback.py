@@ -24,7 +24,10 @@ def ramp_providers(
     previous: Mapping[ProviderKey, ProviderAdmission],
     now: float,
 ) -> dict[ProviderKey, ProviderAdmission]:
-    """Return *admissions* with the current ramp percentage in their offers."""
+    """Return *admissions* with each offer's `ramp_percent` set.
+
+    That is the share of new traffic that a provider takes while it ramps up after opening.
+    """
     step_s = seconds(context.network.spec.failback_ramp, 0.0) / _STEPS
     stored = _stored_percentages(context) if step_s and admissions.keys() - previous.keys() else {}
     ramped = dict(admissions)

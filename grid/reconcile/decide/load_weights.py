@@ -64,7 +64,7 @@ def _least_backlogs(
 
 
 def _stored_weights(context: NetworkContext) -> dict[str, LoadWeight]:
-    """Return the reduced weights in the previous overlays, by stable id."""
+    """Return the load weights below 100% in the previous overlays, by the candidate's stable id."""
     return {
         candidate.stable_id: LoadWeight(candidate.load_percent)
         for state in context.overlay_states.values()

@@ -162,7 +162,10 @@ def _is_same(
 def _stable_until(
     capacity: ProviderCapacity, site_context: SiteContext, admitted: AdmissionState, rules: AdmissionRules
 ) -> float:
-    """Return when an open provider's sample goes stale, or -inf if it needs evaluating every time."""
+    """Return the time until which a provider's admission stays valid if its inputs do not change.
+
+    That is when an open provider's sample goes stale, or -inf if it needs evaluating every time.
+    """
     if not capacity.measured or site_context.grace or not is_stable(admitted, rules.admission):
         return -math.inf
     return capacity.at + capacity.fresh_for_s - capacity.age_s
@@ -190,7 +193,10 @@ def _downtime_s(member: SiteMember | None, capacity: ProviderCapacity, now: floa
 def limit(
     capacity: ProviderCapacity, site_context: SiteContext, freshness: Freshness
 ) -> AdmissionLimit | None:
-    """Return the strictest admission limit. Only manual drains apply during the start-up grace period."""
+    """Return the strictest limit that drain, health or staleness puts on admission, or None.
+
+    Only manual drains apply during the start-up grace period.
+    """
     if capacity.drain is _ALL:
         return _DRAINED
     if not site_context.grace:

@@ -102,7 +102,11 @@ def orphaned_overlays(observed: ObservedState, in_use: Container[tuple[str, str]
 
 
 def _off_site_offers(offers: Offers, context: NetworkContext) -> Offers:
-    """Return the offers for off-site gateways, which reach local providers through the local gateway."""
+    """Return the offers for gateways at other sites.
+
+    Those reach this site's providers through its provider gateway, so these offers are marked untrusted while
+    that is unreachable.
+    """
     own = context.observed.site
     if own not in context.site_states or context.site_states[own].reason != GATEWAY_UNREACHABLE:
         return offers
@@ -222,7 +226,7 @@ def _configmap(
 
 
 def _rejection_reason(status: GatewayStatus) -> str:
-    """Return the gateway's rejection reason if, by its own clock, it is newer than the last acceptance."""
+    """Return why the gateway rejected an overlay, or "" if it has accepted one since."""
     last, accepted = status.last_rejection, status.accepted
     return last.reason if last and (accepted is None or last.at > accepted.accepted_at) else ""
 

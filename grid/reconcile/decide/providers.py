@@ -241,7 +241,10 @@ _BY_METRICS = {
 
 
 def _health_phase(provider: InferenceProvider, observed: ObservedState) -> tuple[ProviderPhase, str, str]:
-    """Derive the phase from probes. Until they decide, reuse the stored status of the same generation."""
+    """Return a provider's phase, reason and message from its probes.
+
+    Until the probes decide, the stored status of the same generation is reused.
+    """
     if provider.spec.health_check is None and provider.spec.metrics_config is None:
         return _BY_HEALTH_CHECK[ProviderPhase.AVAILABLE]
     phases = _BY_METRICS if provider.spec.health_check is None else _BY_HEALTH_CHECK

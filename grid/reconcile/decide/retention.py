@@ -46,7 +46,10 @@ def update(
     ttl_s: float,
     now: float,
 ) -> RetainedCandidates:
-    """Drop the candidates that are superseded or expired, and close stale ones to new sessions."""
+    """Return the candidates kept from before a restart, without the superseded or expired ones.
+
+    Stale ones are closed to new sessions.
+    """
     if not before.candidates or not observed.has_mesh(network):
         return RetainedCandidates()
     contact_at = before.contact_at

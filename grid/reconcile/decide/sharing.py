@@ -167,9 +167,10 @@ def _strictest(same: Sequence[Offer]) -> Iterator[Offer]:
 def guard_egress(
     capacities: Iterable[ProviderCapacity], shared: SharedCandidates, site: GridSite | None
 ) -> Iterator[ProviderCapacity]:
-    """Hide the providers that lead out of their site's sovereignty zone from older operators.
+    """Yield *capacities*, with an access label on those that leave their site's sovereignty zone.
 
-    Operators up to 0.2.0 place every provider in its site's zone, but they do enforce access labels.
+    The label hides them, and providers that share a candidate with them, from older operators. Operators up
+    to 0.2.0 place every provider in its site's zone, but they do enforce access labels.
     """
     zone = site.spec.sovereignty_zone if site else None
 

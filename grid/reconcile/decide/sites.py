@@ -126,7 +126,10 @@ def evaluate_site(site: GridSite, observed: ObservedState) -> SiteState:
 
 
 def _has_left(site: GridSite, member: SiteMember | None, observed: ObservedState) -> bool:
-    """Check whether a site has left. Left persists across restarts if there is a mesh to rejoin through."""
+    """Return whether a site has left the grid.
+
+    A stored Left phase lasts across restarts if there is a mesh to rejoin through.
+    """
     if member is not None:
         return member.state is Membership.LEFT
     left = site.status is not None and site.status.phase == "Left"
@@ -149,7 +152,9 @@ def _local_state(site: GridSite, before: str, identity: IdentityCheck | None) ->
 
 
 def _is_local_gateway_down(site: GridSite, probe: SiteProbe | None) -> bool:
-    """Check the local gateway's probes, or the stored status until they decide.
+    """Return whether this site's own provider gateway is unreachable.
+
+    Until its probes decide, the stored status is used.
 
     Many load balancers drop packets from their own cluster, so timeouts count only after a connection worked.
     """

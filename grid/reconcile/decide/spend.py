@@ -182,7 +182,10 @@ def _tracked_budgets(policy: BudgetPolicy, unix_now: float) -> _Budgets:
 def _open(
     stored: SpendLedger, budgets: _Budgets, observed: ObservedState, stamp: Stamp | None, unix_now: float
 ) -> _OpenLedger:
-    """Load a ledger. *stamp* is the last that this leader gossiped, or None in its first reconcile."""
+    """Convert a stored spend ledger to its mutable form.
+
+    *stamp* is the version that this leader last gossiped, or None in its first reconcile.
+    """
     table = SlotTable(observed.site, budgets.periods, budgets.counters())
     table.load(stored.sites)
     sources = _load_sources(stored, budgets, table, unix_now)
@@ -206,7 +209,7 @@ def _load_sources(ledger: SpendLedger, budgets: _Budgets, table: SlotTable, unix
 
 
 def _count_local_spend(ledger: _OpenLedger, reports: list[SpendReport], unix_now: float) -> None:
-    """Add what the gateways have spent since their last reports to this site's slots."""
+    """Add what the gateways have spent since their last reports to this site's ledger totals."""
     table = ledger.table
     own_slots = table.slots[table.site]
     by_source = {report.source: report for report in reports}
@@ -219,7 +222,7 @@ def _count_local_spend(ledger: _OpenLedger, reports: list[SpendReport], unix_now
 def _merge_peers(
     network: GridNetwork, observed: ObservedState, ledger: _OpenLedger
 ) -> dict[str, SpendGossip]:
-    """Raise other sites' slots and receipts to what they gossip, and return that gossip by site."""
+    """Merge the spend that other sites gossip into the ledger, and return that gossip by site."""
     peers = {}
     for site, gossip, published_at in _gossiped(network, observed):
         ledger.table.merge(site, gossip, published_at + observed.clock_offset_s)
@@ -305,7 +308,10 @@ def _exhausted_tenants(policy: BudgetPolicy, totals: Mapping[str, int]) -> froze
 
 
 def budget_statuses(network: GridNetwork, spend: NetworkSpend) -> Iterator[dict[str, Any]]:
-    """Yield the entries of `budgetStatus`. A tracked cap of zero is used up from the start."""
+    """Yield each tenant's cap and spend, as entries of `budgetStatus`.
+
+    A tracked cap of zero is used up from the start.
+    """
     policy = network.spec.budget_policy
     for tenant in sorted(policy.tenants if policy else (), key=lambda tenant: tenant.tenant_id):
         usd = spend.micro_usd.get(tenant.tenant_id, 0) / MICRO_PER_USD

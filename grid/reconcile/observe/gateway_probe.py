@@ -71,7 +71,9 @@ TargetKey = tuple[str, tuple[str, str]]
 def probe_targets(
     sites: Iterable[GridSite], networks: Iterable[GridNetwork], own: str, local_gateway: str = ""
 ) -> dict[TargetKey, ProbeTarget]:
-    """List the gateway endpoints of all sites and the status endpoints of all gateways.
+    """Return the addresses to probe: the gateway and status endpoints of sites with pins or a CA.
+
+    Revoked sites are left out.
 
     A site without a gateway endpoint is verified at its first status endpoint.
     """
@@ -203,7 +205,10 @@ class GatewayProber:
 async def probe_gateway(
     target: ProbeTarget, identity: SiteIdentity, on_leaf: Callable[[bytes], None] = lambda _: None
 ) -> tuple[TlsResult, GatewayStatus | None]:
-    """Perform one TLS handshake and return its result, with the gateway's status if requested and valid."""
+    """Perform one TLS handshake and return its result, with the gateway's status if requested and valid.
+
+    *on_leaf* is called with the server's DER certificate.
+    """
     try:
         context = identity.context(check_name=bool(target.name), bundle=target.ca.bundle if target.ca else "")
     except (OSError, ValueError):
@@ -246,7 +251,7 @@ async def _verify(
 async def _status(
     target: ProbeTarget, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> GatewayStatus | None:
-    """GET the status over the connection whose certificate was just verified."""
+    """GET the gateway's status over the verified connection, or return None if that fails."""
     path = f"{target.path}{'&' if '?' in target.path else '?'}{FULL_QUERY}"
     writer.write(f"GET {path} HTTP/1.0\r\nHost: {join(target.host, target.port)}\r\n\r\n".encode())
     try:

@@ -9,7 +9,10 @@ from grid.reconcile.observe.latency import WINDOW_S
 
 @dataclass(frozen=True, slots=True)
 class HitRatioWindow:
-    """A sliding window of (time, hits, lookups). `ratio` keeps its last value while there are no lookups."""
+    """The prefix cache hit ratio over the last minute, with the scrapes behind it.
+
+    Each scrape is (time, hits, lookups). `ratio` keeps its last value while there are no lookups.
+    """
 
     scrapes: tuple[tuple[float, float, float], ...] = ()
     ratio: float | None = None

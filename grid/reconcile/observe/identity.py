@@ -171,7 +171,7 @@ def read_identity(folder: Path) -> LeafCertificate | IdentityCheck:
 
 
 def _check_key_and_chain(texts: dict[str, bytes]) -> IdentityCheck | None:
-    """Check that the key matches the certificate and that the chain leads to the CA."""
+    """Return an error unless the key matches the certificate and the chain leads to the CA."""
     try:
         authorities = x509.load_pem_x509_certificates(texts[CA])
     except ValueError:

@@ -19,7 +19,7 @@ Buckets = tuple[tuple[float, float], ...]
 
 @dataclass(frozen=True, slots=True)
 class LatencyWindow:
-    """A sliding window of histogram scrapes.
+    """A server's P99 latency over the last minute, with the histogram scrapes behind it.
 
     scrapes: (time, buckets), oldest first, covering the last minute plus one earlier scrape.
     p99: in the buckets' unit; None before the first request.
@@ -71,7 +71,10 @@ def cumulative(counted: Iterable[tuple[float, float]]) -> Buckets:
 
 
 def quantile(buckets: Buckets, share: float) -> float | None:
-    """Return the *share* quantile, or None without observations or a finite bound."""
+    """Return a quantile of a histogram, such as the P99 for a *share* of 0.99.
+
+    Return None without observations or a finite bound.
+    """
     total = buckets[-1][1] if buckets else 0.0
     if total <= 0 or len(buckets) < 2:
         return None

@@ -234,7 +234,10 @@ def _first(
     built_in: Iterable[str],
     take: Callable[[Iterable[float]], float] = max,
 ) -> float | None:
-    """Aggregate the configured metric, or else the first built-in one present. Defaults to the maximum."""
+    """Aggregate the values of the *override* metric, or without one, of the first built-in present.
+
+    *take* aggregates them. Return None if the page has no such metric.
+    """
     for name in (override,) if override else built_in:
         if name in values:
             return take(values[name])
@@ -264,7 +267,10 @@ def _names_ratio(config: MetricsConfig) -> bool:
 
 
 def _requests(values: _Values, override: str | None, built_in: Iterable[str]) -> int | None:
-    """Sum a request count. A pool reports the average of its ready endpoints."""
+    """Return a page's total of waiting or running requests, or None if it is unknown.
+
+    A pool reports an average, which is multiplied by its ready endpoints.
+    """
     name = next((name for name in ((override,) if override else built_in) if name in values), None)
     if name is None:
         return None

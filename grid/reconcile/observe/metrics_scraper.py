@@ -259,7 +259,7 @@ class ProviderScraper:
     async def _read_replicas(
         self, probe: ProviderProbe, config: MetricsConfig, addresses: Iterable[str]
     ) -> dict[str, ScrapeResult]:
-        """Return the pages of the replicas that answer, by address."""
+        """Scrape each replica, and return the parsed metrics of those that answer, by address."""
         pages: dict[str, ScrapeResult] = {}
         turn = asyncio.Semaphore(_REPLICAS_AT_ONCE)
 
@@ -293,7 +293,7 @@ class ProviderScraper:
 
     @asynccontextmanager
     async def _get(self, probe: ProviderProbe, address: str = "") -> AsyncIterator[aiohttp.ClientResponse]:
-        """GET each candidate URL of a probe in turn, and yield the first response that is not a 404.
+        """GET a probe's URL and then its fallbacks, and yield the first response that is not a 404.
 
         If all are 404, yield the last one.
         """

@@ -47,7 +47,10 @@ _IDENTITY = ("namespace", "name", "uid", "resourceVersion")
 
 @dataclass(slots=True)
 class ResourceCache:
-    """A reflector's objects, each parsed once. `broken` has parse errors by `Kind name`."""
+    """The parsed form of the objects that a reflector watches, so that each is parsed only once.
+
+    `broken` has parse errors by `Kind name`.
+    """
 
     reflector: Reflector
     read: Callable[[Mapping[str, Any]], Any]
@@ -133,7 +136,10 @@ class Observer:
 
     @property
     def synced(self) -> bool:
-        """Whether resources and ConfigMaps have been listed, so that a missing object really is absent."""
+        """Whether resources and ConfigMaps have been listed, so that a missing object really is absent.
+
+        Namespaces whose ConfigMaps are forbidden are not waited for.
+        """
         mirrored = all(reflector.synced or reflector.forbidden for reflector in self.configmaps.values())
         return self.resources_synced and mirrored and self.configmaps.keys() >= self._namespaces()
 
@@ -185,7 +191,10 @@ class Observer:
         self.mesh.stop()
 
     def sync_mesh(self, group: asyncio.TaskGroup) -> None:
-        """Update the mesh to match the GridNetworks. Call only after they have been listed."""
+        """Update gossip and its trust settings to match the GridNetworks and GridSites.
+
+        Call only after they have been listed.
+        """
         broken = (who.partition(" ")[2] for who in self._networks.broken)
         self.mesh.set_trust(self.sites, self.networks)
         self.mesh.sync(group, self.networks, frozenset(broken))

@@ -21,7 +21,10 @@ _TOKEN = re.compile(rb"[!-~]+")
 
 @dataclass(frozen=True, slots=True)
 class ProbeCredentials:
-    """The mount paths of the site's Secret and the probe Secret. Methods raise OSError for unusable files."""
+    """Loads tokens and TLS contexts for probes from the mounted site Secret and probe Secret.
+
+    Methods raise OSError for unusable files.
+    """
 
     site_folder: Path
     folder: Path = DEFAULT_FOLDER

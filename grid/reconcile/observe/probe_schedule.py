@@ -41,7 +41,7 @@ class ProbeSchedule:
     _context: tuple[int, ssl.SSLContext | None] = (-1, None)
 
     async def sleep(self, seconds: float) -> None:
-        """Sleep for up to *seconds*, ending on a shared time slot so that probes wake together.
+        """Sleep for up to *seconds*, ending at a shared instant so that probes wake together.
 
         Probes that wake together need half the CPU.
         """
@@ -49,12 +49,17 @@ class ProbeSchedule:
         await asyncio.sleep(math.floor((now + seconds) / slot_s) * slot_s - now)
 
     async def wait_for_turn(self) -> None:
-        """Space out handshakes, which would all time out if a thousand competed for the CPU."""
+        """Wait until this probe may start its handshake, at least 2 ms after the previous one.
+
+        Handshakes would all time out if a thousand competed for the CPU.
+        """
         async with self._turnstile:
             await asyncio.sleep(_HANDSHAKE_GAP_S)
 
     def context(self) -> ssl.SSLContext | None:
-        """Return the local TLS context, or None if its files are unusable. Checks them once per time slot.
+        """Return the local TLS context, or None if its files are unusable.
+
+        The files are checked at most eight times per probe interval.
 
         The object changes when the local certificate or CA does.
         """
@@ -69,7 +74,9 @@ class ProbeSchedule:
 
 @dataclass(slots=True)
 class Verification:
-    """The last full verification of one probe target. A target with new pins needs a new instance.
+    """Probes one target, and skips the full TLS handshake while its certificates stay the same.
+
+    A target with new pins needs a new instance.
 
     phase: 0..1, which spreads the periodic handshakes of all targets over REVERIFY_S.
     bundle: the PEM of the CAs that it trusts instead of the local one, if any.
@@ -87,7 +94,10 @@ class Verification:
     _handshake_until: float = -math.inf
 
     async def probe(self, handshake: Handshake) -> TlsResult:
-        """Probe the gateway. After any failure, only a full handshake verifies it again."""
+        """Probe the gateway by comparing its certificates with the verified ones, or else by *handshake*.
+
+        After any failure, only a full handshake verifies it again.
+        """
         verified, self._chain = self._chain, ()
         context, chain = self.schedule.context(), None
         if verified and context is self._context and self.schedule.now() < self._until:

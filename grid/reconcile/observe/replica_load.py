@@ -37,7 +37,10 @@ class ReplicaHistory:
 
 
 def combine(pages: Collection[ScrapeResult]) -> ScrapeResult:
-    """Combine the gauges of one or more pages. The provider is unhealthy only if every replica is."""
+    """Combine the scrapes of one or more replicas into one result for the provider.
+
+    The provider is unhealthy only if every replica is.
+    """
     signals, stamps = [page.signals for page in pages], [page.sampled_at for page in pages]
     full = 1.0 if len(pages) > 1 else math.inf  # however long its queue, one replica cannot fill the others
     return ScrapeResult(
@@ -58,7 +61,7 @@ def combine(pages: Collection[ScrapeResult]) -> ScrapeResult:
 def with_counters(
     signals: Signals, pages: Mapping[str, ScrapeResult], histories: Mapping[str, ReplicaHistory]
 ) -> Signals:
-    """Add the signals that come from counters, over the last minute of all replicas."""
+    """Return *signals* with the P99 latency and cache hit ratio of all replicas in the last minute."""
     if latencies := [histories[name].latency for name, page in pages.items() if page.buckets]:
         signals = replace(signals, p99_ms=combined_p99(latencies))
     if caches := [histories[name].hits for name, page in pages.items() if page.prefix_counts]:
@@ -68,7 +71,7 @@ def with_counters(
 
 
 def concurrency(pages: Mapping[str, ScrapeResult], histories: Mapping[str, ReplicaHistory]) -> int:
-    """Return a provider's learned concurrency over all replicas, or 0 unless most have been full.
+    """Return a provider's learned concurrency over all replicas, or 0 if too few have been full.
 
     A replica that has not been full counts as the average of the full ones, or as somewhat more than it was
     seen to run if that is higher.
@@ -86,7 +89,10 @@ def concurrency(pages: Mapping[str, ScrapeResult], histories: Mapping[str, Repli
 
 
 def _total(pages: Collection[ScrapeResult], counts: list[int | None]) -> int | None:
-    """Sum the replicas' counts, unless each already describes a whole pool."""
+    """Sum the replicas' counts, or take the highest if each already describes a whole pool.
+
+    Return None if no count is known.
+    """
     if not (known := [count for count in counts if count is not None]):
         return None
     return min(MAX_CONCURRENCY, max(known) if any(page.is_pool for page in pages) else sum(known))

@@ -25,7 +25,10 @@ _SERVICE_NAME = re.compile(r"([a-z][-a-z0-9]*)(?:\.([-a-z0-9]+)(?:\.svc(?:\..*)?
 
 @dataclass(frozen=True, slots=True)
 class Replicas:
-    """The `ip:port` of each replica, or none to scrape the URL itself. `note` is for the status."""
+    """The replicas to scrape for a provider, as `ip:port`.
+
+    Without any, the provider's URL itself is scraped. `note` is a remark for the provider's status.
+    """
 
     addresses: tuple[str, ...] = ()
     note: str = ""
@@ -33,7 +36,10 @@ class Replicas:
 
 @dataclass(slots=True)
 class ReplicaFinder:
-    """Looks up Services. `namespace` is the operator's, in which a bare name resolves."""
+    """Finds the ready pods behind a URL that names a Kubernetes Service.
+
+    `namespace` is the operator's, in which a bare name resolves.
+    """
 
     kube: KubeApi
     namespace: str

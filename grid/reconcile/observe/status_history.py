@@ -27,7 +27,10 @@ class StatusHistory:
     _read_at: dict[tuple[str, float], float] = field(default_factory=dict)
 
     def add(self, status: GatewayStatus | None, now: float) -> GatewayStatus | None:
-        """Record one read, and return the gateway's status combined from the recent reads."""
+        """Record one read, and return the gateway's status combined from the recent reads.
+
+        Return None if none of them got an answer.
+        """
         self._reads.append(status)
         self._merge_outcomes((status.outcomes or ()) if status else (), now)
         answers = [read for read in self._reads if read is not None]

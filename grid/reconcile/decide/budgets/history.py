@@ -54,7 +54,7 @@ class SpendHistory:
         self.read_since = {source: at for source, at in self.read_since.items() if at <= self.leader_since}
 
     def record(self, report: SpendReport, added: Amounts, unix_now: float) -> None:
-        """Record that this leader has read *report*, and that it contained the new spend *added*."""
+        """Record that this leader has read a gateway's spend *report*, which held the new spend *added*."""
         # A start in the future shows that the two clocks differ, and so says nothing about the spend.
         started_at = report.started_at if report.started_at <= unix_now else 0
         earliest = max(started_at, self.read_since.get(report.source, 0))

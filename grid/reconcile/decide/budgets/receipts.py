@@ -1,6 +1,7 @@
 """Keep the last spend totals of each leader of another site, until its successor takes them back.
 
-A slot keeps only the highest total. When a site loses its ledger and counts up again, its slot therefore
+A site's running total, its slot, keeps only the highest value. When a site loses its ledger and counts up
+again, its slot therefore
 hides the smaller of its old and new spend. A *receipt* keeps the old total apart, with its time.
 """
 
@@ -20,7 +21,10 @@ MAX_AMOUNTS: Final = 4_096
 
 
 class ReceiptTable:
-    """Other sites' spend receipts, by site and by leader start time, as one reconcile updates them."""
+    """The spend totals last gossiped by each leader of another site, as a reconcile updates them.
+
+    These receipts are kept by site and by the leader's start time.
+    """
 
     def __init__(self, stored: Iterable[SpendReceipt], counters: Container[SpendKey]) -> None:
         self._counters = counters
@@ -29,7 +33,10 @@ class ReceiptTable:
             self._keep(each.site, Stamp(each.leader_since, each.counted_at_ms), by_key(each.cents))
 
     def merge(self, site: str, gossip: SpendGossip) -> None:
-        """Store a peer's current totals as its leader's receipt, and drop the receipts it has taken back."""
+        """Store a peer's gossiped spend totals as the receipt of its current leader.
+
+        Earlier receipts that the peer says it has included in its totals are dropped.
+        """
         if gossip.stamp is None or gossip.is_recovering:
             return
         receipts = self._receipts[site]
@@ -49,7 +56,7 @@ class ReceiptTable:
             self._receipts[site][stamp.leader_since] = Receipt(stamp, in_use)
 
     def offered(self, peers: Mapping[str, SpendGossip]) -> dict[str, tuple[Receipt, ...]]:
-        """Return each peer's receipts from before its current leader."""
+        """Return, by peer, the spend totals that its earlier leaders gossiped, to send back to it."""
         offered = {}
         for site, gossip in peers.items():
             if gossip.stamp is None:
@@ -61,7 +68,7 @@ class ReceiptTable:
         return offered
 
     def stored(self) -> tuple[SpendReceipt, ...]:
-        """Return the receipts that fit in the status, by site and with the oldest first."""
+        """Return the other sites' gossiped totals that fit in the status, oldest first by site."""
         kept = []
         room = MAX_AMOUNTS
         for site, receipts in sorted(self._receipts.items()):

@@ -28,7 +28,7 @@ class Answers:
 def usable_answers(
     site: str, peers: Iterable[SpendGossip], leader_since: int, unix_now: float, *, is_recovering: bool
 ) -> Answers:
-    """Collect the receipts and echoes of *site*'s spend that *peers* have sent back.
+    """Collect the copies of *site*'s earlier spend that *peers* have sent back.
 
     A peer that has just heard from a second leader of this site is skipped.
 

@@ -234,7 +234,7 @@ def mesh_conditions(
 
 
 def _report(outcome: OverlayResult, summary: NetworkSummary) -> dict[str, Any]:
-    """Return the `report` field of a gateway's overlay status, once its statusEndpoint has been tried."""
+    """Return the `report` field of a gateway's overlay status, or {} until its status is polled."""
     key = (outcome.gateway.ref.namespace, outcome.gateway.ref.name)
     if key not in summary.statuses:
         return {}

@@ -48,7 +48,10 @@ def _own_gateway(observed: ObservedState) -> tuple[ConditionUpdate, ...]:
 
 
 def _has_local_consumer(observed: ObservedState) -> bool:
-    """Return whether a gateway at this site gets the address that the operator probes."""
+    """Return whether a gateway at this site sends requests to the address that the operator probes.
+
+    That is the address of the site's own provider gateway.
+    """
     for network in observed.networks:
         for ref in network.spec.gateway_refs:
             config = ref.consumer_config

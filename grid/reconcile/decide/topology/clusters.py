@@ -62,7 +62,10 @@ class TopologyDraft:
 def consumer_clusters(
     context: NetworkContext, result: OverlayResult, config: ConsumerConfig, stored: Mapping[str, Upstream]
 ) -> TopologyDraft:
-    """Render a consumer gateway's clusters. *stored* has those in its ConfigMap."""
+    """Return the upstream clusters of a gateway that takes clients' requests.
+
+    *stored* has the clusters that are now in its ConfigMap.
+    """
     draft = TopologyDraft()
     explicit = {endpoint.cluster: endpoint for endpoint in config.cluster_endpoints}
     # The address that was stated for a site's cluster also leads to the paid APIs that used to share it.

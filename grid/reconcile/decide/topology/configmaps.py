@@ -46,7 +46,10 @@ class NetworkTopologies:
     statuses: list[dict[str, Any]] = field(default_factory=list)
 
     def publish(self, target: TopologyTarget, draft: TopologyDraft, extra: Mapping[str, str]) -> None:
-        """Write the valid entries of *draft* with the *extra* keys, and report the others."""
+        """Queue a write of a gateway's topology ConfigMap if it differs, and record its status.
+
+        It gets the valid entries of *draft* and the *extra* keys, and the status lists the problems.
+        """
         observed, problems = self.context.observed, draft.problems
         if why := _unwritable(target, observed):
             self.report(target, "Error", "ConsumerConfigError", why)
