@@ -2,8 +2,8 @@
 
 The state payload's seventh field is `[gateway, metadata, signature]`, which older operators ignore and relay.
 It repeats the separately gossiped gateway and metadata, so one signature covers everything that affects
-routing. The signature also covers
-the grid id, origin and revision, so old state cannot be republished as new.
+routing. The signature also covers the grid id, origin and revision, so old state cannot be republished as
+new.
 """
 
 from __future__ import annotations

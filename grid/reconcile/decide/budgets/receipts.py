@@ -1,8 +1,8 @@
 """Keep the last spend totals of each leader of another site, until its successor takes them back.
 
 A site's running total, its slot, keeps only the highest value. When a site loses its ledger and counts up
-again, its slot therefore
-hides the smaller of its old and new spend. A *receipt* keeps the old total apart, with its time.
+again, its slot therefore hides the smaller of its old and new spend. A *receipt* keeps the old total apart,
+with its time.
 """
 
 from __future__ import annotations
