@@ -25,7 +25,10 @@ _own_claims: dict[str, Callable[[], None]] = {}
 
 
 class Claim:
-    """Marks a port as borrowed. *give_back* must free it and call `close`. Raises OSError."""
+    """A marker that this process has borrowed a localhost port, and frees it on request.
+
+    *give_back* must free the port and call `close`. Creating one may raise OSError.
+    """
 
     def __init__(
         self, loop: AbstractEventLoop, port: int, protocol: str, *, give_back: Callable[[], None]

@@ -25,7 +25,10 @@ from forge.plan.values import Key, Observed, Owner
 
 
 def service(live: Observed, context: ApplyContext) -> None:
-    """Remove a service, which may have written its first data since the plan was made."""
+    """Remove a service, after checking the deletion policy against the files that it has now.
+
+    It may have written its first data since the plan was made.
+    """
     if context.deletions.discards_layers and losses.has_layers(context.host.runtime):
         may_hold_data = False
     else:
@@ -106,7 +109,7 @@ def _of_resource(live: Observed, context: ApplyContext) -> Deletion:
 
 
 def own_objects(refs: Collection[ObjectRef], cluster: str, context: ApplyContext) -> None:
-    """Delete those of the objects that carry this lab's labels."""
+    """Delete the objects in *refs* that carry this lab's labels, after checking the policy."""
     kube = context.kube(cluster)
     for deletion in _of_objects(refs, cluster, kube):
         context.deletions.check(deletion)
@@ -153,7 +156,7 @@ def pods(refs: Collection[ObjectRef], kube: Kube, context: ApplyContext, grace_s
 
 
 def broken_pods(refs: Collection[ObjectRef], kube: Kube, cancel: Cancel) -> None:
-    """Delete the pods that block the rollout of a workload of this lab, which was to replace them."""
+    """Delete outdated pods that block the rollout of one of this lab's workloads."""
     kube.delete(refs, cancel=cancel)
 
 

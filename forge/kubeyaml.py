@@ -17,7 +17,7 @@ MAX_DEPTH = 200
 MAX_VALUES = 500_000
 """Maximum values in a document after alias expansion. An object is at most 1.5 MiB."""
 ERRORS = (yaml.YAMLError, ValueError, TypeError, RecursionError)
-"""What reading an invalid document raises."""
+"""The exception types that reading an invalid document raises."""
 
 _WORDS: dict[str, object] = {
     **dict.fromkeys(("y", "Y", "yes", "Yes", "YES", "on", "On", "ON", "true", "True", "TRUE"), True),
@@ -32,7 +32,7 @@ _PLAIN = "!plain"
 
 
 def scalar(text: str) -> object:
-    """Return what an unquoted scalar means."""
+    """Convert an unquoted scalar to a boolean, null, number or string, as go-yaml does."""
     if text in _WORDS:
         return _WORDS[text]
     if text[0] not in "+-.0123456789":
@@ -48,7 +48,10 @@ def scalar(text: str) -> object:
 
 
 class Loader(yaml.composer.Composer, yaml.CSafeLoader):
-    """libyaml's parser, of which go-yaml is a port, under a composer that cannot overflow the C stack."""
+    """A YAML loader that reads as go-yaml does, and cannot overflow the C stack on deep nesting.
+
+    It combines libyaml's parser, of which go-yaml is a port, with PyYAML's Python composer.
+    """
 
     def __init__(self, text: str | bytes) -> None:
         yaml.CSafeLoader.__init__(self, text)

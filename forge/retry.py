@@ -87,7 +87,9 @@ def poll_until(
     first_s: float = 0.02,
     slowest_s: float = 0.5,
 ) -> str:
-    """Call *pending* until it returns no reason to wait, or until *cancel*. Return its last reason.
+    """Poll *pending*, which returns a reason to keep waiting, until it returns "" or is cancelled.
+
+    The result is the last reason, so it is empty on success.
 
     The pauses grow, each new reason is reported, and a transient error counts as a reason.
     """

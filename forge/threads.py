@@ -13,7 +13,7 @@ T = TypeVar("T")
 R = TypeVar("R")
 CANCEL_POLL_S = 0.1
 IMPORT_LOCK = threading.RLock()
-"""Held for each import inside a function that a worker thread may call.
+"""The lock to hold for each import inside a function that a worker thread may call.
 
 Python locks each module, but not a package as a whole. If two threads enter one, such as `kubernetes`, by
 different modules, one of them may get it half loaded, and fail.
@@ -107,7 +107,7 @@ class SharedCalls(Generic[R]):
 
 
 class BatchedCalls(Generic[T, R]):
-    """A lookup of many items in one call, for threads that each want one.
+    """Combines the single-item lookups of several threads into one call for many items.
 
     Threads that ask while a call runs share the next call. So no answer is older than its question.
     """

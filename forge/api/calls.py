@@ -66,7 +66,7 @@ def await_now(awaitable: Awaitable[object]) -> object:
 
 
 def is_not_run(value: object) -> bool:
-    """Whether a function's return value is work that has not run yet.
+    """Whether a function's return value is work that has not run or not been waited for.
 
     Examples are a generator, a future, or the function that `lambda: get` returns.
     """

@@ -13,7 +13,7 @@ from forge.host.keystore.layout import KeyStoreLayout
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """Paths of PEM files. *cert* and *key* are None for an authority."""
+    """The paths of a certificate's PEM files. *cert* and *key* are None for a certificate authority."""
 
     ca: Path
     cert: Path | None = None

@@ -40,7 +40,10 @@ _RATE_SLACK_S = 0.5
 """Seconds left out of the elapsed time when checking the rate, to forgive a short stall."""
 _SLOW_S = 0.25
 _SLOW_FACTOR = 4
-"""A call counts as disturbed if it takes this long, and this many times as long as the quickest call."""
+"""How many times slower than the quickest call a call must be to count as disturbed.
+
+It must also take longer than `_SLOW_S`.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,7 +40,7 @@ class NothingDropped(AssertionError):
 
 @dataclass(frozen=True, slots=True)
 class Injection:
-    """The faults of one call, which are in effect already. Leaving its `with` block restores them.
+    """A handle on the faults that one call injected. Leaving its `with` block restores them.
 
     The block fails if one of them lost its effect or was ended early, unless this Lab was asked to end it.
     """
@@ -66,7 +66,9 @@ class Injection:
 
 
 class Faults:
-    """`lab.fault`. A target is a service, a cluster, CLUSTER/KIND/NAME or CLUSTER/NAMESPACE/KIND/NAME.
+    """Injects and restores a lab's faults, as `lab.fault`.
+
+    A target is a service, a cluster, CLUSTER/KIND/NAME or CLUSTER/NAMESPACE/KIND/NAME.
 
     Each call returns once its faults are in effect. If it fails, it restores what it had injected.
     With *duration*, they end by themselves after that time. *peers* are the clusters and services on the
@@ -254,7 +256,10 @@ class Faults:
         return answer.value
 
     def why_no_netem(self) -> str | None:
-        """Return why `delay` and `loss` would be refused on this machine, as a reason to skip a test."""
+        """Return why this machine would refuse `delay` and `loss`, or None if they work.
+
+        A test can use the text as its reason to skip.
+        """
         missing = use_case.missing_modules(self._runner.lab)
         return f"this machine's kernel lacks {', '.join(sorted(missing))}" if missing else None
 
@@ -347,7 +352,10 @@ class Faults:
         return Injection(faults, lambda: self._end(own, replaced), lambda: self._confirm(faults, began))
 
     def _confirm(self, faults: Sequence[Fault], began: float) -> None:
-        """Let the traffic meet the faults of a block that is ending, and fail if they did not last."""
+        """Let the traffic meet the faults of a `with` block that is ending, and check their effect.
+
+        Raises AssertionError if a fault did not last, or if one between pods dropped no packet.
+        """
         __tracebackhide__ = True
         if identities(faults) & identities(self.active()):
             self._timeline.settle(began)

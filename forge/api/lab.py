@@ -150,7 +150,10 @@ class Lab:
 
     @property
     def is_attached(self) -> bool:
-        """Whether `attach` chose the user's own project or cluster, so that `up` and `down` refuse."""
+        """Whether this is the user's own project or cluster, selected with `attach`.
+
+        In that case `up` and `down` are refused.
+        """
         return self._lab.is_attached
 
     @property
@@ -160,7 +163,7 @@ class Lab:
 
     @property
     def fault(self) -> Faults:
-        """Injects and restores faults."""
+        """The object that injects and restores this lab's faults."""
         return self._fault
 
     def spec(self) -> EnvironmentSpec:
@@ -242,7 +245,10 @@ class Lab:
         return evidence.mark(self._lab, name)
 
     def changed_services(self, name: str = "mark") -> tuple[evidence.ServiceChange, ...]:
-        """Return how the services differ from a mark; nothing if none has restarted."""
+        """Return how the services have changed since `mark_services` was called with this name.
+
+        The result is empty if none has changed.
+        """
         return evidence.diff(self._lab, name)[1]
 
     def address(self, name: str, port: int | str | None = None) -> Address:
@@ -435,14 +441,20 @@ class Lab:
         self._timeline.events.append(TimelineEvent(time.time(), NOTE, text))
 
     def masker(self) -> Callable[[str], str]:
-        """Return a function that masks the lab's current secrets. If they are unreadable, it hides all."""
+        """Return a function that masks the lab's current secrets in a text.
+
+        If the secrets cannot be read, it withholds the whole text.
+        """
         try:
             return secrets.all_secrets(self._lab).redactor().text
         except ForgeError:
             return lambda _: _WITHHELD
 
     def save_report(self, directory: str | Path, *, title: str = "", failure: str = "") -> Path:
-        """Write `timeline.html`, whose path it returns, the histories, and a masked bundle in `logs/`."""
+        """Save a report of the test in *directory*, and return the path of its `timeline.html`.
+
+        The report also has each traffic's history and, if the lab is up, its masked logs in `logs/`.
+        """
         folder = Path(directory)
         removed = self._timeline.logs
         files = export_logs(self._lab, folder / "logs", _BUNDLE_TAIL, removed)[0] if self.is_up else []

@@ -61,7 +61,7 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class TimelineEvent:
-    """An event at *at*, in Unix seconds. took_s: how long it took.
+    """An event on a test's timeline, at the Unix time *at*. *took_s* is how long it took.
 
     lane: `fault`, `restore`, `note`, `wait`, `failed-wait` or `crash`. A crash is seen at *at*, and happened
     up to *took_s* earlier.

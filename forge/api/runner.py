@@ -28,7 +28,10 @@ log.addHandler(logging.NullHandler())
 
 @dataclass
 class Runner:
-    """Runs use cases on one lab. Thread-safe; the lab's lock orders the changes."""
+    """Runs the functions behind Forge's commands on one lab, for the Python API.
+
+    It is thread-safe, and the lab's lock orders the changes.
+    """
 
     lab: LocatedLab
     options: RunOptions

@@ -112,7 +112,10 @@ class Sender:
         self._scheduler.join()
 
     def pause(self) -> None:
-        """Begin no call from now on. Only the part of a recording after `resume` has the full rate again."""
+        """Start no more calls until `resume`.
+
+        Only the part of a recording after `resume` has the full rate again.
+        """
         with self._sending:
             self._is_paused = True
 
@@ -150,13 +153,13 @@ class Sender:
         self._await(range(self._begun), math.inf)
 
     def await_next(self, count: int, limit_s: float) -> None:
-        """Wait until this many more calls have begun and ended."""
+        """Wait until *count* more calls have begun and ended, for at most *limit_s* seconds."""
         with self._changed:
             numbers = range(self._begun, self._begun + count)
         self._await(numbers, limit_s)
 
     def settle(self, since: float) -> None:
-        """Wait until enough calls have met a fault that began at *since*."""
+        """Wait, for a few seconds at most, until enough calls have met a fault begun at *since*."""
         if not self.is_running or self._stop.is_set():
             return
         with self._changed:

@@ -78,7 +78,7 @@ class Timeline:
     _lock: threading.RLock = field(default_factory=threading.RLock, repr=False)
 
     def fault_name(self, at: float) -> str:
-        """Return the name that was given to the faults at this time, if any."""
+        """Return the name that `fault_names` gives the faults at this time, or an empty string."""
         return next((name for since, name in reversed(self.fault_names) if since <= at), "")
 
     def keep_logs(self, files: dict[str, object]) -> None:
@@ -93,7 +93,7 @@ class Timeline:
         self.events.append(TimelineEvent(at, lane, text, time.time() - at))
 
     def settle(self, since: float) -> None:
-        """Wait until each running traffic has sent enough calls to test the faults begun at *since*."""
+        """Give each running traffic a few seconds to send calls into the faults begun at *since*."""
         running = [traffic for traffic in self.traffic if traffic.is_running]
         waits = [in_background(partial(sender_of(traffic).settle, since)) for traffic in running]
         for wait in waits:
@@ -198,8 +198,8 @@ class Timeline:
     def _why_idle(self, span: FaultSpan, options: RunOptions) -> str:
         """Return why a fault had nothing to act on, or an empty string.
 
-        The fault's kind is asked, unless failed requests can count as evidence and the requests since the
-        fault took effect have not all succeeded.
+        For some kinds of fault, failed requests are evidence of an effect. Such a fault is examined only if
+        requests were sent since it took effect, and all of them succeeded.
         """
         met: list[Request] = []
         for traffic in self.traffic:

@@ -122,7 +122,11 @@ class Traffic:
         )
 
     def assert_no_successes(self) -> None:
-        """Fail if a request succeeded, even after its timeout. A KeyError or ValueError is a mistake here."""
+        """Fail if a request succeeded, even after its timeout.
+
+        An error such as KeyError or ValueError fails the assertion too, because it points to a mistake in the
+        test's function.
+        """
         __tracebackhide__ = True
         self._check(verdicts.successes(self._recording()))
 

@@ -32,7 +32,7 @@ def dropped_coroutines() -> Iterator[list[str]]:
 
 @dataclass(frozen=True, slots=True)
 class _Observer:
-    """A `warnings.showwarning` that passes every warning on."""
+    """A `warnings.showwarning` that records never-awaited coroutines, and still shows each warning."""
 
     show: Callable[..., None]
 

@@ -167,11 +167,11 @@ def _no_failover(
 
 
 def _has_recovered(requests: Sequence[Request], failed: Sequence[Request], allowed_until: float) -> bool:
-    """Whether enough successes follow the last failure.
+    """Whether enough successes follow the last failure to show that requests have recovered.
 
-    A balancer that still tries a dead server also ends on a success now and then. So it takes over twice as
-    many as ever lay between two failures, and three unless one came after the time allowed for failures.
-    Twenty are always enough.
+    A balancer that still tries a dead server also ends on a success now and then. So the final run of
+    successes must be over twice as long as any run between two failures. If all requests were sent by
+    *allowed_until* and one failed, it needs at least three. Twenty are always enough.
     """
     outcomes = sorted([*((r.at, True) for r in requests if r.ok), *((r.at, False) for r in failed)])
     streak = 0

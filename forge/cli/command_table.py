@@ -56,7 +56,7 @@ _GROUPS = ("service", "cluster", "stack", "config", "fault", "evidence", "export
 
 
 class CommandTable(Mapping[str, Any]):
-    """typer's commands, by name."""
+    """A mapping from name to top-level typer command, which builds each on its first lookup."""
 
     def __init__(self) -> None:
         self._build = cache(_build)

@@ -37,7 +37,7 @@ class Console:
         self.lab: LocatedLab | None = None
 
     def hint(self, text: str) -> str:
-        """Return *text* with this lab's flags added to each `praxis-forge` command in it."""
+        """Return *text* with the flags that select this lab added to its `praxis-forge` commands."""
         return complete_commands(text, self.lab)
 
     def result(self, lines: Iterable[str], data: dict[str, Any]) -> None:

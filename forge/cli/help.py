@@ -41,7 +41,7 @@ _FOR_COMPOSE = {
     **{verb: f"Use `docker compose {verb}`, which needs no lab." for verb in ("bridge", "publish")},
     **{verb: _WITH_DOCKER.format(verb=verb) for verb in ("commit", "cp", "stats", "top")},
 }
-"""What to type in place of Compose's other commands."""
+"""Advice on what to type instead, for each Compose command that Forge does not have."""
 _FOR_COMPOSE_FLAGS = {
     "-f": "Use --compose-file FILE.",
     "--file": "Use --compose-file FILE.",

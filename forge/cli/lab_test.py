@@ -45,7 +45,7 @@ _NOT_FOUND = 127
 
 @dataclass(frozen=True, slots=True)
 class LabTest:
-    """One `test` command.
+    """One run of `praxis-forge test`: bring the lab up, run the user's command and clean up.
 
     Attributes:
         command: A command of this machine, or a service to run once.

@@ -33,7 +33,10 @@ class Detail(Enum):
 
 
 class ProgressDisplay:
-    """Event callback of a run. The live table opens on the first event and stays on screen afterwards."""
+    """Shows a run's progress: call it with each event.
+
+    On a terminal, a live table opens on the first event and stays on screen afterwards.
+    """
 
     def __init__(self, console: Console, detail: Detail = Detail.NORMAL) -> None:
         self._detail = detail

@@ -1,4 +1,4 @@
-"""Apply one save under `up --watch`, and report it in one line."""
+"""Apply the changes of one file save under `up --watch`, and report them in one line."""
 
 from __future__ import annotations
 

@@ -47,7 +47,8 @@ def session(
 ) -> Iterator[tuple[LocatedLab, Console]]:
     """Yield the lab and console. A ForgeError in the block is printed and sets the exit code.
 
-    A read-only command passes *search* to fall back on the running lab with resources of those names.
+    A read-only command passes resource names as *search*, so that it can fall back on a running lab that has
+    them.
     """
     from forge.app.compose_project import has_other_flags, require_same_project
     from forge.app.discovery import discover

@@ -85,7 +85,7 @@ def raise_on_signal(note: Callable[[str], None]) -> Iterator[None]:
         raise SignalInterrupt(number)
 
     def on_unraisable(lost: sys.UnraisableHookArgs) -> None:
-        """Python drops an exception that interrupts a finalizer, so send the signal again."""
+        """Send the signal again if its SignalInterrupt was raised in a finalizer, and so dropped."""
         if not isinstance(lost.exc_value, SignalInterrupt):
             earlier_hook(lost)
             return

@@ -45,7 +45,7 @@ _JSON = "sweep.json"
 
 @dataclass(frozen=True, slots=True)
 class SweepOptions:
-    """The command's flags. Either `url` or `command` is set."""
+    """The flags of `fault sweep`. Either `url` or `command` is set."""
 
     url: str | None
     command: str | None
@@ -67,9 +67,10 @@ def sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
 
 @contextmanager
 def _restored_after_a_kill(lab: Lab, console: Console) -> Iterator[None]:
-    """In an attachment, let the tests' watchdog end the sweep's fault if this process is killed.
+    """In an attachment, end earlier faults, and set up the watchdog for the length of the block.
 
-    No later `up` would do that, and a paused container makes `docker compose up` fail.
+    The watchdog ends the sweep's fault if this process is killed. No later `up` would do that, and a paused
+    container makes `docker compose up` fail.
     """
     if not lab.is_attached:
         yield
@@ -280,7 +281,7 @@ def _command_line(options: SweepOptions, more: Sequence[str]) -> str:
 
 
 class _StatusLine:
-    """Progress on stderr. On a terminal, the next row takes its place."""
+    """A line on stderr that shows the sweep's progress. On a terminal, the next row replaces it."""
 
     def __init__(self, console: Console) -> None:
         self._console = console

@@ -1,4 +1,7 @@
-"""The loops of `up --watch` and `status --watch`. They report errors and go on; only a signal ends them."""
+"""The loops of `up --watch` and `status --watch`.
+
+They report errors and go on, until a signal arrives or the reader of `status` closes its pipe.
+"""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ from forge.spec.model import Environment
 
 KIND: Final = "certificate-secret"
 _APPLIED_BY: Final = "dev.praxis.forge/resource"
-"""Annotation that names the last applier of an object: a step's key, or this kind."""
+"""The annotation that records who last applied an object: a step's key, or this kind's name."""
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
@@ -184,7 +184,10 @@ def _secret(resource: LeafSecretResource, context: ApplyContext) -> Object:
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    """Delete the Secret if this lab still owns it, and the namespace created for it once that is empty."""
+    """Delete the Secret if this lab still owns it, and its namespace if that is left empty.
+
+    Only a namespace that was created for a certificate Secret is deleted.
+    """
     cluster, _, namespace, name = observed.key.name.split("/")
     kube = context.kube(cluster)
     made = context.previous or (ObjectRef("v1", "Secret", namespace, name),)

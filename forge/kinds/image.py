@@ -49,7 +49,10 @@ _BUILD_FILES = (*_DEFAULT_FILES, ".dockerignore")
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """Return the required images. One for a service that starts on demand is pulled on demand."""
+    """Return the images that the lab needs.
+
+    Those of services with `autoStart: false` are normally pulled only when such a service starts.
+    """
     if not context.traits.runs_images:
         return ()
     declared = {image.name: image for image in spec.spec.images}

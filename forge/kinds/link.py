@@ -1,6 +1,7 @@
 """The links of `network.links`: one resource for each pair of clusters or services.
 
-A link is in force from the moment that it is recorded, so applying and removing both just apply the state.
+A link takes effect as soon as it is recorded in the state, so both `apply` and `remove` just make the network
+match the state.
 """
 
 from __future__ import annotations

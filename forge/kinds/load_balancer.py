@@ -73,5 +73,8 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    """Delete the pool and advertisement. MetalLB stays, since Services may still hold addresses."""
+    """Delete the address pool and its advertisement.
+
+    MetalLB stays, since Services may still hold addresses.
+    """
     delete.own_objects(context.previous, observed.key.name, context)

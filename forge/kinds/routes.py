@@ -1,4 +1,4 @@
-"""A cluster's part of a flat network: routes to the other members, and the DNS zones of all."""
+"""The routes and DNS zones that connect a cluster to the others on its flat network."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ _DNS_INDEX: Final = 10
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """Return the routes of each member. Raises UsageError FG0821 on the embedded runtime."""
+    """Return a routes resource for each cluster on a flat network.
+
+    Raises UsageError FG0821 on the embedded runtime.
+    """
     members = [cluster for cluster in spec.spec.clusters if cluster.flat_network]
     if members and context.traits.uses_loopback:
         raise UsageError(

@@ -274,9 +274,10 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 
 def _ensure_platform(resource: ServiceResource, context: ApplyContext) -> None:
-    """Pull the image for the service's platform.
+    """Pull the image for the service's platform, if the service sets one.
 
-    The plan takes an image to be present if any platform is. Knowing more takes creating a container.
+    The plan counts an image as present if it exists for any platform, because a closer check would have to
+    create a container.
     """
     if resource.platform and traits_of(context.host.runtime).runs_images:
         image = ImageResource(resource.image, resource.pull, platform=resource.platform)

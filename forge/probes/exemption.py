@@ -19,14 +19,17 @@ PROBE_PORTS: Final = range(0xFF00, 0x10000)
 
 
 def mark_as_lab(own: socket.socket) -> None:
-    """Exempt a socket's packets from the embedded runtime's faults with `host`."""
+    """Mark a socket's packets so that the embedded runtime's faults with peer `host` skip them."""
     own.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, LAB_TTL)
     if own.family == socket.AF_INET6:
         own.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, LAB_TTL)
 
 
 def bind_to_probe_port(own: socket.socket) -> None:
-    """Exempt a socket from a container's faults with `host`. Raises OSError."""
+    """Bind a socket to a source port that a container's faults with peer `host` let through.
+
+    Raises OSError.
+    """
     # A closed connection lingers on its port for a minute, which must not use the ports up.
     own.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     own.bind(("", secrets.choice(PROBE_PORTS)))

@@ -31,10 +31,11 @@ Exempt = Callable[[socket.socket], None]
 async def tcp(
     address: str, port: int, timeout_s: float, *, proxied: bool = False, exempt: Exempt | None = None
 ) -> ProbeResult:
-    """Pass if the port accepts a connection.
+    """Probe a TCP port, and pass if it accepts a connection.
 
-    proxied: an engine's port proxy always accepts, then closes if the container refuses. The connection
-    must therefore also stay open for a moment, or deliver data.
+    Args:
+        proxied: The port is behind an engine's port proxy, which always accepts, and then closes if the
+            container refuses. The connection must therefore also stay open for a moment, or deliver data.
     """
     try:
         async with _connection(address, port, timeout_s, exempt=exempt) as (reader, _, deadline):
@@ -58,7 +59,10 @@ async def http(
     tls: bool = False,
     exempt: Exempt | None = None,
 ) -> ProbeResult:
-    """Pass on a status from 200 to 399. Redirects are not followed, and certificates are not verified."""
+    """Probe with an HTTP GET, and pass on a status from 200 to 399.
+
+    Redirects are not followed, and certificates are not verified.
+    """
     try:
         async with _connection(address, port, timeout_s, tls=tls, exempt=exempt) as (
             reader,

@@ -33,7 +33,7 @@ def edit_warning(files_by_service: Mapping[str, Sequence[str]]) -> str:
 
 
 def uptime_note(started_at: Mapping[str, float], now: float) -> str:
-    """Say how long services have been running, where Forge cannot tell whether their code was edited."""
+    """Return a note on the uptime of services whose code Forge cannot check for edits."""
     uptimes = [f"{name} for {_rounded(now - at)}" for name, at in sorted(started_at.items())]
     return f"already running: {', '.join(uptimes)}. Forge sees edits of their code only if git tracks it"
 

@@ -48,7 +48,7 @@ def _details(fault: Fault, now: float) -> str:
 
 
 def ending(fault: Fault, now: float) -> str:
-    """Say when a fault ends by itself, if it does."""
+    """Return a phrase such as `ends in 5s` for a timed fault, or "" if it has no time limit."""
     if fault.until is None:
         return ""
     if fault.is_overdue(now):

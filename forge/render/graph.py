@@ -36,7 +36,10 @@ def graph_json(desired: Mapping[Key, Desired]) -> dict[str, Any]:
 
 
 def transitive_reduction(desired: Mapping[Key, Desired]) -> dict[Key, tuple[Need, ...]]:
-    """Return the transitive reduction in topological order, keeping `healthy` and `completed` edges."""
+    """Return each resource's dependencies without those that others imply, in topological order.
+
+    Dependencies with the condition `healthy` or `completed` are always kept.
+    """
     order = _topological_order(
         {key: [n.key for n in d.needs if n.key in desired] for key, d in desired.items()}
     )

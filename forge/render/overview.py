@@ -22,7 +22,7 @@ _UNITS = (("d", 86400), ("h", 3600), ("m", 60))
 
 @dataclass(frozen=True, slots=True)
 class _Row:
-    """A row of the table. Its *problems* fail `status`, and are spelt out below the table."""
+    """A row of the `status` table. Its *problems* fail `status`, and are spelt out below the table."""
 
     name: str
     status: str

@@ -127,7 +127,7 @@ def _excerpt(shown: Excerpt, place: Place, margin: str, style: Style, tint: str)
 
 
 def _width(text: str) -> int:
-    """Columns on a terminal: East Asian wide characters take two, combining ones none."""
+    """Return a text's width in terminal columns. East Asian wide characters take two, combining ones none."""
     return sum(0 if unicodedata.combining(c) else 1 + (unicodedata.east_asian_width(c) in "WF") for c in text)
 
 

@@ -55,7 +55,7 @@ class ProgressLog:
         return not is_repeated and event.type is not ActionEventType.SKIPPED
 
     def long_waits(self, now: float) -> list[ActionEvent]:
-        """Return the latest event of each action that has printed nothing for long."""
+        """Return the latest event of each action that has long been silent, and count it as printed."""
         due = []
         for action in self._active.values():
             patience_s = _REPEAT_S if action.latest.text == action.shown else _LONG_WAIT_S

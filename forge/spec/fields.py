@@ -62,7 +62,7 @@ def field_error(code: LiteralString, message: str, help: str = "") -> PydanticCu
 
 
 def or_string(schema: JsonSchemaValue, handler: GetJsonSchemaHandler, description: str) -> JsonSchemaValue:
-    """Extend a model's JSON Schema with its short form."""
+    """Extend a model's JSON Schema so that it also accepts a plain string as a short form."""
     target = handler.resolve_ref_schema(schema)
     keys = ("type", "properties", "patternProperties", "required", "additionalProperties")
     full = {key: target.pop(key) for key in keys if key in target}

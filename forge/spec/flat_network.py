@@ -19,7 +19,10 @@ def networking(cluster: Cluster) -> Mapping[str, Any]:
 
 
 def given_ranges(cluster: Cluster) -> dict[str, IPv4Network]:
-    """Return the valid IPv4 ranges by field."""
+    """Return the pod and Service ranges that a cluster's `kindConfig` sets, by field name.
+
+    Only valid IPv4 ranges are returned.
+    """
     found = {}
     for name in RANGE_FIELDS:
         if "/" in (text := str(networking(cluster).get(name))):
@@ -29,7 +32,7 @@ def given_ranges(cluster: Cluster) -> dict[str, IPv4Network]:
 
 
 def all_ranges(cluster: Cluster) -> list[IPv4Network]:
-    """Return the given IPv4 ranges, also from the comma-separated pairs of a dual-stack cluster."""
+    """Return a cluster's IPv4 pod and Service ranges, including those of dual-stack pairs."""
     found = []
     for name in RANGE_FIELDS:
         for text in str(networking(cluster).get(name)).split(","):

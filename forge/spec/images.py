@@ -44,7 +44,10 @@ def qualify(reference: str) -> str:
 
 
 def declared_name(images: Sequence[Image], reference: str) -> str:
-    """Return a reference as *images* spells it, or unchanged if it is not among them."""
+    """Return the name of the entry of *images* that is the same image as *reference*.
+
+    If there is none, *reference* is returned unchanged.
+    """
     equal = [image.name for image in images if qualify(image.name) == qualify(reference)]
     return equal[0] if equal and reference not in equal else reference
 

@@ -23,7 +23,7 @@ _FREE_FORM = {"env", "args", "data", "values", "properties", "kindConfig"}
 
 @dataclass(frozen=True, slots=True)
 class _Input:
-    """A declared input. `value` is None if it is unset and has no default."""
+    """An entry of `spec.inputs`. `value` is None if the variable is unset and has no default."""
 
     name: str
     value: str | None

@@ -1,4 +1,7 @@
-"""Whether a service is meant to end. Commands that read only the state need this, but not the schema."""
+"""Classify services as jobs or servers.
+
+This is a module of its own, because commands that read only the state need it but not the schema.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +9,7 @@ from enum import StrEnum
 
 
 class Lifetime(StrEnum):
-    """Whether a service is meant to end, as far as forge.yaml shows.
+    """Whether a service is a job that ends or a server that keeps running, judged by forge.yaml.
 
     Attributes:
         JOB: It has `job: true`, or another service waits for its completion.

@@ -25,7 +25,7 @@ def fraction(percent: str) -> float:
 
 
 def bits_per_second(rate: str) -> int:
-    """Convert a rate such as `10Mbit`. Returns 0 if it is malformed."""
+    """Convert a rate such as `10Mbit` to bits per second. Returns 0 if it is malformed."""
     found = re.fullmatch(_RATE, rate)
     return round(float(found[1]) * 1000 ** " kmg".index(found[2].lower())) if found else 0
 
@@ -84,7 +84,7 @@ class Link(SpecModel):
 
     @property
     def directions(self) -> list[tuple[str, str]]:
-        """Each (sender, receiver), as written."""
+        """Each (sender, receiver) pair that the link covers, with the names as written."""
         return [*permutations(self.between, 2), *product(self.from_, self.to)]
 
 

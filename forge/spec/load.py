@@ -53,7 +53,7 @@ class Loaded:
 
     @property
     def compose_variables(self) -> dict[str, str]:
-        """The variables that included Compose files name. An unset one is empty."""
+        """The variables that included Compose files refer to, with their values. An unset one is empty."""
         variables: dict[str, str] = {}
         for document in self.source.documents.values():
             variables.update(document.variables)

@@ -209,7 +209,7 @@ class EnvironmentSpec(SpecModel):
 
     @property
     def lifetimes(self) -> dict[str, Lifetime]:
-        """Whether each service is meant to end, by name."""
+        """Each service's `Lifetime`, by name: whether it is a job that ends or a server."""
         awaited: set[str] = set()
         for service in self.services:
             awaited.update(one.name for one in service.depends_on if one.condition == "completed")

@@ -17,12 +17,12 @@ _WORD = re.compile(r"(?<![\w./-])[\w.-]+")
 
 @dataclass(frozen=True, slots=True)
 class NameUse:
-    """A place in forge.yaml where one program names another as a host.
+    """A place in forge.yaml where one program uses another's name as a host.
 
     Attributes:
-        user: Such as `service web`.
-        client: None for a pod.
-        server: None for a cluster's Service.
+        user: The program that uses the name, such as `service web`.
+        client: That program's service, or None for a pod.
+        server: The service that the name belongs to, or None for a cluster's Service.
     """
 
     name: str

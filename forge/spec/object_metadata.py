@@ -45,6 +45,6 @@ class ObjectMetadata(SpecModel):
     )
 
     def object_metadata(self) -> dict[str, dict[str, str]]:
-        """The fields that are set, for the object's `metadata`."""
+        """Return the labels and annotations for the object's `metadata`, leaving out empty ones."""
         fields = {"labels": self.labels, "annotations": self.annotations}
         return {name: dict(values) for name, values in fields.items() if values}

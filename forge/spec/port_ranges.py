@@ -38,7 +38,7 @@ def expand_port_ranges(root: Node) -> None:
 
 
 def _singles(item: Node, room: int) -> list[ScalarNode]:
-    """Return the ports of a valid range, or nothing."""
+    """Return a node for each port of a range, or [] if it is invalid or has over *room* ports."""
     if not isinstance(item, ScalarNode) or len(str(item.value)) > _LONGEST:
         return []
     match = _RANGE.fullmatch(str(item.value))

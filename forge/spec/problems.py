@@ -15,7 +15,7 @@ _SCHEMA_CODES = frozenset({"FG0103", "FG0104", "FG0105", "FG0106", "FG0107"})
 
 
 class Severity(StrEnum):
-    """ERROR: the file is unusable. WARNING: it is usable but probably wrong."""
+    """How serious a problem is. ERROR: the file is unusable. WARNING: it is usable but probably wrong."""
 
     ERROR = "error"
     WARNING = "warning"
@@ -74,7 +74,7 @@ class ConfigErrors(UsageError):
 
 
 def by_place(problems: Iterable[Problem]) -> tuple[Problem, ...]:
-    """Deduplicate problems and sort them by source location."""
+    """Deduplicate problems and sort them by location, with files that break the schema first."""
     unique = dict.fromkeys(problems)
     malformed = {p.place.file for p in unique if p.is_error and p.code in _SCHEMA_CODES}
     return tuple(

@@ -125,7 +125,10 @@ def _last_word(name: str) -> str:
 
 
 def procfile_lines(text: str, file: str) -> dict[str, Line]:
-    """Return the lines by service. Raises ReuseError for a malformed one, which foreman would skip."""
+    """Parse a Procfile into its lines, by service name.
+
+    Raises ReuseError for a malformed line, which foreman would skip.
+    """
 
     def error(number: int, message: str, help_: str) -> ReuseError:
         return ReuseError("FG0104", message, Span(number, 1, number, 1, file), help_)

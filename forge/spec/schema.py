@@ -64,7 +64,10 @@ _REUSE = {
 
 
 def schema(*, partial: bool = False) -> dict[str, Any]:
-    """The schema as a JSON-able mapping, draft 2020-12. partial: for one file of several."""
+    """Return the JSON Schema (draft 2020-12) of forge.yaml.
+
+    With *partial*, no field is required, as for a file that includes others or is included.
+    """
     made = Environment.model_json_schema(by_alias=True, mode="validation")
     models = (made, *made.get("$defs", {}).values())
     for shape in (form for model in models for form in model.get("anyOf", [model])):
@@ -92,7 +95,10 @@ def schema(*, partial: bool = False) -> dict[str, Any]:
 
 
 def _with_reuse(shape: Any, *, partial: bool) -> Any:
-    """Let any list hold entries that are yet to be expanded. With `partial`, a key may be absent or null."""
+    """Return a schema whose lists also accept `repeat`, `extends` and `remove` entries.
+
+    With `partial`, a key may be absent or null.
+    """
     if isinstance(shape, list):
         return [_with_reuse(inner, partial=partial) for inner in shape]
     if not isinstance(shape, dict):

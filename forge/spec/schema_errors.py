@@ -33,7 +33,7 @@ _REUSE_KEYS = {
     "extends": "only a stack or a named entry, such as a service, can extend another",
     "remove": "write `remove: true` in a named entry, such as a service; null removes a key or a stack",
 }
-"""Hints for keys that the expansion would have consumed, had they been in the right place."""
+"""Hints for `include`, `repeat` and similar keys when they stand in the wrong place."""
 
 _EXPECTED_TYPES = {
     "string_type": "a string",

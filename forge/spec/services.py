@@ -57,7 +57,7 @@ _SHORT_VOLUME = re.compile(r"([^:]+):([^:]+)(?::(ro|rw))?")
 _SHORT_PORT = re.compile(r"(?:(?:\[?(.+?)\]?:)?([0-9]{0,9}):)?([0-9]{1,9})(?:/(\w+))?")
 _LONG_PORT = {"target": "container", "published": "host", "host_ip": "bindAddress"}
 _PORT_NOTES = ("name", "mode", "app_protocol")
-"""The keys of Compose's long form that change nothing on one machine."""
+"""The keys of Compose's long port syntax that are dropped, because they change nothing here."""
 MountOption = Literal["z", "Z", "nocopy", "shared", "slave", "private", "rshared", "rslave", "rprivate"]
 
 
@@ -363,7 +363,7 @@ class Service(ContainerSettings, _CommonSettings):
 
     @property
     def arguments(self) -> tuple[str, ...]:
-        """The words that follow its entrypoint, if it has one."""
+        """The service's `command` or else its `args`: the words that follow any entrypoint."""
         return self.command or self.args
 
     @property
@@ -378,7 +378,7 @@ class Service(ContainerSettings, _CommonSettings):
 
     @property
     def is_server(self) -> bool:
-        """Whether it is meant to keep running, so that an exit with 0 does not mean that its work is done."""
+        """Whether the service is expected to keep running, so that even an exit with 0 is a problem."""
         return self.lifetime(is_awaited=False) in (Lifetime.SERVER, Lifetime.SERVER_OR_SETUP)
 
     @property
@@ -386,7 +386,10 @@ class Service(ContainerSettings, _CommonSettings):
         return self.restart in ("always", "unless-stopped")
 
     def lifetime(self, *, is_awaited: bool) -> Lifetime:
-        """Return whether it is meant to end. *is_awaited*: another service waits for its completion."""
+        """Classify the service as a job or a server.
+
+        *is_awaited* means that another service waits for its completion.
+        """
         if self.job is not None:
             return Lifetime.JOB if self.job else Lifetime.SERVER
         if is_awaited:

@@ -12,7 +12,10 @@ from forge.spec.redaction.spans import COMMAND_KEYS
 
 
 def quote_env_values(root: Node) -> None:
-    """Convert the `env` and commands of services, images and steps, and build arguments, in place."""
+    """Turn unquoted numbers and booleans into strings in `env`, commands and build arguments.
+
+    The tree is changed in place.
+    """
     _quote_in(at(root, ("spec", "services")))
     images = at(root, ("spec", "images"))
     for image in images.items if isinstance(images, ListNode) else ():

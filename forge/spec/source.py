@@ -36,10 +36,14 @@ def file_name(main: str, included: str) -> str:
 
 @dataclass(slots=True)
 class Source:
-    """A parsed configuration file.
+    """A parsed configuration, which maps model paths to source positions and builds problems.
 
-    hides: paths masked in excerpts. removed: list path -> sorted indices dropped from the model. damaged:
-    all dropped paths except unknown keys. documents: the files that `root` was expanded from, by `Span.file`.
+    Attributes:
+        hides: The paths that are masked in excerpts.
+        removed: By the path of a list, the sorted indices of the invalid entries that were dropped from the
+            model.
+        damaged: All dropped paths, except unknown keys.
+        documents: The files that `root` was expanded from, by `Span.file`.
     """
 
     file: str
@@ -103,7 +107,7 @@ class Source:
         return self.problem(code, message, path, help=help, severity=Severity.WARNING)
 
     def span(self, path: Path, *, on_key: bool = False) -> Span:
-        """Return the span of a file path, or of its nearest existing ancestor."""
+        """Return the span of a path in the YAML tree, or of its nearest existing ancestor."""
         node, above = self.root, self.root
         for depth, step in enumerate(path):
             inner = child(node, step)
@@ -129,7 +133,7 @@ class Source:
         return f"line {span.line} of {file}" if len(self.documents) > 1 else f"line {span.line}"
 
     def original(self, path: Path) -> Path:
-        """Translate a model path's indices to those of the file."""
+        """Translate a model path to the path in the file, whose lists still have their invalid entries."""
         done: Path = ()
         for step in path:
             index = step

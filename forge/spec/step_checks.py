@@ -17,7 +17,7 @@ def dotted_key(key: str, source: Source, path: Path) -> Iterator[Problem]:
 
 
 def undeclared_secrets(secrets: Mapping[str, str], source: Source, path: Path) -> Iterator[Problem]:
-    """Check the `secrets` field of the step at *path*."""
+    """Report each name in a step's `secrets` that is not declared in spec.secrets."""
     declared = source.names(("spec", "secrets"))
     for key, name in secrets.items():
         if name not in declared:

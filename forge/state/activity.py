@@ -48,7 +48,7 @@ class Activity:
 
 
 class ActivityLog:
-    """The activity log of one state directory, which it never creates."""
+    """Appends to and reads the activity log of a state directory. It never creates the directory."""
 
     def __init__(self, directory: Path) -> None:
         self.path = directory / FILE

@@ -19,7 +19,7 @@ from forge.state.lock import host_directory
 
 
 class KeptData(BaseModel, defer_build=True):
-    """The record of one state directory.
+    """The volumes and other data that `down` has kept for one state directory.
 
     Attributes:
         root: The folder of forge.yaml.

@@ -23,7 +23,10 @@ from forge.state.store import FILE as STATE_FILE
 
 
 def former_home(state: State, state_dir: Path) -> Path | None:
-    """Return the directory that the state was made in, or None if that is *state_dir*."""
+    """Return the directory that the state was made in, if the lab has since moved or been copied.
+
+    The result is None if that directory is *state_dir* or is unknown, or if the state has no resources.
+    """
     home = state.home
     if not home:  # an earlier release recorded it only in the registry
         entry = registry.find(state.owner.environment_id)
@@ -34,7 +37,10 @@ def former_home(state: State, state_dir: Path) -> Path | None:
 
 
 def require_home(state: State, state_dir: Path, *, for_down: bool) -> None:
-    """Raise UsageError FG0877 in a moved lab, or FG0878 in a copy. `down` works in most moved labs."""
+    """Raise UsageError FG0877 if the lab's folder was moved, or FG0878 if it is a copy.
+
+    With *for_down*, a moved lab is accepted if its old path is free or leads to the new one.
+    """
     home = former_home(state, state_dir)
     if home is None:
         return

@@ -161,7 +161,7 @@ def _holder_text(path: Path) -> str:
 
 
 def _read_holder(path: Path) -> LockHolder | None:
-    """Read a lock's holder, which may not have written its details yet."""
+    """Read the holder from a lock file, or return None if it has not written its details yet."""
     try:
         fields = json.loads(path.read_text(encoding="utf-8"))
         return LockHolder(

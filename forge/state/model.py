@@ -39,7 +39,7 @@ class Operation:
 
 @dataclass(frozen=True, slots=True)
 class Suspension:
-    """A `suspend`: its Unix time, and the services and clusters that it froze."""
+    """The record of a `suspend`: its Unix time, and the services and clusters that it froze."""
 
     at: float
     frozen: tuple[Key, ...]

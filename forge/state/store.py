@@ -31,7 +31,10 @@ CAPTURES = "secrets/_captures.json"
 """The file that holds the values captured from Secrets, by step. The state has only their names."""
 _IGNORE_ALL = "*\n"
 _RECORDS_PER_LOG_ENTRY = 8
-"""The log grows to one entry for this many records, which keeps the average cost of a write constant."""
+"""How many resources the state needs for each entry that state.log may hold before a rewrite.
+
+This keeps the average cost of a write constant.
+"""
 
 
 class StateStore:
@@ -99,7 +102,7 @@ class StateStore:
             self._captures = values
 
     def _key(self) -> bytes:
-        """Return the saved key, or a new one that the next write saves."""
+        """Return the saved fingerprint key, or a new one that the next write saves."""
         try:
             return self.key_path.read_bytes() or os.urandom(32)
         except (FileNotFoundError, NotADirectoryError):
@@ -109,14 +112,20 @@ class StateStore:
             raise OperationFailed("FG0201", what, why=str(error), hint=hint, changed=False) from error
 
     def read_or_new(self, environment: str) -> State:
-        """Return the state, or an unsaved one with a new id. An empty state takes the given name."""
+        """Return the saved state, or a new unsaved one with a new id.
+
+        A saved state without resources is renamed to *environment*.
+        """
         state = self.read() or State(Owner(environment, os.urandom(8).hex()), key=self._key())
         if state.generation and not state.resources:
             return replace(state, owner=replace(state.owner, environment=environment))
         return state
 
     def kept(self) -> tuple[str, ...]:
-        """List the entries of `runtime`. Before the first `up`, these are the user's own files."""
+        """List the entries of `runtime` in the state directory.
+
+        Before the first `up`, these are the user's own files.
+        """
         folder = self.directory / "runtime"
         return tuple(sorted(path.name for path in folder.iterdir())) if folder.is_dir() else ()
 

@@ -71,9 +71,10 @@ def _await_port(
     note: Callable[[str], None],
     cancel: Cancel,
 ) -> bool:
-    """Wait until a running service listens on *port*, and return False if that times out.
+    """Wait until a running service listens on *port*, or on any port if that is "".
 
-    With "", any port will do.
+    Return False only if *patience_s* seconds have passed since its start. There is no wait if the service is
+    not running or its ports cannot be read. Raises Unhealthy FG0402 if it exits meanwhile.
     """
     key = Key("service", name)
     first = host.inspect_service(key, name)

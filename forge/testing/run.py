@@ -70,7 +70,7 @@ class Run:
             yield node.stash[_LAB]
 
     def _begin(self, node: pytest.Item | pytest.Collector, stack: ExitStack) -> str:
-        """Take the lab's turn for a node, and start the lab.
+        """Take exclusive use of the lab for a test or module, and start the lab.
 
         Return the error's text, or "". A lab that did not start is not tried again.
         """
@@ -127,7 +127,10 @@ class Run:
             failure.__notes__ = [with_pytest_flags(note) for note in getattr(failure, "__notes__", ())]
 
     def crashes(self, item: pytest.Item) -> str:
-        """Describe the services that crashed during a test. In a module's turn, also start them again."""
+        """Describe the services that crashed during a test, or return "".
+
+        If the test uses its module's lab, the crashed services are also started again.
+        """
         opened = [node.stash[_LAB] for node in item.listchain() if _LAB in node.stash]
         found = ""
         for lab in opened:  # only the innermost knows what the test expected
@@ -202,7 +205,7 @@ class Run:
             add_section("lab", text)
 
     def finish(self) -> bool:
-        """Leave every lab. Returns whether each was cleaned up."""
+        """Stop using every lab, which may remove it. Returns whether each was cleaned up."""
         is_clean = True
         while self._shared:
             try:

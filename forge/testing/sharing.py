@@ -116,7 +116,9 @@ class SharedLab:
                 self._end_last_turn()
 
     def start(self, *, keep: bool, up: Up | None = None, with_volumes: bool = False) -> None:
-        """During a turn, start the lab or bring it up to date, once.
+        """Start the lab, or bring it up to date on the first call.
+
+        Call it inside `turn`. An attachment is only checked, and a lab with active faults is used as it is.
 
         Args:
             keep: Leave the lab up afterwards, even if this call starts it.
@@ -147,7 +149,7 @@ class SharedLab:
     def begin_command(self) -> None:
         """Record the active faults before a test command, so that `leave` restores any new ones.
 
-        It takes no turn, because that would lock out the command's own pytest.
+        It does not lock the lab as `turn` does, because that would lock out the command's own pytest.
         """
         self._faults_before_command = self._faults()
 
@@ -204,7 +206,7 @@ class SharedLab:
         return identities(self._lab.fault.active())
 
     def _end_last_turn(self) -> None:
-        """Restore the faults that were injected during the last turn, and delete its record.
+        """Restore the faults injected by the last test that held the lab, and delete its record.
 
         The record stays if the restore fails, so the next turn tries again.
         """

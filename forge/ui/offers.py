@@ -1,4 +1,7 @@
-"""The fault buttons of an item. One definition gives both the command that a button shows and its call."""
+"""Define the fault buttons for an item on the page.
+
+One definition gives both the command that a button shows and its call.
+"""
 
 from __future__ import annotations
 

@@ -43,10 +43,13 @@ class CompareAndSet:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """What a checker found. Only the verdict `holds` is true.
+    """The result of checking a history. It is truthy only if the verdict is `holds`.
 
-    verdict: `holds`, `violated` or `undecided`. reason: why it does not hold. requests: the counter-example.
-    culprits: those of them that were lost, or saw what they could not have.
+    Attributes:
+        verdict: `holds`, `violated` or `undecided`.
+        reason: Why the verdict is not `holds`.
+        requests: The counter-example.
+        culprits: The writes that were lost, or the calls that saw an impossible value.
     """
 
     verdict: Literal["holds", "violated", "undecided"]
@@ -88,7 +91,7 @@ def has_other_type(value: object, written: Iterable[object]) -> bool:
 
 
 def comparable(value: object) -> Hashable:
-    """Return a hashable stand-in that is equal when the values are, also for JSON documents.
+    """Return a hashable stand-in for a value, so that even JSON documents can be counted.
 
     Bytes equal the text that they encode, because many clients take text and return bytes.
     """

@@ -34,7 +34,10 @@ The shapes differ, so that reading the plot does not depend on colour.
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """The requests of one traffic. marks: by the start of a request, a word such as `lost` or `stale`."""
+    """The requests of one traffic, as plotted.
+
+    *marks* maps the start time of a request that a checker found wrong to a label such as `lost` or `stale`.
+    """
 
     name: str
     requests: Sequence[Request]

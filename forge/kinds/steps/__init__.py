@@ -1,1 +1,1 @@
-"""Released names only. Steps are in forge/stack."""
+"""Keeps released import paths working. The steps themselves are in forge/stack."""

@@ -36,7 +36,7 @@ def as_arguments(flags: ComposeRequest) -> list[str]:
 
 
 def chosen_request(usual: ComposeRequest, choice: ComposeRequest) -> ComposeRequest:
-    """Return *usual* with each setting replaced by the flag of the same name, if that is given."""
+    """Return the request *usual*, with each setting that the flags in *choice* give replaced."""
     return ComposeRequest(
         files=choice.files or usual.files,
         profiles=choice.profiles or usual.profiles,
@@ -63,10 +63,11 @@ def add_on_demand(
 
 
 def separate_volumes(project: Project, usual: ComposeRequest, read: ComposeReader) -> set[str]:
-    """Return the volumes of a chosen project that Compose would not share with the usual one.
+    """Return the volumes that the project chosen by flags does not share with the usual project.
 
-    A file with a project name of its own has a database of its own, and its `down -v` must not reach ours.
-    This also decides the volumes' names on the engine, so changing the rule would lose released labs' data.
+    The usual project is the one that forge.yaml includes. A file with a project name of its own has a
+    database of its own, and its `down -v` must not reach ours. This also decides the volumes' names on the
+    engine, so changing the rule would lose released labs' data.
     """
     if not project.section("volumes"):
         return set()

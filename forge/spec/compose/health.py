@@ -41,7 +41,7 @@ def health_check(name: str, project: Project) -> Fields | None:
 
 
 def milliseconds(go_duration: str) -> int:
-    """Read a duration as Go prints it, such as `1m30s`."""
+    """Convert a duration as Go prints it, such as `1m30s`, to milliseconds."""
     parts = re.findall(r"([0-9.]+)(h|ms|m|s|µs|ns)", go_duration)
     return round(sum(float(number) * _UNIT_MS[unit] for number, unit in parts))
 

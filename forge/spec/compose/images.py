@@ -18,7 +18,7 @@ def image_name(name: str, project: Project) -> str:
 
 
 def images(project: Project) -> dict[str, Fields]:
-    """Return the entries of spec.images, each under the first service that needs it."""
+    """Return the entries of spec.images, keyed by the name of the first service that needs each."""
     entries: dict[str, Fields] = {}
     first_users: dict[str, str] = {}
     for name in project.section("services"):
@@ -46,7 +46,10 @@ def _warn_of_shared_platforms(entries: Iterable[Fields], project: Project) -> No
 
 
 def root_of_builds(entries: Iterable[Fields]) -> str:
-    """Return the parent directory that holds every build's files, such as `../..`, if one is needed."""
+    """Return the parent directory that holds every build's files, such as `../..`.
+
+    It is an empty string if they all lie in the lab's folder.
+    """
     levels = 0
     for entry in entries:
         build = entry.get("build", {})

@@ -144,7 +144,7 @@ def refuse_unknown_keys(project: Project) -> None:
 
 
 def _is_default(pattern: tuple[str, ...], value: object) -> bool:
-    """Whether the value asks for nothing, as `external: false` does."""
+    """Whether a Compose value is empty or a default that needs no support, as `external: false`."""
     if pattern[-1:] == ("enable_ipv4",):
         return value is True
     return value is False or value in (None, {}, [])

@@ -17,11 +17,14 @@ _OPEN_VALUES = {
     "isolate": ("0", "f", "false"),
     "no_default_route": ("0", "f", "false"),
 }
-"""The `driver_opts` of Docker and Podman that restrict access, unless they have one of these values."""
+"""For each `driver_opts` key that can restrict access, the values that leave access open."""
 
 
 def lab_subnet(project: Project) -> str | None:
-    """Check the networks. Return the subnet of the only one, or of the one that has fixed addresses."""
+    """Record the problems of a project's networks, and return the subnet for the lab, or None.
+
+    It is the subnet of the only network, or of the network that has fixed addresses.
+    """
     networks = project.section("networks")
     if len(networks) > 1:
         message = f"the networks {', '.join(networks)} become one, so every service can reach every other"
@@ -81,7 +84,10 @@ def _subnet(name: str, project: Project) -> str | None:
 
 
 def network_fields(name: str, replica: int, project: Project) -> Fields:
-    """Return the fields that say how a replica, counted from 0, is reached."""
+    """Return a service's network fields, such as `ports` and `aliases`, for one replica.
+
+    Replicas are counted from 0.
+    """
     service = project.section("services")[name]
     mode = service.get("network_mode")
     if mode not in _MODES:
@@ -102,7 +108,7 @@ def network_fields(name: str, replica: int, project: Project) -> Fields:
 
 
 def _aliases(name: str, replica: int, project: Project) -> list[str]:
-    """Return the names by which Compose's containers find this one."""
+    """Return the host names by which other containers would find this replica under Compose."""
     service = project.section("services")[name]
     project_name = project.model["name"]
     names = {name, service.get("container_name") or f"{project_name}-{name}-{replica + 1}"}

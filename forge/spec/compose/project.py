@@ -78,12 +78,16 @@ class Finding:
 
 @dataclass(slots=True, repr=False)
 class Project:
-    """Compose's canonical model, and what its translation has found so far.
+    """A Compose project as `docker compose config` prints it, with the problems found in it.
 
-    folder: the directory of its first file. lab_folder: the directory of forge.yaml.
-    variables: those that the files name; empty if unset. on_demand: as in `ProjectIdentity`.
-    separate_volumes: those that Compose keeps apart from the usual project's volumes of the same key.
-    file_variable: the value of COMPOSE_FILE, from the shell or from .env.
+    Attributes:
+        folder: The directory of its first file.
+        lab_folder: The directory of forge.yaml.
+        variables: The variables that the files refer to. An unset one is empty.
+        on_demand: The services of inactive profiles that a command has asked for.
+        separate_volumes: The volumes that Compose keeps apart from the usual project's volumes of the same
+            key.
+        file_variable: The value of COMPOSE_FILE, from the shell or from .env.
     """
 
     model: Fields
@@ -114,12 +118,12 @@ class Project:
         self.warn(path, f"Forge does not apply {'.'.join(map(str, path))}: {reason}")
 
     def relative(self, path: str) -> str:
-        """Return an absolute path relative to the folder of forge.yaml."""
+        """Convert an absolute path to one that is relative to the folder of forge.yaml."""
         return posixpath.relpath(path, self.lab_folder)
 
 
 ComposeReader = Callable[[ComposeRequest], Project]
-"""Runs Compose. Raises ComposeFailed."""
+"""A function that runs Compose for a request, and returns the project. Raises ComposeFailed."""
 
 
 def lab_name(name: str) -> str:

@@ -57,7 +57,7 @@ def variable_names(text: str) -> set[str]:
 
 
 def secret_variables(root: Node) -> Iterator[str]:
-    """Yield the variables that hold a secret or a config."""
+    """Yield the names of the environment variables that supply a Compose secret or config."""
     for section in ("secrets", "configs"):
         for entry in _members(child(root, section)):
             for name in _paths(child(entry, "environment")):
@@ -72,7 +72,7 @@ def compose_files(root: Node) -> Iterator[str]:
 
 
 def env_files(root: Node) -> Iterator[str]:
-    """Yield the paths of the files of variables and labels."""
+    """Yield the paths under `env_file` and `label_file` in a Compose file."""
     for owner in (*_members(child(root, "services")), *_members(child(root, "include"))):
         yield from _paths(child(owner, "env_file"))
         yield from _paths(child(owner, "label_file"))
@@ -85,7 +85,7 @@ def _members(node: Node | None) -> list[Node]:
 
 
 def _paths(node: Node | None) -> Iterator[str]:
-    """Read a string, a mapping with `path`, or a list of either."""
+    """Yield the paths in a node that is a string, a mapping with `path`, or a list of either."""
     if isinstance(node, ScalarNode) and node.value:
         yield node.text
     elif isinstance(node, MapNode):

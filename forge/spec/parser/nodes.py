@@ -31,7 +31,12 @@ class Span:
 
 @dataclass(slots=True, eq=False)
 class ScalarNode:
-    """A scalar. plain: unquoted, so its type was inferred from `text`. written: before input substitution."""
+    """A YAML scalar with its source position.
+
+    Attributes:
+        plain: It was unquoted, so its type was inferred from `text`.
+        written: Its text before inputs were substituted, if any were.
+    """
 
     span: Span
     value: Scalar
@@ -52,7 +57,12 @@ class ListNode:
 
 @dataclass(slots=True, eq=False)
 class MapNode:
-    """A mapping. keys: the position of each key. lost: nodes under a duplicate, invalid or overridden key."""
+    """A YAML mapping with its source position.
+
+    Attributes:
+        keys: The position of each key.
+        lost: The nodes under a duplicate, invalid or overridden key.
+    """
 
     span: Span
     entries: dict[str, Node] = field(default_factory=dict)

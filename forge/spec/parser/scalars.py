@@ -22,7 +22,10 @@ _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|(?:0|[1-9][0-9]*)(?:\.[0-9]*)?)(?:[eE][-+
 
 
 def resolve(text: str) -> Scalar:
-    """Resolve an unquoted scalar. `.inf` and `.nan` stay strings, since no field accepts them."""
+    """Convert an unquoted YAML scalar to null, a boolean, a number or a string.
+
+    `.inf` and `.nan` stay strings, since no field accepts them.
+    """
     if text in _WORDS:
         return _WORDS[text]
     if text[0] not in "+-.0123456789":  # fast path: cannot be a number

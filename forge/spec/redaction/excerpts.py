@@ -27,10 +27,14 @@ _KEY = re.compile(r"""(?:^[\s-]*|(?<=[{,])\s*(?=[^\s,]+:))["']?([^\s"':{}\[\],]+
 
 
 class ExcerptMasker:
-    """Produce masked excerpts of one file. `hides` adds paths to mask entirely.
+    """Builds the masked excerpts of one file for error messages.
 
-    If `root` was expanded, `written` is the file's own tree, and what is secret in either is masked.
     Spans and masked lines are cached, because a file may be a single 4 MiB line.
+
+    Args:
+        hides: Further paths whose values are masked entirely.
+        written: The file's own tree, if *root* is an expanded one. A value that is secret in either tree is
+            masked.
     """
 
     def __init__(
@@ -107,7 +111,10 @@ def _mask_line(text: str, line: int, secret: Iterable[Span]) -> _MaskedLine:
 def unparsed_excerpt(
     lines: tuple[str, ...], line: int, column: int, known_keys: Collection[str] = ()
 ) -> Excerpt | None:
-    """Return an excerpt of a file that failed to parse. known_keys: those of the schema."""
+    """Return a masked excerpt of a file that failed to parse, or None if the line does not exist.
+
+    *known_keys* are the schema's keys, by which a line of ordinary settings is recognized and left readable.
+    """
     if not 1 <= line <= len(lines):
         return None
     text = lines[line - 1].replace("\t", "\u2192")
@@ -120,7 +127,7 @@ def unparsed_excerpt(
 
 
 def _is_ordinary(lines: tuple[str, ...], known_keys: Collection[str]) -> bool:
-    """Whether the last line, and those that it is indented under, have only known keys without secrets."""
+    """Whether the last of *lines* is safe to show: it and its parents have only harmless keys."""
     *above, text = lines
     keys = _KEY.findall(text[:_MAX_LINE])
     if not keys or len(text) > _MAX_LINE or doubtful_words([re.sub(r"""[\[\],"']""", " ", text)]):

@@ -50,7 +50,7 @@ class LogRedactor:
     """Masks secrets in log text and in documents.
 
     Args:
-        words: Masked unless a letter adjoins them.
+        words: Short values, which are masked only where no letter adjoins them.
         names: Public texts to leave intact, such as images.
     """
 
@@ -66,7 +66,10 @@ class LogRedactor:
         self._names = set(names)
 
     def text(self, text: str, *, patterns: bool = True) -> str:
-        """Mask a text. Leave out the *patterns* if another redactor, which knows more values, follows."""
+        """Mask the known secrets in a text and, with *patterns*, anything that looks like a credential.
+
+        Turn *patterns* off if another redactor, which knows more values, follows.
+        """
         spans = [*self._outside_names(text, self._known(text))]
         if patterns:
             spans += [match.span(1) for pattern in _CREDENTIALS for match in pattern.finditer(text)]
@@ -101,7 +104,7 @@ class LogRedactor:
         return spans + encoded
 
     def _outside_names(self, text: str, spans: list[Span]) -> Iterator[Span]:
-        """Drop the spans that are only a part of a name, as `postgres` is of `postgres:16`."""
+        """Yield the spans to mask, except those inside a public name, as `postgres` in `postgres:16`."""
         names = self._names if spans else ()
         found = sorted(m.span() for n in names if n in text for m in re.finditer(re.escape(n), text))
         starts, reach = [start for start, _ in found], [0, *accumulate((end for _, end in found), max)]

@@ -31,7 +31,7 @@ _PORT_NAME = re.compile(r"(.*_|PG)?PORT", re.IGNORECASE)
 _PORT_NUMBER = re.compile(r"[0-9]{1,5}")
 _THIS_MACHINE = ("localhost", "127.0.0.1", "::1", "0.0.0.0")  # noqa: S104 - compared, not bound
 _REFERENCES = ("FILE", "PATH", "DIR", "NAME", "NAMESPACE")
-"""Endings of variables that only say where a secret is."""
+"""The endings of variable names, such as `_FILE`, whose value only says where a secret is."""
 _URL_DELIMITER = re.compile(r"[@:/?#&%]")
 _PROPERTY = re.compile(r"cluster\.properties\.([\w-]+)")
 
@@ -50,7 +50,10 @@ class KnownValues:
     names: set[str] = field(default_factory=set)
 
     def add(self, name: str, value: str) -> None:
-        """Add a variable that is secret if its name suggests so, and else unclassified or harmless."""
+        """Record a variable's value for masking: as a secret if its name suggests so, else unclassified.
+
+        A port number or an address of this machine is not recorded as unclassified.
+        """
         self.add_credentials(name, value)
         is_port = _PORT_NAME.fullmatch(name) and _PORT_NUMBER.fullmatch(value)
         if not is_port and value not in _THIS_MACHINE:

@@ -21,7 +21,7 @@ SECRET_LISTS = frozenset({"env", "stdin", "data", "password", "patch"})
 """Keys that hold only strings, all masked. A nested collection is a mistake and is masked entirely."""
 
 COMMAND_KEYS = frozenset({"args", "command", "entrypoint", "unless", "undo", "process"})
-"""Keys that hold a command, of which only the doubtful words are masked."""
+"""The keys whose value is a command. Only its words that may be secrets are masked."""
 
 
 def holds_secrets(key: str) -> bool:
@@ -58,7 +58,7 @@ class _SpanFinder:
     seen: set[tuple[int, bool]] = field(default_factory=set)
 
     def visit(self, node: Node, path: Path, *, secret: bool, flat: bool = False) -> None:
-        """Visit a node. `flat` means that it is the value of a key in SECRET_LISTS."""
+        """Collect the spans to mask in a node. `flat` means that it is under a key in SECRET_LISTS."""
         secret = secret or path in self.hides
         if (id(node), secret) in self.seen:
             return

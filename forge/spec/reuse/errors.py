@@ -24,7 +24,10 @@ class ReuseError(Exception):
 
 @dataclass(slots=True)
 class Budget:
-    """The number of values that a pass may still produce. Long text counts as several."""
+    """A limit on the size of an expanded configuration: the number of values still allowed.
+
+    Long text counts as several values.
+    """
 
     left: int = MAX_NODES
 

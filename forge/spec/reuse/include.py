@@ -44,7 +44,10 @@ _HELP = "write a list of relative paths, such as include: [services.yaml]"
 
 @dataclass(slots=True)
 class IncludeReader:
-    """Reads the files of one lab. file: the name of *main* in messages. Raises ReuseError or ConfigErrors."""
+    """Reads forge.yaml's included files.
+
+    Raises ReuseError or ConfigErrors. *main* is the parsed forge.yaml, and *file* is its name in messages.
+    """
 
     main: Document
     file: str
@@ -106,7 +109,10 @@ class IncludeReader:
         return documents
 
     def _visit(self, document: Document, chain: tuple[str, ...]) -> None:
-        """Visit the last file of *chain*, in which each file includes the next."""
+        """Read and record everything that *document* includes, and then the document itself.
+
+        *chain* lists the files that led to it, and ends with its own name.
+        """
         self.budget.spend(document.root.span, document.root.weight)
         entries = _entries(document.root.entries.get("include"))
         for entry in entries:

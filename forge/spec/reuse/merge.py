@@ -20,7 +20,10 @@ _INHERITED = re.compile(INHERITED)
 
 
 class _Removed(ScalarNode):
-    """A null that removed a key. It stays until the end, so that `extends` does not bring the key back."""
+    """A marker for a key that a null has removed.
+
+    It stays until the end, so that `extends` does not bring the key back.
+    """
 
     __slots__ = ()
 
@@ -48,7 +51,12 @@ class Merger:
     budget: Budget = field(default_factory=Budget)
 
     def override(self, base: Node, over: Node, path: Path | None, *, hide: bool = True) -> Node:
-        """Merge *over* into *base*. path: None inside an entry. hide: mask what is replaced in excerpts."""
+        """Return the result of merging *over* into *base*.
+
+        Args:
+            path: The nodes' path. It is None inside an entry or a stack, where lists do not merge by name.
+            hide: Mask the replaced values in error excerpts.
+        """
         if isinstance(over, ScalarNode) and over.value is None:
             return _Removed(over.span, None)
         if isinstance(base, MapNode) and isinstance(over, MapNode):
@@ -96,7 +104,7 @@ class Merger:
         return replace(over, items=[item for item in items if item is not None])
 
     def extend(self, node: Node, path: Path = ()) -> Node:
-        """Resolve the `extends` of the entries that `entries_of` yields."""
+        """Return the tree with each `extends` of a stack or a named entry resolved."""
         if isinstance(node, ListNode):
             resolve = self._resolver({_name(item): item for item in node.items})
             return replace(node, items=[resolve(item, ()) for item in node.items])
@@ -137,7 +145,10 @@ class Merger:
 
 
 def finish(node: Node, budget: Budget) -> Node:
-    """Copy a tree without the marks of merging, and so that no node appears twice."""
+    """Copy a merged tree without its removed keys and `{{ inherited }}` entries.
+
+    No node appears twice in the copy.
+    """
     budget.spend(node.span, text=node.text if isinstance(node, ScalarNode) else "")
     if isinstance(node, MapNode):
         kept = {k: finish(v, budget) for k, v in node.entries.items() if not isinstance(v, _Removed)}

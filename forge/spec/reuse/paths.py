@@ -26,7 +26,10 @@ _PATH_MARKS = (get_args(RelativePath)[-2], get_args(MountSource)[-1])
 
 
 def rebase(node: Node, types: tuple[Any, ...] = (Environment,), path: Path = ()) -> None:
-    """Rewrite the paths in place. *types* are those that the model allows for the node."""
+    """Rewrite the paths from included files in place, so that they are relative to forge.yaml.
+
+    *types* are the types that the model allows for the node.
+    """
     if not types and "kindConfig" not in path:
         return
     options = [option for one in types for option in _options(one)]
@@ -106,7 +109,7 @@ def _options(annotation: Any) -> Iterator[Any]:
 
 
 def _fits(option: Any, tag: object) -> bool:
-    """Whether a mapping with this `type` can be of that model."""
+    """Whether the model *option* accepts a mapping whose `type` field is *tag*."""
     tags = [get_args(one) for one in _under(option, "type") if get_origin(one) is Literal]
     return not tags or tag in tags[0]
 

@@ -6,9 +6,9 @@ import re
 from collections.abc import Callable, Container
 
 REPEAT = r"([A-Za-z][\w-]*) +in +([\w-]+(?:\.[\w-]+)*)"
-"""The value of `repeat`: a variable and the path of a list."""
+"""The pattern of a `repeat` value, `NAME in PATH`: a variable and the path of a list."""
 INHERITED = r"\{\{ *inherited *\}\}"
-"""A list entry that stands for the entries of the list that it replaces."""
+"""The pattern of `{{ inherited }}`, a list entry that keeps the entries of the replaced list."""
 
 VARIABLE = re.compile(r"\{\{\s*([\w-]+(?:\.[\w-]+)*)\s*\}\}")
 _KEY = re.compile(r"\[([\w-]+(?:\.[\w-]+)*)\]")

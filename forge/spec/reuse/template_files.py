@@ -24,9 +24,10 @@ Variables = Mapping[str, list[str]]
 
 
 def pieces(text: str, scope: Mapping[str, object]) -> list[tuple[int, str]]:
-    """Return the expanded text in pieces, each with the number of lines above its source.
+    """Expand the `repeat` entries of a template file, and return the text in pieces.
 
-    Raises TemplateSyntaxError if it grows too large.
+    Each piece comes with the number of lines above its source in the file. Raises TemplateSyntaxError if the
+    text grows too large.
     """
     return list(_Expander(scope).pieces(text, 0, {})) if "repeat:" in text else [(0, text)]
 

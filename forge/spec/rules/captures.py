@@ -33,7 +33,7 @@ class CaptureUse:
 
 
 def captures_precede_use(_: Environment, source: Source, found: TemplateAnalysis) -> Iterator[Problem]:
-    """Within a stack, a capture step must precede the steps that read it."""
+    """Report each step that reads a capture which only a later step of the same stack makes."""
     reported: set[tuple[Path, str]] = set()
     for need in capture_uses(found):
         instance = need.use.instance
@@ -51,7 +51,7 @@ def captures_precede_use(_: Environment, source: Source, found: TemplateAnalysis
 def stacks_have_no_cycles(
     environment: Environment, source: Source, found: TemplateAnalysis
 ) -> Iterator[Problem]:
-    """Report each cycle with the captures and stack order that cause it."""
+    """Report stacks that wait for each other, with the captures and the order that cause it."""
     names = {
         (c.name, position): f"{c.name}/{stack}"
         for c in environment.spec.clusters

@@ -93,7 +93,7 @@ def _has_pool_step(cluster: Cluster, environment: Environment) -> bool:
 
 
 def subnet_is_large_enough(environment: Environment, source: Source) -> Iterator[Problem]:
-    """The subnet must fit every pool, node and attached service, plus the gateway."""
+    """Report a subnet that is too small for the pools, nodes, attached services and gateway."""
     spec = environment.spec
     if spec.network is None or spec.network.subnet is None:
         return

@@ -25,9 +25,13 @@ _TEMPLATE = re.compile(r"\{\{.*?\}\}")
 
 @dataclass(frozen=True, slots=True)
 class PathReference:
-    """A path in forge.yaml. made: the lab writes it. text: it must be a file, not a directory.
+    """A file path that forge.yaml refers to.
 
-    is_created: the engine makes it a directory if it is missing.
+    Attributes:
+        at: Where it stands in the configuration.
+        made: The lab itself writes it.
+        text: It must be a file, not a directory.
+        is_created: The engine creates it as a directory if it is missing.
     """
 
     at: Path

@@ -29,7 +29,7 @@ class StepId(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """`step` waits for `source`, because of the field at `path`.
+    """A dependency between steps: `step` waits for `source`, because of the field at `path`.
 
     reason: completes "STEP ... SOURCE". is_certain: False if the step may not read the file at all, as with
     one in a directory. Such a link gives way to avoid a cycle.
@@ -56,7 +56,7 @@ def step_ids(environment: Environment) -> Iterator[StepId]:
 
 
 def step_at(instance: StackInstance, path: Path) -> StepId:
-    """Identify the step around a path (spec, stacks, NAME, steps, INDEX, ...)."""
+    """Return the id of the step that contains a path (spec, stacks, NAME, steps, INDEX, ...)."""
     return StepId(instance.cluster or "", instance.position, int(path[4]))
 
 
@@ -124,7 +124,7 @@ def file_links(leaves: Iterable[LeafUse], writers: Writers) -> Iterator[Link]:
 
 
 def kubeconfig_writers(environment: Environment, writers: Writers) -> dict[str, Sequence[StepId]]:
-    """Map each cluster that appears during the run to the steps that write its kubeconfig."""
+    """Map each cluster whose kubeconfig is written during the run to the steps that write it."""
     paths = {c.name: posixpath.normpath(c.kubeconfig) for c in environment.spec.clusters if c.kubeconfig}
     return {cluster: writers[path] for cluster, path in paths.items() if path in writers}
 

@@ -81,7 +81,7 @@ def _unrendered(environment: Environment) -> Iterator[tuple[Path, str]]:
 def template_paths_resolve(
     environment: Environment, source: Source, found: TemplateAnalysis
 ) -> Iterator[Problem]:
-    """Resolve every template path in the scope that it will be rendered in."""
+    """Report each template path that does not resolve in the scope where it will be rendered."""
     clusters: dict[tuple[TemplateUse, _TemplateProblem], list[str]] = {}
     first: dict[tuple[Path, str | None, _TemplateProblem], tuple[TemplateUse, _TemplateProblem]] = {}
     for use in found.uses:
@@ -97,7 +97,7 @@ def template_paths_resolve(
 
 
 def for_each_lists_are_valid(_: Environment, source: Source, found: TemplateAnalysis) -> Iterator[Problem]:
-    """A for-each property must be a list of at most 256 items on every cluster."""
+    """Report a for-each whose property is not a list of at most 256 items on some cluster."""
     clusters: dict[tuple[Path, str], list[str]] = {}
     for problem in found.for_each_problems:
         clusters.setdefault((problem.path, problem.reason), []).append(problem.cluster)
