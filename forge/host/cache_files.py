@@ -23,7 +23,7 @@ def read(file: Path) -> dict[str, Any]:
 
 
 def update(file: Path, entries: Mapping[str, object]) -> None:
-    """Add or replace entries. Raises OperationFailed FG0756."""
+    """Add or replace entries in a cache file's JSON object. Raises OperationFailed FG0756."""
     with _updating:
         try:
             file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -53,7 +53,7 @@ class CodeSnapshots:
         return any(Path(name).is_relative_to(folder) for name in self._digests)
 
     def record(self, started_at: Mapping[str, float], run_began: float, *, is_restore: bool) -> None:
-        """Take a snapshot at the end of a run.
+        """Save the digests of the repository's files at the end of a run, to detect later edits.
 
         Args:
             started_at: The services that the run has started, with the Unix times of their starts.

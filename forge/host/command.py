@@ -31,7 +31,10 @@ _POLL_S = 0.1
 _KEPT_LINES = 200
 _MAX_LINE = 1024 * 1024
 _DRAIN_S = 1.0
-"""Limit for reading after the exit, since a grandchild may keep writing to the pipes."""
+"""Seconds for which output is still read after a command exits.
+
+There is a limit because a grandchild may keep writing to the pipes.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,7 +185,10 @@ def start(
 
 
 def _leave_terminal(stack: ExitStack) -> Callable[[], object] | None:
-    """Return a call that gives up the terminal, if there is one. A prompt then fails instead of hanging."""
+    """Return a function that detaches a child from the terminal, or None without a terminal.
+
+    A prompt in the child then fails instead of hanging.
+    """
     try:
         terminal = stack.enter_context(Path("/dev/tty").open("rb", buffering=0))  # noqa: SIM115 - the stack closes it
     except OSError:

@@ -73,7 +73,10 @@ def read_project(
 
 
 def read_ahead(request: ComposeRequest, folder: Path, environ: Mapping[str, str]) -> None:
-    """Start Compose for a later `read_project` with the same inputs. Raises ComposeFailed."""
+    """Start Compose in the background, so that a later `read_project` finds the result cached.
+
+    Nothing is started if Compose's input files cannot all be determined. Raises ComposeFailed.
+    """
     run, inputs, _ = _prepare(request, folder, environ, lambda _: None)
     if inputs.is_complete:
         in_background(run)

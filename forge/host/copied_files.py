@@ -17,7 +17,7 @@ class CopiedFiles:
         self._file = state_dir / "cache/copied-files.json"
 
     def image_id(self, service: Observed) -> str:
-        """Return the version of the image whose files the container has."""
+        """Return the id of the image whose files the container has now, counting live updates."""
         return self._read(service)[0]
 
     def paths(self, service: Observed) -> set[str]:

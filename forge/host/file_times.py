@@ -14,7 +14,7 @@ from forge.plan.editor_files import is_editor_file
 
 
 class MountedFiles:
-    """The `restartOnChange` volumes of a lab's services.
+    """Detects changes in the mounts of a lab's services that have `restartOnChange`.
 
     Only a folder's time shows that a file was deleted, but an editor's swap file changes that time too.
     A recorded listing tells the two apart. Without the record, both count as a change.

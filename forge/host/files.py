@@ -28,10 +28,12 @@ T = TypeVar("T")
 
 
 class LabFiles:
-    """A lab's files.
+    """Reads and writes the files that forge.yaml names, and keeps their paths inside spec.root.
 
-    folder: the directory of forge.yaml. boundary: the directory that paths must stay in, if wider.
-    on_read: called with each path before it is read.
+    Args:
+        folder: The directory of forge.yaml.
+        boundary: The directory that paths must stay in, if it is wider.
+        on_read: Called with each path before it is read.
     """
 
     def __init__(

@@ -38,7 +38,10 @@ def changed_files(path: Path, since: float) -> list[Path]:
 
 
 class _Listing:
-    """The change time of each file under a path, and 0 for each folder. Upper folders come first."""
+    """A snapshot of a path: the change time of each file below it, and 0 for each folder.
+
+    `is_whole` is False if some of it could not be listed.
+    """
 
     def __init__(self, path: Path) -> None:
         self.changed_at: dict[Path, float] = {}

@@ -59,7 +59,11 @@ class SecretStore:
         return digest
 
     def _store(self, path: Path, value: bytes, name: str, record: SecretRecord) -> None:
-        """Delete, record, then write, so that a crash never makes a generated value look user-supplied."""
+        """Write a generated secret and its index record.
+
+        The old value is deleted and the record is saved first, so that a crash never makes a generated value
+        look user-supplied.
+        """
         path.unlink(missing_ok=True)
         self._layout.secret_records.write(name, record)
         disk.make_folder(path.parent, 0o700)

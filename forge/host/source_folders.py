@@ -16,7 +16,7 @@ from forge.plan.source_files import DATABASE_MARKERS, is_written_by_programs
 
 
 class SourceFolders:
-    """Compares a service's sources with the time of its start.
+    """Finds the source files of a service that were edited since it started.
 
     A deleted file has no time of its own, so the names of the files are recorded when the service starts.
     """

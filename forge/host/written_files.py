@@ -20,9 +20,11 @@ def is_scratch(path: str) -> bool:
 def with_data(
     changed: Iterable[str], mounts: Collection[str] = (), *, with_temporary: bool = False
 ) -> list[str]:
-    """Return the paths that may hold data. *changed* also lists their directories, and mount points.
+    """Return the files among *changed* that may hold data, leaving out scratch files and mounts.
 
-    with_temporary: also those in /tmp, where some servers keep their state by default.
+    Args:
+        changed: The paths that a service wrote. They may include directories and mount points.
+        with_temporary: Include files in /tmp, where some servers keep their state by default.
     """
     paths = set(map(PurePosixPath, changed))
     directories: set[PurePosixPath] = set()

@@ -142,7 +142,7 @@ class EmbeddedClusters:
         progress: Progress,
         cancel: Cancel,
     ) -> ClusterApi:
-        """Store the kubeconfig and wait for the cluster to become ready."""
+        """Wait for the daemon's kubeconfig, store it, and return an API client once the cluster is ready."""
         if not cel_support.is_available():
             progress(f"warning: {cel_support.WARNING}")
         config = self._wait_for_kubeconfig(folder, wanted, status, cancel)

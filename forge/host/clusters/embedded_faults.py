@@ -51,7 +51,10 @@ def partition_has_met_traffic(state_dir: Path, since: float) -> bool:
 
 
 def publish(state_dir: Path, texts: Mapping[str, str], file: str, receipt: str) -> None:
-    """Write each cluster's *file*, and wait until its daemon, if it runs, has copied that to *receipt*."""
+    """Write a settings *file* for each cluster, and wait until its running daemon has applied it.
+
+    A daemon confirms by copying the text to the file *receipt*. Raises OperationFailed FG0789 on timeout.
+    """
     for name, text in texts.items():
         ClusterDirectory(state_dir, name).write_file(f"data/{file}", text.encode())
     for name, text in texts.items():

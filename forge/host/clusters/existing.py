@@ -93,7 +93,10 @@ class ExistingClusters:
         target.folder.write(replace(metadata, network_server=server))
 
     def _copy_context(self, folder: ClusterDirectory, wanted: ClusterResource, known: str) -> str:
-        """Verify and store the context, and return the cluster's ID. A failure keeps the previous copy."""
+        """Verify and store the kubeconfig context, and return the cluster's ID.
+
+        It must equal *known*, unless that is empty. A failure keeps the previous copy.
+        """
         context = wanted.context or ""
         try:
             config = _read_context(context, wanted.kubeconfig)

@@ -20,7 +20,7 @@ _METADATA = ("name", "namespace", "uid", "creationTimestamp", "labels", "ownerRe
 
 
 class StoredJobHistory:
-    """The `JobHistory` of one cluster."""
+    """Records the last seen status of one cluster's self-deleting Jobs, and saves it in jobs.json."""
 
     def __init__(self, state_dir: Path, cluster: str) -> None:
         self._folder = ClusterDirectory(state_dir, cluster)

@@ -20,7 +20,7 @@ _CONFIGMAPS = "/api/v1/namespaces/kube-system/configmaps"
 
 @dataclass(frozen=True, slots=True)
 class OwnerMarker:
-    """The marker's content. id: the uid of the kube-system namespace."""
+    """The content of the ConfigMap that names a cluster's owner. id: the uid of the kube-system namespace."""
 
     owner: Owner
     fingerprint: str
@@ -28,7 +28,7 @@ class OwnerMarker:
 
 
 def read(api: ClusterApi, timeout_s: float = 5.0) -> OwnerMarker | None:
-    """Return the marker, or None if there is none. Raises ApiUnreachable, WrongCluster."""
+    """Return the cluster's owner marker, or None if it has none. Raises ApiUnreachable, WrongCluster."""
     data = (_get(api, f"{_CONFIGMAPS}/{NAME}", timeout_s) or {}).get("data") or {}
     if not data.get("environment-id"):
         return None

@@ -29,7 +29,7 @@ A KIND cluster of several nodes takes one to two minutes on a small machine.
 
 @dataclass(frozen=True, slots=True)
 class ReadinessGoal:
-    """A cluster's name and how many nodes must be Ready; 0 if it has no CNI yet."""
+    """What a cluster needs to count as ready: `nodes` Ready nodes, or 0 if it has no CNI yet."""
 
     name: str
     nodes: int
@@ -66,7 +66,10 @@ def await_cluster(
     cancel: Cancel,
     pause_s: float | None = None,
 ) -> str:
-    """Poll a starting or recovering cluster, and return what it still lacks. Raises Interrupted."""
+    """Poll *missing*, which describes what a cluster still lacks, until it returns "" or time is up.
+
+    Returns its last result. Raises Interrupted on cancellation.
+    """
     has_reported_silence = False
 
     def report(lacking: str) -> None:

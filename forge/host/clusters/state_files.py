@@ -28,11 +28,15 @@ _ATTEMPTS = 20
 
 @dataclass(frozen=True, slots=True)
 class ClusterMetadata:
-    """The content of about.json; the field names are the stored keys.
+    """A cluster's stored metadata, from about.json. The field names are the stored keys.
 
-    made: creation finished. id: the uid of kube-system, once known. context: an existing cluster's context in
-    the user's kubeconfig. port: an embedded API server's port. source, is_late: `kubeconfig` and `is_late` of
-    its `ClusterResource`.
+    Attributes:
+        made: Its creation has finished.
+        id: The uid of kube-system, once known.
+        context: An existing cluster's context in the kubeconfig.
+        port: An embedded API server's port.
+        source: The kubeconfig file of an existing cluster, or "" for the user's own.
+        is_late: A step writes that kubeconfig during the run.
     """
 
     driver: Driver

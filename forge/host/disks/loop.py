@@ -146,7 +146,7 @@ def attach(image: Path, link: Path) -> None:
 
 
 def require_mountable(folder: Path, device: Path) -> None:
-    """Raise OSError if mounting *device* would join a file system that was shut down.
+    """Raise OSError if *device* still has a shut-down file system, which a new mount would reuse.
 
     If the device is in use, this is tested with a temporary mount at *folder*.
     """
@@ -237,7 +237,10 @@ def _keeping_times(folder: int) -> Iterator[None]:
 
 
 def was_written(folder: Path, since: float) -> bool:
-    """Whether a file in any folder was written, created or deleted since a Unix time. Needs no root."""
+    """Whether anything below *folder* was written, created or deleted since a Unix time.
+
+    It works on any folder and needs no root.
+    """
     unvisited = [folder]
     while unvisited:
         path = unvisited.pop()

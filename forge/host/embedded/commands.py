@@ -42,7 +42,10 @@ def joining(
 
 
 def placeholder(one_off: ServiceResource, subnet: str, taken: Collection[str | None]) -> ServiceResource:
-    """Return an idle service with a one-off's mounts, variables and ports, in which its command can run."""
+    """Return an idle service that stands in for a one-off `run`, so that its command can run in it.
+
+    It has the one-off's mounts, variables and ports, and a free address of its own.
+    """
     base = ip_network(subnet).network_address
     free = [str(base + offset) for offset in _ONE_OFF_OFFSETS if str(base + offset) not in taken]
     idle = (sys.executable, "-ISc", "import signal; signal.pause()")

@@ -73,7 +73,10 @@ def _find_publisher(address: str, port: int, state_dirs: Collection[str]) -> Pro
 def with_port_holder(
     error: OperationFailed, service: ServiceResource, state_dirs: Collection[str]
 ) -> OperationFailed:
-    """Add the port's holder to a port conflict error (FG0504); return other errors unchanged."""
+    """Add the program that holds the port to a port conflict error (FG0504).
+
+    Other errors are returned unchanged.
+    """
     if error.code != "FG0504":
         return error
     found = (find_port_holder(port.bind, port.host, state_dirs) for port in service.tcp_ports)

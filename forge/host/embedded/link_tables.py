@@ -138,7 +138,7 @@ class EmbeddedLinks:
 
 
 def refusal(link: str, paths: Paths, spec: Environment) -> ToolMissing | None:
-    """Return the error for a declared link that this runtime would not apply."""
+    """Return an error if this runtime cannot apply a declared link between services, or None."""
     direct = {service.name for service in spec.spec.services if str(service.env.get(OPT_OUT)) == "1"}
     for pair in _between_services(paths):
         opted_out = [f"service {end.name} sets {OPT_OUT}" for end in pair if end.name in direct]
@@ -175,7 +175,7 @@ def _between_services(paths: Paths) -> Paths:
 
 
 def _in_supervisor(paths: Paths) -> Paths:
-    """Return the paths that the supervisor applies: between services, and between one and this machine."""
+    """Return the impairments that the supervisor applies: between services, or with this machine."""
     return {pair: how for pair, how in paths.items() if HOST in pair} | dict(_between_services(paths))
 
 

@@ -40,7 +40,10 @@ def find_listeners(supervisor: SupervisorClient, name: str) -> list[Listener] | 
 
 
 def expected_listeners(supervisor: SupervisorClient, name: str, port: int) -> list[Listener]:
-    """Return the listener that a service would have on a port, with whoever holds that port now."""
+    """Return the listener that a service would have on a port, noting any outside program on it.
+
+    The list is empty if the supervisor does not know the service's address or sockets.
+    """
     listening = listening_addresses()
     report = supervisor.bindings(name)
     status = supervisor.status(name)

@@ -35,7 +35,7 @@ def remove_stale(folder: Path = _SHARED) -> None:
 
 
 def posted_subnets(folder: Path = _SHARED) -> list[str]:
-    """Return the subnets of the newest notices."""
+    """Return the subnets that labs of any user have announced, up to the newest 100."""
     found = []
     for notice, subnet in _notices(folder).items():
         with suppress(OSError):

@@ -25,7 +25,9 @@ from forge.probes.result import ProbeResult
 
 
 class AttachedHost(ContainerHost):
-    """Finds each service by Compose's labels, so a container that Compose has replaced is found too.
+    """The host adapter for an attached Compose project.
+
+    It finds each service by Compose's labels, so a container that Compose has replaced is found too.
 
     Args:
         attachment: Returns the present record, which another command may have updated.
@@ -42,7 +44,7 @@ class AttachedHost(ContainerHost):
     create_service = start_service = remove_service = run_once = remove_one_off = close = _refuse
 
     def containers(self) -> dict[Key, ContainerInfo]:
-        """Return the project's containers as they are now, by the keys of the record."""
+        """Return the project's current containers, by the service keys of the attachment's record."""
         attachment = self._attachment()
         if attachment.is_cluster:
             return {}
@@ -80,7 +82,7 @@ class AttachedHost(ContainerHost):
         return replace(usage, ports=tuple(holders))
 
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
-        """Accept the engine's verdict `healthy`, and otherwise run the container's health check now.
+        """Run a health check, or pass at once if the engine already reports the container as healthy.
 
         After a pause or a start, the engine reports no success until its next check, 30 s later by default.
         """

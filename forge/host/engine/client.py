@@ -96,7 +96,10 @@ class Engine:
 
     @cached_property
     def own_container(self) -> ContainerInfo | None:
-        """The container of this engine in which Forge runs, as in a devcontainer with the host's socket."""
+        """The container of this engine in which Forge itself runs, or None.
+
+        An example is a devcontainer with the host's socket.
+        """
         with suppress(OSError, ToolMissing):
             if found := _OWN_ID.search(Path("/proc/self/mountinfo").read_text(errors="replace")):
                 return self.container(found[1])
@@ -205,7 +208,7 @@ class Engine:
     def query(self, what: str, *args: str, skip_missing: bool = False) -> str:
         """Run a subcommand that is safe to repeat, and retry it once if the connection drops.
 
-        Returns its stdout, and raises only Forge errors.
+        Returns its stdout, and raises only Forge errors. *what* completes "cannot ..." in their message.
         """
         try:
             with suppress(OperationFailed):
@@ -294,7 +297,7 @@ class Engine:
         return next((normalize_image_id(raw["Id"]) for raw in self.inspect("image", [reference])), None)
 
     def image_ids(self, references: Sequence[str]) -> dict[str, str]:
-        """Return the ids of those images that exist, in one call if all of them do."""
+        """Return the id of each of these images that exists, by reference."""
         found = self.inspect("image", references)
         if len(found) == len(references):
             return {name: normalize_image_id(raw["Id"]) for name, raw in zip(references, found, strict=True)}

@@ -1,4 +1,4 @@
-"""Create, start, stop and remove service containers. Their volumes always stay."""
+"""Create, start, stop and remove service containers. Removing a service keeps its volumes."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ def start(engine: Engine, observed: Observed, service: ServiceResource) -> None:
 
 
 def resume(engine: Engine, observed: Observed) -> None:
-    """Like `start`, with the restart policy that the container is labelled with."""
+    """Start or unpause a container, and restore the restart policy that is saved in its label."""
     try:
         _start_again(engine, observed, None)
     except EngineError as error:
@@ -158,7 +158,11 @@ def written_files(engine: Engine, observed: Observed, *, with_temporary: bool = 
 
 
 def stop(engine: Engine, observed: Observed, grace_s: float | None) -> str:
-    """Stop a container and keep it stopped. Succeeds if it is gone or has already exited."""
+    """Stop a container and keep it stopped.
+
+    Succeeds if it is gone or has already exited. Returns a message if it had to be killed after its grace
+    period, or else "".
+    """
     container = engine.container(observed.id)
     if container is None:
         return ""
@@ -190,7 +194,10 @@ def stopped_policy(policy: str) -> str:
 
 
 def remove(engine: Engine, observed: Observed, grace_s: float | None) -> str:
-    """Stop and remove a container in any state. Succeeds if it is gone."""
+    """Stop and remove a container in any state, keeping its volumes.
+
+    Succeeds if it is gone. Returns a message if it had to be killed after its grace period, or else "".
+    """
     container = engine.container(observed.id)
     if container is None:
         return ""

@@ -39,7 +39,9 @@ def script() -> str:
 
 
 def ensure(engine: Engine) -> str:
-    """Return the image, after making it from this machine's programs or else from Alpine's.
+    """Return the tag of the disk helper image, and make the image first if it is missing.
+
+    It is made from this machine's programs, or else from Alpine's.
 
     Raises OperationFailed FG0841.
     """

@@ -61,7 +61,7 @@ class EngineDisks:
         volumes.ensure_companion(self._engine, _store(name), name, owner)
 
     def attach(self, names: Collection[str]) -> list[Mount]:
-        """Give the disks among these volumes their loop devices, before a container mounts them.
+        """Attach a loop device for each of these volumes that has a size, before a container mounts it.
 
         Returns mounts of their images. `volume prune` would delete an image that no container mounts.
         """

@@ -85,7 +85,9 @@ def probe(
 
 
 def with_image_check(engine: Engine, observed: Observed, check: HealthCheck) -> HealthCheck:
-    """Turn a check of type IMAGE into the image's command, if it has one.
+    """Return a check of type IMAGE as an exec check that runs the image's HEALTHCHECK command.
+
+    Any other check, or one whose image has no HEALTHCHECK, is returned unchanged.
 
     Forge runs that at its own interval, because the engine's first result may take 30 s, and Podman's needs
     systemd. The service gets as long to start as the engine would give it.
@@ -130,7 +132,7 @@ def port_to_publish(engine: Engine, service: ServiceResource) -> int | None:
 def published_endpoint(
     container: ContainerInfo, port: int, remote_host: str | None
 ) -> tuple[str, int] | None:
-    """Return the address at which this machine reaches a published container port."""
+    """Return the address at which this machine reaches a published container port, or None."""
     for published in container.ports:
         if published.container != port:
             continue

@@ -132,7 +132,10 @@ class ContainerHost:
         known: Collection[str],
         manifest_digest: Callable[[str, str], str | None],
     ) -> ContainerInfo:
-        """Report the image's new id if only its attestations changed, as after a cached `docker build`."""
+        """Return the container with its image's new id, if only the image's attestations changed.
+
+        That happens after a cached `docker build`, and must not count as a new image.
+        """
         if not known or container.image_id in known or container.manifest is None:
             return container
         platform, digest = container.manifest

@@ -54,5 +54,8 @@ def belongs_to(labels: Labels | None, key: Key, owner: Owner) -> bool:
 
 
 def compose_project(labels: Labels | None) -> str | None:
-    """Return the Compose project that made a resource. Ours may inherit that label from an image."""
+    """Return the Compose project that made a resource, or None.
+
+    A resource that Forge owns gives None, because it may have inherited Compose's label from an image.
+    """
     return labels.get("com.docker.compose.project") if labels and owner_of(labels) is None else None

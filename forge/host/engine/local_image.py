@@ -22,7 +22,9 @@ _ALPINE: Final = "docker.io/library/alpine:3.22"
 
 
 def program_files(programs: Sequence[str], others: Iterable[Path] = ()) -> dict[str, Path]:
-    """Return the files and their libraries, by their path in the image. Empty if a program is missing.
+    """Return the local files that a helper image needs, with their libraries, by path in the image.
+
+    The result is empty if a program is missing.
 
     *programs* go to /bin, and *others* keep their paths.
     """
@@ -52,6 +54,6 @@ def archive(files: dict[str, Path]) -> bytes:
 
 
 def build_from_alpine(engine: Engine, tag: str, *instructions: str) -> None:
-    """Build an image from Containerfile instructions. Raises EngineError."""
+    """Build the image *tag* from Alpine and these Containerfile instructions. Raises EngineError."""
     recipe = "\n".join((f"FROM {_ALPINE}", *instructions))
     engine.run("build", f"--tag={tag}", "-", stdin=recipe.encode(), timeout_s=_BUILD_S)

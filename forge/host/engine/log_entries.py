@@ -109,7 +109,7 @@ def _nanoseconds(timestamp: re.Match[bytes]) -> int:
 
 
 def in_time_order(batches: Iterable[list[LogEntry]]) -> Iterator[list[LogEntry]]:
-    """Merge stdout and stderr, holding one batch back.
+    """Yield batches of stdout and stderr entries in time order, holding one batch back to do so.
 
     The client writes in the order of time, but to two pipes. Whatever it wrote before a line of one batch
     is in the next batch at the latest.

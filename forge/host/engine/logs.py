@@ -39,7 +39,7 @@ The client writes line by line, and waking for each line would cost more CPU tha
 
 
 class LogCursor:
-    """The position reached in each stream. floor_ns: earlier entries are never delivered."""
+    """A log follower's position in stdout and stderr. Entries before *floor_ns* are never delivered."""
 
     def __init__(self, floor_ns: int = 0) -> None:
         self.floor_ns = floor_ns

@@ -134,7 +134,10 @@ class ContainerInfo:
 
 @dataclass(frozen=True, slots=True)
 class ContainerExit:
-    """The end of a run, in Unix nanoseconds. started_ns: 0 if the engine has forgotten the start."""
+    """One exit of a container: its Unix time in nanoseconds, and its exit code.
+
+    *started_ns* is when that run began, or 0 if the engine has forgotten it.
+    """
 
     at_ns: int
     code: int

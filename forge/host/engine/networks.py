@@ -24,7 +24,10 @@ from forge.plan.resources import ClusterResource, NetworkResource
 from forge.plan.values import Key, Observed, Owner
 
 _REMOVE_S = 10.0
-"""How long to wait for the last endpoints; engines detach them after the container has exited."""
+"""How many seconds the removal of a network waits for its last containers to detach.
+
+Engines detach them only after they have exited.
+"""
 
 _POLL_S = 0.1
 

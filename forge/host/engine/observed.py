@@ -30,7 +30,12 @@ Podman restarts a container at once, so one that is still down after this long w
 def observe_service(
     key: Key, container: ContainerInfo, networks: Collection[str] | None = None, last_exit: int | None = None
 ) -> Observed:
-    """Describe a container. networks: the ids of existing networks. last_exit: for a restarted container."""
+    """Convert an inspected container to the observed state of a service.
+
+    Args:
+        networks: The ids of the existing networks, to notice that the container's own is gone.
+        last_exit: The exit code of the previous run, for a container that has restarted.
+    """
     phase, detail = _phase(container, networks)
     has_exited = not container.is_up and container.started_at is not None
     return Observed(
@@ -87,7 +92,7 @@ def is_marked_stopped(container: ContainerInfo) -> bool:
 
 
 def match_keys(kind: str, objects: Iterable[T], owner: Owner, names: Mapping[Key, str]) -> dict[Key, T]:
-    """Pick one object per key: by the owner's labels first, then by the desired name.
+    """Match containers or networks to resource keys: by the owner's labels first, then by name.
 
     Objects of another environment with the same name come last. They reveal a second checkout of the lab.
     """

@@ -24,7 +24,10 @@ def mounts_state(service: ServiceResource) -> bool:
 
 
 def needs_host_user(service: ServiceResource) -> bool:
-    """Whether the image's user could not read the mounted files, or would write some that we do not own."""
+    """Whether the service must run as Forge's user instead of its image's, because of its mounts.
+
+    That is so if the image's user could not read the mounted files, or would write files there.
+    """
     if service.compose_defaults:
         return mounts_state(service)
     binds = [mount for mount in service.mounts if not mount.volume and not mount.is_foreign]

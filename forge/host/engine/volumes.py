@@ -45,7 +45,7 @@ _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 def observe(
     found: Mapping[str, Labels], containers: Iterable[ContainerInfo], owner: Owner, wanted: Mapping[Key, str]
 ) -> Iterator[Observed]:
-    """Yield the owner's volumes among those *found*, its anonymous ones, and any with a wanted name."""
+    """Yield the observed volumes: the owner's labelled and anonymous ones, and any with a wanted name."""
     keys = {name: key for key, name in wanted.items() if key.kind == "volume"}
     containers = [container for container in containers if owner_of(container.labels) == owner]
     parts = inside_named(found, containers)

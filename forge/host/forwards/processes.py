@@ -47,7 +47,7 @@ _EXIT_S: Final = 30.0
 
 
 class ForwardProcesses:
-    """The forwards of one state directory. Thread-safe."""
+    """Starts, observes and stops the forward processes of one state directory. Thread-safe."""
 
     def __init__(self, state_dir: Path) -> None:
         self._folder = state_dir.absolute() / "runtime" / ".forwards"

@@ -26,7 +26,7 @@ from forge.plan.resources import ServiceTarget
 log = logging.getLogger(__name__)
 
 _ATTEMPTS = 3
-"""Pods to try for one connection. An EndpointSlice lists a deleted pod for a moment longer."""
+"""How many pods are tried for one connection. An EndpointSlice lists a deleted pod for a moment longer."""
 _ACCEPT_AGAIN_S = 1.0
 _SHARE_LOOKUP_S = 1.0
 """How many seconds a running lookup of pods is shared with new connections.
@@ -64,7 +64,10 @@ def listen(bind: str, port: int) -> socket.socket:
 
 
 class ServiceRelay:
-    """Connects to one port of a Service. It owns the session."""
+    """Relays TCP connections to the ready pods behind one port of a Service.
+
+    Closing it closes the API session too.
+    """
 
     def __init__(self, session: ApiSession, target: ServiceTarget) -> None:
         self._session = session
@@ -140,7 +143,7 @@ class ServiceRelay:
         raise failure
 
     def _is_embedded(self, endpoint: Endpoint) -> bool:
-        """Recognise another lab's embedded cluster, which this one uses as `existing`."""
+        """Whether the pod runs in another lab's embedded cluster, which this lab uses as `existing`."""
         return is_embedded(endpoint, self._session.client().client.configuration.host)
 
     async def _serve_clients(self, listener: socket.socket) -> None:

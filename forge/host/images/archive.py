@@ -33,7 +33,10 @@ class Descriptor(TypedDict):
 
 
 class SavedImage:
-    """The output of `docker save`. new_file: opens a temporary file. Not thread-safe."""
+    """The archive from `docker save`, which can be rewritten without the layers that a node has.
+
+    *new_file* opens a temporary file. It is not thread-safe.
+    """
 
     def __init__(self, whole: IO[bytes], new_file: Callable[[], IO[bytes]]) -> None:
         self.whole = whole

@@ -31,7 +31,10 @@ LayerBlobs = Callable[[Sequence[str]], list[Descriptor]]
 def read_changes(
     context: Path, rules: Sequence[LiveRule], changed: Mapping[str, str | None]
 ) -> dict[LiveRule, list[FileChange]]:
-    """Read the changed files of a build context, given with their earlier digests. Raises NeedsBuild."""
+    """Read the changed files of a build context, and group them by live-update rule.
+
+    *changed* maps each path to its earlier digest, or to None for a new file. Raises NeedsBuild.
+    """
     found: dict[LiveRule, list[FileChange]] = {}
     room = MOST_BYTES
     for path, recorded in changed.items():
@@ -81,7 +84,10 @@ class LayerWriter:
     def entries(
         self, image_id: str, changes: Mapping[LiveRule, Sequence[FileChange]], owner: Owner
     ) -> list[LayerEntry]:
-        """Return the layer that makes the changes to a version of the image. Raises NeedsBuild."""
+        """Return the entries of a layer that applies *changes* to the image *image_id*.
+
+        Raises NeedsBuild if only a full build can apply them.
+        """
         if self._engine.is_podman:
             raise NeedsBuild("Podman cannot load a single layer")
         trees = {rule.target for rule in changes}

@@ -55,7 +55,10 @@ def open_images(runtime: str, state_dir: Path, socket: str | None = None) -> Ima
 
 
 class EmbeddedImages:
-    """The embedded runtime maps images to local programs, so there is nothing to build or load."""
+    """The image adapter of the embedded runtime, which has nothing to build or load.
+
+    That runtime maps images to local programs.
+    """
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:  # noqa: ARG002 - part of the interface
         return ""

@@ -20,7 +20,7 @@ from forge.spec.images import DEFAULT_PLATFORM_VARIABLE, qualify
 from forge.threads import IMPORT_LOCK
 
 _REGISTRY_S = 600.0
-"""The timeout of a pull request to the engine's API, in seconds.
+"""The timeout of the API request that pulls an image, in seconds.
 
 The engine stays silent until the registry responds or the engine gives up on it.
 """

@@ -1,4 +1,4 @@
-"""Bring a live update into running containers.
+"""Copy the files of a live update into running containers.
 
 A pod's files are written from its node, so the image needs no shell or tar, and the container may run as any
 user with a read-only root. As with a layer, whatever is mounted over the files stays untouched.

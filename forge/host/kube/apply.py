@@ -1,4 +1,6 @@
-"""Apply objects server-side, rank by rank, and report all failures of a rank together.
+"""Apply objects server-side in groups (ranks), dependencies first.
+
+All failures of one group are reported together.
 
 Nothing is sent unless every kind is served or defined by a CRD among the objects. Custom resources are sent
 once their CRD is established.
@@ -40,11 +42,14 @@ _NOT_SERVED = ("could not find the requested resource", "page not found")
 _SERVER_METADATA = ("managedFields", "uid", "resourceVersion", "creationTimestamp", "generation", "selfLink")
 
 _ObjectKey = tuple[ApiResource, str, str]
-"""Resource, namespace and name."""
+"""The identity of an object: its API resource, namespace and name."""
 
 
 class ApplyOperation:
-    """One `apply` call. sources: each object's file and document, for errors; may be empty."""
+    """Applies a list of objects server-side, in dependency order.
+
+    *sources* gives each object's file and document for error messages, and may be empty.
+    """
 
     def __init__(
         self,

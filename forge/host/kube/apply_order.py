@@ -13,9 +13,10 @@ _INTERCEPTORS = ("ValidatingWebhookConfiguration", "MutatingWebhookConfiguration
 
 
 def rank(api_version: str, kind: str) -> int:
-    """Return 0 for namespaces and CRDs, 1 for configuration, 2 for workloads and 3 for custom resources.
+    """Return a kind's place in the apply order, from 0 (first) to 4 (last).
 
-    Webhooks and APIServices get 4, because they block requests until their backend runs.
+    Namespaces and CRDs get 0, configuration 1, workloads 2 and custom resources 3. Webhooks and APIServices
+    get 4, because they block requests until their backend runs.
     """
     if kind in _DEFINITIONS:
         return 0

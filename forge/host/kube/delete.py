@@ -26,7 +26,7 @@ A namespace first terminates its pods, whose default grace period is 30 s.
 
 
 class DeleteOperation:
-    """One `delete` call."""
+    """Deletes a set of objects in reverse apply order. With an *owner*, only its objects are deleted."""
 
     def __init__(
         self,

@@ -34,7 +34,10 @@ def unreachable(cluster: str, why: str) -> OperationFailed:
 
 
 def unknown_kind(api_version: str, kind: str, source: str = "", served: str = "") -> OperationFailed:
-    """Report a kind that is not served. source: the manifest. served: another apiVersion that has it."""
+    """Build the error for a kind that the cluster does not serve.
+
+    *source* names the manifest, and *served* is another apiVersion that has the kind.
+    """
     hint = (
         f"the cluster serves it as {served}: change the apiVersion"
         if served
@@ -49,7 +52,7 @@ def unknown_kind(api_version: str, kind: str, source: str = "", served: str = ""
 
 
 def rejected(verb: str, what: str, why: str, *, source: str = "", may_pass: bool = False) -> OperationFailed:
-    """Report a request that the server rejected. *why* is the server's message."""
+    """Build the error for a request that the server rejected. *why* is the server's message."""
     no_namespace = 'namespaces "' in why and "not found" in why
     hint = "apply its namespace in the same step, or in an earlier one" if no_namespace else ""
     error = OperationFailed(

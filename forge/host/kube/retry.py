@@ -73,7 +73,10 @@ class RetryBudget:
         self._deadline = time.monotonic() + self._seconds
 
     def back_off(self, attempt: int, failure: ApiFailure | None = None) -> bool:
-        """Sleep after failed *attempt* (from 1). Return False if the budget is spent or cancelled."""
+        """Sleep before a retry, and return whether the retry may go ahead.
+
+        It may not if the budget is spent or cancelled. *attempt* is the number of the failed attempt, from 1.
+        """
         remaining = self._deadline - time.monotonic()
         if self._seconds and failure and failure.connected and attempt < MIN_ATTEMPTS:
             remaining = max(remaining, _MAX_DELAY_S)

@@ -28,7 +28,7 @@ T = TypeVar("T")
 METADATA = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json"
 METADATA_LIST = METADATA.replace("Metadata;", "MetadataList;", 1)
 MAX_SINGLE_GETS = 3
-"""More objects of one kind than this are listed instead of fetched one by one."""
+"""The most objects of one kind that are fetched one by one. More are fetched with one list."""
 _PAGE_SIZE = 500
 _READ_BUDGET_S = 3.0
 

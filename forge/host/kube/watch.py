@@ -35,7 +35,7 @@ Configuration.set_default(_WITHOUT_PROXY)
 
 
 class ObjectWatch:
-    """One `watch` call. Yields each version of the object once, and None while it does not exist."""
+    """Watches one object. `run` yields each of its versions once, and None while it does not exist."""
 
     def __init__(
         self,

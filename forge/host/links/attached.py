@@ -22,7 +22,7 @@ It also covers the containers of other projects.
 
 
 class AttachedLinks(ContainerLinks):
-    """Sets the rules of a lab's service on every interface, for a peer's address on every shared network.
+    """Applies network faults to an attached Compose project, on every network of its containers.
 
     Args:
         containers: Returns the project's containers as they are now.

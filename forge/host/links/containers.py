@@ -44,7 +44,7 @@ class Applied:
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A running container, with the classes that it was given and those that it should have."""
+    """A running container of the lab, with its applied and its wanted `tc` traffic classes."""
 
     end: Key
     container: ContainerInfo

@@ -44,10 +44,10 @@ for part in qdisc class filter; do
 done
 tc filter show {_REDIRECT} 2>/dev/null || :
 """
-"""Prints the rules, for `stable`."""
+"""A shell script that prints a container's `tc` rules. `stable` normalizes its output."""
 
 COUNTERS: Final = f"tc -s qdisc show dev {OUT}; tc -s qdisc show dev {IN} 2>/dev/null || :"
-"""Prints what each queue has sent and dropped, for `has_packets`."""
+"""A shell script that prints what each queue has sent and dropped, for `has_packets`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +61,10 @@ class Interface:
 
 @dataclass(frozen=True, slots=True)
 class TrafficClass:
-    """The traffic with one peer on one device. ipv4, ipv6: u32 selectors. queue: a qdisc with its options."""
+    """A `tc` class that impairs the traffic with one peer on one device.
+
+    *ipv4* and *ipv6* are u32 selectors, and *queue* is a qdisc with its options.
+    """
 
     device: str
     peer: str
@@ -74,7 +77,10 @@ class TrafficClass:
 def classes(
     own: Key, paths: Paths, interfaces: Mapping[Key, Sequence[Interface]], before: Sequence[TrafficClass] = ()
 ) -> tuple[TrafficClass, ...]:
-    """Return the classes of a container of *own*. Those that it had *before* keep their numbers."""
+    """Return the traffic classes that a container of the cluster or service *own* needs.
+
+    Classes that it had *before* keep their numbers.
+    """
     numbers = {(tc_class.device, tc_class.peer): tc_class.number for tc_class in before}
     taken = set(numbers.values())
     free = (number for number in count(1) if number not in taken)

@@ -13,7 +13,9 @@ _PROGRAMS: Final = ("sh", "ip", "tc")
 
 
 def ensure(engine: Engine) -> str:
-    """Return the image, after making it from this machine's programs or else from Alpine's.
+    """Return the tag of the `tc` helper image, and make the image first if it is missing.
+
+    It is made from this machine's programs, or else from Alpine's.
 
     Raises UsageError FG0826.
     """

@@ -39,7 +39,10 @@ After that the pods start anyway, and restart until they reach the API server.
 """
 
 _PULL_S = 30.0
-"""How long pulls may keep failing. The kubelet tries twice in that time."""
+"""How many seconds image pulls may keep failing before the wait ends.
+
+The kubelet tries twice in that time.
+"""
 _PULL_FAILURES = ("ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull", "InvalidImageName")
 
 _PROXY_SYNC_S = 1.0
@@ -56,7 +59,7 @@ _MAX_DELAY_S = 5.0
 
 
 class MetalLB:
-    """The load-balancer adapter. It takes timeouts for its pods, its webhook, kube-proxy and pulls."""
+    """Installs MetalLB and its address pool in a cluster. The arguments are its waiting times in seconds."""
 
     def __init__(
         self,

@@ -79,7 +79,10 @@ class AuthorityStore:
         return record.subject != (wanted.common_name, wanted.organization)
 
     def _load_or_create(self, wanted: AuthorityResource) -> signing.Authority:
-        """Keep, recertify or replace the authority, in memory."""
+        """Return the authority to store: the existing one, its key certified again, or a new one.
+
+        Nothing is written yet.
+        """
         subject = (wanted.common_name, wanted.organization)
         existing = signing.read_certificate(disk.read(self._certificate_path(wanted.name)))
         record = self._layout.authorities.read(wanted.name)
@@ -114,7 +117,10 @@ class AuthorityStore:
         return key
 
     def _refuse_if_leaves_exist(self, name: str) -> None:
-        """Refuse to replace a lost key: holders of the old ca.crt would distrust the new leaves."""
+        """Raise FG0771 if a CA has lost its key but has signed other certificates.
+
+        With a new key, holders of the old ca.crt would distrust the new leaves.
+        """
         leaves = [leaf for leaf, r in self._layout.leaves.all().items() if r.authority == name]
         leaves += [child for child, r in self._layout.authorities.all().items() if r.parent == name]
         certificate = self._certificate_path(name)
@@ -188,7 +194,10 @@ class AuthorityStore:
         return signing.Authority(certificate, key, signing.split_chain(pem)[1:])
 
     def read(self, name: str) -> tuple[bytes, bytes, bytes]:
-        """Return the chain below the root, or else the root, then the key and the root."""
+        """Return an authority's (certificate chain, private key, root certificate) as PEM.
+
+        The chain leaves out the root, unless the authority is itself the root.
+        """
         authority = self.open(name)
         return authority.intermediates or authority.root, signing.key_pem(authority.key), authority.root
 

@@ -95,7 +95,7 @@ class CertificateStore:
         )
 
     def _refresh_ca(self, name: str, record: LeafRecord, authority: signing.Authority) -> str:
-        """Republish the leaf if its authority's certificate has changed."""
+        """Rewrite a leaf's files if its authority's certificate has changed, and return its SHA-256."""
         folder = Path(record.directory)
         own = signing.split_chain((folder / CERTIFICATE).read_bytes())[0]
         files = _files(own, (folder / KEY).read_bytes(), authority)

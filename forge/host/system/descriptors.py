@@ -9,7 +9,7 @@ _FOR_THE_REST = 128
 
 
 def allow_descriptors(count: int) -> None:
-    """Make room for *count* descriptors, as far as the hard limit allows."""
+    """Raise the soft limit of open files to fit *count* more, as far as the hard limit allows."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = count + _FOR_THE_REST
     if hard != resource.RLIM_INFINITY:

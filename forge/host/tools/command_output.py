@@ -29,7 +29,10 @@ def follow(
     *,
     hide_stdout: bool = False,
 ) -> CommandResult:
-    """Report a command's lines as progress until it exits. Raises Interrupted FG0757 on cancellation."""
+    """Report a command's masked output as progress until it exits, and return its result.
+
+    Raises Interrupted FG0757 on cancellation.
+    """
     redactor = LogRedactor(secret.encode(errors="replace") for secret in secrets)
     tail: deque[str] = deque(maxlen=KEPT_LINES)
     output, is_line_start = bytearray(), {"stdout": True, "stderr": True}

@@ -24,7 +24,10 @@ class AddressProbe:
         self._node = next((node for node in cluster_nodes if node.role == "control-plane"), cluster_nodes[0])
 
     def is_pending(self, address: str, port: int) -> bool:
-        """Return whether connecting fails. An address outside the nodes' networks is never dialed."""
+        """Return whether a load-balancer address still fails to accept connections.
+
+        An address outside the nodes' networks is never dialed, and gives False.
+        """
         for container in self._engine.inspect_containers([self._node.id]):
             for network in container.networks.values():
                 if not (network.gateway and network.ip_address):

@@ -40,7 +40,7 @@ class NodeBoot:
         return min(BOOT_S, max(self.started.values(), default=0.0) + BOOT_S - time.time())
 
     def record(self, folder: ClusterDirectory) -> None:
-        """Remember that Forge has waited for this boot."""
+        """Save the nodes' start times, to record that Forge has waited for this boot."""
         folder.write_file(_FILE, json.dumps(self.started).encode())
 
     def is_new(self, folder: ClusterDirectory) -> bool:

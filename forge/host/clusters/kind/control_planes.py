@@ -19,7 +19,10 @@ _ATTEMPTS = 10
 
 
 def open_to_pods(api: ClusterApi, cluster: str) -> None:
-    """Remove the taint and the label that keep workloads away. Raises OperationFailed FG0703."""
+    """Let pods run on the control planes of a cluster without workers.
+
+    It removes the taint and the label that keep workloads away. Raises OperationFailed FG0703.
+    """
     why = ""
     for _ in range(_ATTEMPTS):  # the kubelets write to the same objects
         try:

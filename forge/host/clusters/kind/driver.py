@@ -162,7 +162,10 @@ class KindClusters:
 
     @contextmanager
     def _creation_slot(self, name: str, progress: Progress, cancel: Cancel) -> Iterator[None]:
-        """Wait for a free creation slot. Raises Interrupted."""
+        """Hold one of the MAX_PARALLEL_CREATIONS permits during the block, waiting for it if needed.
+
+        Raises Interrupted.
+        """
         waits = False
         while not self._creation_slots.acquire(timeout=0.1):
             if cancel.is_set():

@@ -67,7 +67,10 @@ def has_dropped_packets(engine: Engine, cluster: str) -> bool:
 
 
 def set_partitioned(engine: Engine, cluster: str, *, partitioned: bool) -> None:
-    """Add or remove the rules on every running node. Raises OperationFailed FG0789."""
+    """Partition or reconnect a cluster, with firewall rules on each of its running nodes.
+
+    Raises OperationFailed FG0789.
+    """
     running = [node for node in nodes.find(engine, cluster).get(cluster, ()) if node.running]
     found = engine.inspect_containers([node.id for node in running])
     families = [("-4", "iptables", *(c.address for c in found if c.address))]

@@ -33,7 +33,7 @@ _RULES_LOST = "rules lost"
 
 
 class KindPodNetwork:
-    """The PodNetwork interface on the node containers of one kind cluster."""
+    """Sets, counts and removes the iptables rules of faults between pods, on one kind cluster."""
 
     def __init__(self, engine: Engine, cluster: str) -> None:
         self._engine = engine

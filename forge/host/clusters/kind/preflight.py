@@ -60,7 +60,7 @@ def node_images(clusters: Iterable[tuple[str | None, Mapping[str, Any] | None]])
 
 
 def pull_node_image(reference: str, note: Progress, cancel: Cancel) -> None:
-    """Pull with a progress line every few seconds. Raises OperationFailed, Interrupted."""
+    """Pull a node image, with a progress line every few seconds. Raises OperationFailed or Interrupted."""
     due = 0.0
 
     def progress(text: str) -> None:
