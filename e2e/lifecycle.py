@@ -29,7 +29,7 @@ _STDERR = 2
 
 
 class _BestEffortStderr(io.TextIOBase):
-    """Ignore write errors, so that a closed pipe does not abort a run and lose its report."""
+    """A stderr stream that ignores write errors, so that a closed pipe does not abort a run."""
 
     def write(self, text: str) -> int:
         with suppress(OSError, ValueError, AttributeError):  # full, closed or None

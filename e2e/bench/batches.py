@@ -1,4 +1,4 @@
-"""Run a batch of workloads: all seeds and arms at once, on fresh servers and edges."""
+"""Run a batch of workloads: all seeds and arms (compared routers) at once, on fresh servers."""
 
 from __future__ import annotations
 
@@ -39,7 +39,10 @@ def plan(
     arms: Sequence[Arm],
     trace: Sequence[traces.Entry] = (),
 ) -> list[list[Run]]:
-    """Group the runs into batches. No two runs share a name, even across commands."""
+    """Make a run for each workload, seed and arm, and group the runs into batches.
+
+    A random suffix keeps their names apart from those of other commands.
+    """
     batches: dict[int, list[Run]] = {}
     token = secrets.token_hex(2)
     for workload in workloads:
@@ -65,7 +68,8 @@ def _unless_ready(started: router.Router) -> list[str]:
 class Batch:
     """Benchmark runs that are measured at the same time. `measure` fills in their outcomes.
 
-    router_command: starts the arm `router`.
+    Attributes:
+        router_command: The words of the `--router` command, which starts the user's own router.
     """
 
     lab: GridLab

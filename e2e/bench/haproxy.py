@@ -35,7 +35,9 @@ def find() -> str | None:
 
 @contextmanager
 def running(pools: Mapping[str, Sequence[str]]) -> Iterator[tuple[subprocess.Popen[bytes], dict[str, str]]]:
-    """Balance each pool of HOST:PORT on a port of its own, and yield the process and each pool's URL.
+    """Run HAProxy with a port for each pool, and yield the process and each pool's URL.
+
+    *pools* maps a name to the HOST:PORT addresses of its servers. Raises LabUnavailable.
 
     Raises LabUnavailable.
     """

@@ -48,7 +48,7 @@ def _by_arm(title: str, runs: Sequence[Run], measure: Measure) -> str:
 
 
 def _series(runs: Sequence[Run], measure: Measure) -> list[float | None]:
-    """Measure the requests that were sent in each step of time."""
+    """Apply *measure* to the requests sent in each 5-second step. A step without requests gives None."""
     steps: list[list[Outcome]] = [[] for _ in range(math.ceil(runs[0].workload.seconds / _STEP_S))]
     for run in runs:
         for outcome in run.outcomes:

@@ -26,7 +26,10 @@ class BadCommand(Exception):
 
 
 def parse(command: str) -> tuple[str, ...]:
-    """Split *command* as a shell would. Raises BadCommand."""
+    """Split a `--router` command as a shell would, and check its program and placeholders.
+
+    Raises BadCommand.
+    """
     try:
         words = tuple(shlex.split(command))
     except ValueError as error:

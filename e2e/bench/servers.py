@@ -1,4 +1,7 @@
-"""Give each run simulators of its own in the lab's clusters, and offer the grid's as InferenceProviders."""
+"""Start simulators for each run in the lab's clusters, and register them with the grid.
+
+Only the runs of the `grid` arm get InferenceProviders.
+"""
 
 from __future__ import annotations
 

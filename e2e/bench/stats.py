@@ -39,7 +39,7 @@ class Outcome:
 
 @dataclass(slots=True)
 class Run:
-    """One seed of a workload, sent through one arm.
+    """One seed of a workload, sent through one arm: the grid, HAProxy or the user's router.
 
     `name` is also the run's model name. `kill` has the seconds at which the fault began and was done.
     """
@@ -85,7 +85,7 @@ def cache_hits(outcomes: Sequence[Outcome]) -> float | None:
 
 
 def summarize(runs: Sequence[Run]) -> Summary:
-    """Pool runs of one workload and arm."""
+    """Compute the combined figures of runs that have the same workload and arm."""
     outcomes = [outcome for run in runs for outcome in run.outcomes]
     errors = Counter(outcome.error for outcome in outcomes if outcome.error)
     served = Counter(outcome.server for outcome in outcomes if not outcome.error)
@@ -132,10 +132,10 @@ def _figures(runs: Sequence[Run], outcomes: Sequence[Outcome]) -> dict[str, floa
 
 
 def failed_not_in_flight(run: Run) -> list[Outcome]:
-    """Return the failures that the kill does not explain.
+    """Return the failed requests that the kill does not explain.
 
-    A request was in flight if it was sent before the first victim failed, and failed during the kill. It must
-    have gone to the lost edge, or have had no token from another site than the lost one.
+    The kill explains a request that was sent before the first victim failed, and that failed during the kill.
+    The request must also have gone to the lost edge, or have had no token from a surviving site.
     """
     failed = [outcome for outcome in run.outcomes if outcome.error]
     if run.kill is None:

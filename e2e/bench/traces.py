@@ -33,7 +33,12 @@ class BadTrace(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """A recorded request. at: seconds. blocks: an id for each 512 prompt tokens, if the trace has them."""
+    """One request of a trace.
+
+    Attributes:
+        at: Its time in seconds.
+        blocks: An id for each 512 prompt tokens, if the trace has them.
+    """
 
     at: float
     prompt_tokens: int

@@ -38,7 +38,7 @@ def metered_key(lab: GridLab) -> str:
 
 
 def set_draining(lab: GridLab, edge: str, *, draining: bool) -> None:
-    """Fail or restore an edge's readiness. Raises LabUnavailable."""
+    """Start or stop draining an edge, which is not ready while it drains. Raises LabUnavailable."""
     _request(lab, edge_service(edge), ADMIN_PORT, "/drain", "POST" if draining else "DELETE")
 
 
@@ -56,7 +56,7 @@ def edge_logs(lab: GridLab, since_s: int = 60) -> dict[str, list[dict[str, Any]]
 
 
 def edge_metric(lab: GridLab, edge: str, name: str) -> float:
-    """Sum a metric's series on an edge's own page. Raises LabUnavailable."""
+    """Return the sum of a metric's series on an edge's `/metrics` page. Raises LabUnavailable."""
     page = _request(lab, edge_service(edge), ADMIN_PORT, "/metrics")
     return sum(value for _, value in _samples(page, name))
 

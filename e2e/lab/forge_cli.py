@@ -48,9 +48,9 @@ class ForgeCli:
     def run_attached(
         self, *arguments: str, quiet: bool = False, cancel: threading.Event | None = None
     ) -> None:
-        """Run the command with its output on ours, and interrupt it on *cancel*. Raises ForgeCommandFailed.
+        """Run the command with its output shown, and interrupt it on *cancel*.
 
-        quiet: show only its warnings, unless it fails.
+        With *quiet*, only its warnings are shown, unless it fails. Raises ForgeCommandFailed.
         """
         with tempfile.TemporaryFile("w+", errors="replace") as held:
             output = held if quiet else None

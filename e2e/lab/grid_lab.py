@@ -55,7 +55,7 @@ GATEWAY_PORT = 8443
 _RELAY_SERVICE = f"grid-overlay-sync-{EU}"
 """The service whose container relays requests into the lab. No scenario stops it."""
 EVIDENCE_MARK = "e2e"
-"""The name under which Forge stores the process baseline."""
+"""The name under which Forge records the services' processes, to detect restarts later."""
 
 
 class LabUnavailable(Exception):
@@ -92,7 +92,9 @@ class GridLab:
 
     @contextmanager
     def lock(self) -> Iterator[None]:
-        """Exclude other runs, whose faults would corrupt the results. Raises LabUnavailable.
+        """Lock the lab against other grid-e2e runs, whose faults would corrupt the results.
+
+        Raises LabUnavailable.
 
         The lock is on forge.yaml itself, or on an empty temporary file for a named copy.
         """

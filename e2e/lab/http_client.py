@@ -21,7 +21,12 @@ import httpx
 
 @dataclass(frozen=True, slots=True)
 class HttpResponse:
-    """A response, or status 0 with the transport *error* and the body so far. took_s: until the last byte."""
+    """An HTTP response, or a failed request with status 0 and the part of the body that arrived.
+
+    Attributes:
+        error: The transport error of a failed request.
+        took_s: The seconds until the last byte.
+    """
 
     status: int
     headers: Mapping[str, str] = field(default_factory=dict)

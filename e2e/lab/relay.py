@@ -19,7 +19,10 @@ _STARTUP_S = 60.0
 
 
 class RequestRelay:
-    """Run http_client.py with the command *python* and pass requests over its stdin. Thread-safe."""
+    """Sends HTTP requests from a helper process inside a lab container.
+
+    *python* is the command that starts Python there, to run http_client.py. Thread-safe.
+    """
 
     def __init__(self, python: Sequence[str]) -> None:
         self._process = subprocess.Popen(

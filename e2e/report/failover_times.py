@@ -76,7 +76,7 @@ def measure_failover(record: ScenarioRecord, site: str) -> FailoverTimes | None:
 
 
 def accept_delays(record: ScenarioRecord) -> tuple[float, ...]:
-    """Return the seconds from render to acceptance by the edge, for each revision new in the record."""
+    """Return the seconds from render to acceptance by the edge, for each revision after the first."""
     initial = min((event.revision for event in record.revisions), default=0)
     found = deliveries(record.revisions, record.at, lambda overlay: overlay.revision != initial)
     return tuple(delivery.accepted_at - delivery.rendered_at for delivery in found)

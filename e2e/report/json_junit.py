@@ -96,7 +96,10 @@ def stage_percentiles(failovers: Sequence[FailoverTimes]) -> dict[str, Percentil
 
 
 def format_percentiles(percentiles: Percentiles, stage: str = "") -> str:
-    """Format only the statistics that the sample size supports."""
+    """Format the median, p99 and maximum of a sample, leaving out those that it is too small for.
+
+    A *stage* whose name ends in `_ms` is in milliseconds, and any other in seconds.
+    """
     value = ("{:.0f} ms" if stage.endswith("_ms") else "{:.3f} s").format
     if percentiles.count == 1:
         return value(percentiles.max)

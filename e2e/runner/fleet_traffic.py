@@ -53,7 +53,10 @@ def fleet_senders(lab: GridLab) -> list[Sender]:
 
 
 def stream_error(response: HttpResponse) -> str:
-    """Return why a stream failed, if it did. The edge follows an error event with a transport error."""
+    """Return why a stream failed, or "" if it completed.
+
+    An error event takes precedence over the transport error that follows it.
+    """
     last = response.body.rstrip().rpartition(b"\n")[2].removeprefix(b"data: ")
     if last == b"[DONE]":
         return response.error

@@ -40,7 +40,10 @@ class TrafficSample:
 
 @dataclass(frozen=True, slots=True)
 class RevisionEvent:
-    """An overlay revision at one stage, with that component's timestamp. Only RENDERED has the overlay."""
+    """The time at which an overlay revision was rendered, synced or accepted.
+
+    The time is that component's own timestamp. Only a RENDERED event has the overlay.
+    """
 
     at: float
     stage: str
@@ -50,7 +53,10 @@ class RevisionEvent:
 
 @dataclass(frozen=True, slots=True)
 class ProviderKill:
-    """The provider behind the edge's upstream *cluster* died of SIGKILL between *at* and *gone_by*."""
+    """A record that a provider was killed with SIGKILL between *at* and *gone_by*.
+
+    *cluster* is the edge's upstream cluster that leads to it.
+    """
 
     cluster: str
     at: float

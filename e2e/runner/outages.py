@@ -21,9 +21,10 @@ def explain(request: TrafficSample, outages: Sequence[Outage]) -> str:
 
 
 def durations(sent: Sequence[TrafficSample], outages: Sequence[Outage]) -> tuple[list[float], list[float]]:
-    """Return the times of ordinary successes, and of all requests sent while a provider hung unnoticed.
+    """Return two lists of request durations: the ordinary successes, and the hung requests.
 
-    A request at a paused edge is in neither: only the restore or the client can end it.
+    A request counts as hung if it overlapped a provider's hang before the edges noticed it. Any other request
+    at a paused edge is in neither list, because only the restore or the client can end it.
     """
     ordinary, hung = [], []
     for request in sent:

@@ -155,7 +155,7 @@ class ScenarioContext:
             self.traffic.wait(2, at_most=_REQUESTS_S)
 
     def session_id(self, name: str) -> str:
-        """Make a session name unique to this run: the edge remembers the bindings of earlier runs."""
+        """Return a session ID that is unique to this run, since the edge remembers earlier sessions."""
         return f"{name}-{self.id}"
 
     def bound(self, name: Bound) -> float:
@@ -181,7 +181,10 @@ class ScenarioContext:
 
 
 def eventually(check: Check, within: float | Bound) -> Check:
-    """Retry a check for some seconds, or until well past a bound; fail with what was seen last."""
+    """Wrap *check* so that it is retried until it passes, or fails with what was seen last.
+
+    *within* is the time limit: a number of seconds, or a Bound, to which 10 seconds are added.
+    """
 
     def retry(run: ScenarioContext) -> Evidence:
         started = time.monotonic()

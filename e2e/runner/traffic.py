@@ -1,4 +1,4 @@
-"""Send chat requests over a few connections with Forge's traffic, and find out who served each."""
+"""Send background chat requests over a few connections, and find out who served each."""
 
 from __future__ import annotations
 

@@ -90,9 +90,14 @@ def judge_traffic(
 def with_evidence(
     served: StepResult, sent: Sequence[TrafficSample], faults: Sequence[FaultSpan], crashes: str, due: float
 ) -> StepResult:
-    """Fail the traffic's verdict if a fault met no request or lost its effect, or if a service crashed.
+    """Return the traffic verdict *served*, failed if the run proves nothing or a service crashed.
 
-    due: the requests that the rate asked for. A shortfall is only reported, as each connection waits.
+    A run proves nothing if no request succeeded, or if a fault met no request or lost its effect.
+
+    Args:
+        crashes: A description of the crashed services, or "".
+        due: How many requests the rate asked for. A shortfall is only reported, because each connection waits
+            for its response.
     """
     problems = [served.fault, crashes]
     if served.ok and not any(request.ok for request in sent):

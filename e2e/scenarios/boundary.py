@@ -1,4 +1,4 @@
-"""The security boundary. Each rejection is paired with a positive control on the same address."""
+"""Check the security boundary, pairing each rejection with a success on the same address."""
 
 from __future__ import annotations
 

@@ -85,7 +85,7 @@ def _restore(run: ScenarioContext) -> None:
 
 
 def _gets(tenant: str, status: int, *, edge: str = US, model: str = MODEL, lifetime_s: int = 600) -> Check:
-    """Send one request with a tenant's JWT. Another status is retryable."""
+    """Check that a request with a tenant's JWT gets *status*. Another status raises CheckPending."""
 
     def check(run: ScenarioContext) -> Evidence:
         token = run.recall("issuer").token(tenant, lifetime_s)

@@ -1,4 +1,4 @@
-"""Put the regions far apart, and watch that nothing flaps."""
+"""Add delay and packet loss between the regions, and check that every provider stays open."""
 
 from __future__ import annotations
 

@@ -16,7 +16,10 @@ MAX_GROWTH_MIB, MAX_GROWTH_FDS = 4, 32
 
 
 def levels(samples: Sequence[float]) -> tuple[float, float]:
-    """Return the medians of the second and the last quarter. The first is warm-up. Raises CheckFailed."""
+    """Return the medians of the second and the last quarter of *samples*.
+
+    The first quarter is warm-up. Raises CheckFailed if there are too few samples.
+    """
     if len(samples) < _MIN_SAMPLES:
         raise CheckFailed(f"Prometheus has {len(samples)} samples, and {_MIN_SAMPLES} are needed")
     quarter = len(samples) // 4

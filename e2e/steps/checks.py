@@ -88,7 +88,7 @@ def overlay(claim: str, mismatch: OverlayCondition, edge: str = US) -> Check:
 
 
 def closed_to_new(site: str, *, names: Collection[str] = ()) -> OverlayCondition:
-    """Require that no candidate of a site admits new sessions. names: consider only these clusters."""
+    """Require that no candidate of a site admits new sessions. With *names*, only those clusters count."""
 
     def mismatch(found: Overlay) -> str | None:
         still = [c for c in _site_candidates(found, site, names) if c.admission is Admission.NEW_AND_EXISTING]
@@ -312,7 +312,7 @@ def error_code(name: str, code: str) -> Check:
 
 
 def ready(edge: str, *, wanted: bool) -> Check:
-    """Check whether the edge reports itself ready."""
+    """Check that the edge's readiness is *wanted*."""
 
     def check(run: ScenarioContext) -> Evidence:
         status = run.lab.edge_status(edge)

@@ -26,7 +26,7 @@ revert_providers = actions.set_drain(None, *_PROVIDERS)
 
 
 def change_received(run: ScenarioContext) -> Evidence:
-    """Wait for the drain of `change_providers`, revert it, and wait for that too."""
+    """Check that the drain of `change_providers` reaches the overlay, then undo it and check again."""
     _wait_for(_DRAINED)(run)
     revert_providers(run)
     return _wait_for(_REOPENED)(run)

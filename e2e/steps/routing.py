@@ -29,7 +29,10 @@ def served_by(
 
 
 def send_sessions(name: str, sessions: Sequence[str]) -> Check:
-    """Send one request per entry and remember the list of upstream clusters as *name*."""
+    """Check that one request for each of *sessions* succeeds, and record where each went.
+
+    The list of upstream clusters is stored in the run's memory as *name*.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         client = run.lab.client()
@@ -113,7 +116,7 @@ def in_simulator_log(site: str, selector: str, request_id: str) -> Check:
 
 
 def answered_by_site(site: str, cluster: str = "") -> Check:
-    """Send a few requests, of which a site, or one of its clusters, must serve some. Retryable.
+    """Check that *site*, or its *cluster*, serves at least one of eight new sessions.
 
     After a timeout, an edge avoids a provider for a while even if its overlay has it open.
     """

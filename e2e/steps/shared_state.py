@@ -22,7 +22,10 @@ _BATCHES = "praxis_store_round_trip_seconds_count"
 
 
 def quota_holds(*, shared: bool) -> Check:
-    """Use up the metered tenant's quota at both edges in turn: once in all if *shared*, else once at each."""
+    """Check that the edges admit the metered tenant's quota and then refuse its requests.
+
+    With *shared*, both edges together admit one quota. Otherwise each admits a full one.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         quota = _quota_filter(run)
@@ -72,7 +75,7 @@ def _within_one_window(run: ScenarioContext, window_s: int, count: int) -> list[
 
 
 def session_follows(name: str, first: str) -> Check:
-    """Start a session at one edge; the other edge must send it to that provider instead of its nearest."""
+    """Check that a session started at the edge *first* keeps its provider at the other edge."""
     second, site = (EU, EAST) if first == US else (US, WEST)
 
     def check(run: ScenarioContext) -> Evidence:

@@ -34,7 +34,10 @@ def create(run: ScenarioContext, cluster: str, manifest: Object) -> None:
 
 
 def remove_all(run: ScenarioContext) -> None:
-    """End the faults, withdraw the providers, and delete their pods once no edge routes to them."""
+    """Delete all temporary objects and end the faults.
+
+    The providers go first, and their pods only once no edge routes to them.
+    """
     _delete(run, COLLECTIONS["InferenceProvider"])
     try:
         steady_state.restore(run)
@@ -113,4 +116,4 @@ def add_provider(run: ScenarioContext, cluster: str, name: str, models: Sequence
 
 
 FIRST_STEP = replace(steady_state.STEP, action=remove_all)
-"""Wait for the steady state, after removing what a killed run left behind."""
+"""A first step that removes what a killed run left behind, and waits for the steady state."""

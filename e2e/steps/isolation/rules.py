@@ -13,7 +13,7 @@ ProbeResults = Mapping[str, str]
 
 
 def external_routes(pods: Sequence[Object], services: Sequence[Object]) -> list[str]:
-    """List the ways to reach these pods from outside their cluster."""
+    """List the host ports, host networking and Services that expose these pods outside their cluster."""
     routes = []
     for pod in pods:
         ports = [port for container in pod["spec"]["containers"] for port in container.get("ports", ())]
