@@ -56,7 +56,7 @@ def billed_models(upstream: Upstream, *, has_budgets: bool) -> Iterator[Sourced]
 
 
 def billing_warnings(short: ShortForm) -> Iterator[tuple[Path, str]]:
-    """Yield a warning for each server at which the budgets rest on an assumption."""
+    """If there are budgets, yield a warning for each server whose prices the gateway has to guess."""
     if not short.has_budgets:
         return
     for index, model in enumerate(short.models):

@@ -1,9 +1,9 @@
 """Keep SQLite's log from spoiling a backup or a restore of the usage file.
 
 SQLite applies whatever log lies beside a file, even if a backup has since replaced that file. So every
-transaction empties the log. A reader's open query or a kill can prevent that. Transactions are therefore
-numbered in the file's header, which shows whether a log continues the file beside it. A backup from the
-time of the log has a fitting number, but SQLite gives it a schema version of its own.
+transaction empties the log. A reader's open query or a kill can prevent that. Each transaction therefore
+writes a sequence number into the file's header, so that a log from another file can be detected. A backup
+that was taken while the log existed can have a matching number, and is recognized by its schema version.
 
 Every function blocks.
 """

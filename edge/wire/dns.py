@@ -69,8 +69,8 @@ async def connect_first(
 ) -> T:
     """Connect to each address in turn, and return the first connection that succeeds.
 
-    Each but the last gets half of the time left, so a silent one cannot hide the rest. The caller enforces
-    *timeout_s* as a whole. Raises OSError.
+    The first address gets half of *timeout_s*, the next a quarter, and so on, so that a silent one cannot use
+    up the time. The last is limited only by the caller's own timeout. Raises OSError.
     """
     for address in addresses[:-1]:
         timeout_s /= 2

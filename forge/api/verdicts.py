@@ -191,9 +191,9 @@ def _has_recovered(requests: Sequence[Request], failed: Sequence[Request], allow
 
 
 def successes(recording: Recording) -> str:
-    """Return why the recording does not show that every call failed, or an empty string.
+    """Check that every call reached the system and failed.
 
-    Every call must also have reached the system.
+    Returns an empty string if so, and otherwise the reason, such as the number of calls that succeeded.
     """
     count = sum(request.ok for request in recording.requests)
     if count:

@@ -245,17 +245,17 @@ class Recorded:
     was about to create (objects without a UID), as `outputs` does for a step's files and DNS zones.
 
     Attributes:
-        name: On the engine.
+        name: Its name in the container engine.
         at: Unix seconds of the last write.
         ready: It passed its health gate since it last started.
-        stopped: By `service stop`.
+        stopped: It was stopped on request, as by `service stop`.
         expires_at: Unix seconds when it must be renewed, if ever.
-        pending: A step must run again even if nothing changes. A service's health gate waits for the
-            lab's faults to end.
+        pending: For a step, it must run again even if nothing changes. For a service, its health check is
+            put off until the lab's faults have ended.
         secret: Its captures are stored apart from the state.
-        resume: The next `up` starts it, because it ran until the lab's `stop` or a sweep restarts the lab.
+        resume: The next `up` must start it, because `stop` or a sweep's restart has stopped it.
         settings: Text that describes the resource to commands that do not read forge.yaml.
-        edits: What its command did to the objects of steps.
+        edits: The changes that this step's command made to objects that steps have applied.
         lasting: The UIDs of the resources that still met this `wait` step after the later steps had run.
         refused: The things that its last run did not delete, because the plan had not warned about them.
         depends_on: The services in a service's `dependsOn`; None from an earlier release.

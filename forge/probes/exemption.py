@@ -15,7 +15,7 @@ LAB_TTL: Final = 200
 """The time to live that marks the lab's packets on the loopback interface. No system uses it by default."""
 
 PROBE_PORTS: Final = range(0xFF00, 0x10000)
-"""The source ports of the health checks of a container that has a fault with `host`."""
+"""Source ports for health checks. A fault between a container and this machine lets these ports through."""
 
 
 def mark_as_lab(own: socket.socket) -> None:

@@ -81,6 +81,9 @@ class Partition:
         return is_blocked
 
     def _sockets(self) -> OwnedSockets:
-        """Return this cluster's sockets if it is isolated, and otherwise those of the isolated ones."""
+        """Return the pods' sockets that show on which side of the partition a client is.
+
+        They are this cluster's if it is isolated, and otherwise those of all isolated clusters.
+        """
         folders = (self.folder,) if self.folder in self._isolated else self._isolated
         return OwnedSockets(s.pid for folder in folders for s in pod_processes(folder) if s.pid)

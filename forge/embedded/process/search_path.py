@@ -1,7 +1,7 @@
-"""The PATH of a supervised process: the caller's, with Forge's own commands.
+"""Build a supervised process's PATH: the caller's PATH plus Forge's own commands.
 
-Those lie beside Forge's Python, which must not hide the user's: after `pipx install` it has none of their
-libraries.
+The commands share a directory with Forge's Python. That Python must not shadow the user's, because after
+`pipx install` it lacks the user's libraries.
 """
 
 from __future__ import annotations

@@ -32,7 +32,10 @@ MAX_RESPONSE = 1024 * 1024
 
 
 class LabTools:
-    """The tools adapter. folder: the commands' working directory. cache: the download directory."""
+    """Runs external programs, downloads files and makes HTTP requests for a lab's steps.
+
+    *folder* is the programs' working directory, and *cache* holds the downloads.
+    """
 
     def __init__(self, folder: Path, state_dir: Path, cache: Path | None = None) -> None:
         self._folder = folder

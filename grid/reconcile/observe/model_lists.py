@@ -108,7 +108,7 @@ class ModelLister:
         providers: Iterable[InferenceProvider],
         health: Mapping[str, HealthState],
     ) -> None:
-        """Start and stop polling, so that exactly the healthy local servers' model lists are read.
+        """Start and stop polling, so that only healthy local servers that declare `models` are asked.
 
         Servers with `auth` are skipped, because only the gateway has the token.
         """
