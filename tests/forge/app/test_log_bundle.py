@@ -67,7 +67,7 @@ def test_a_pods_log_is_masked_before_a_fault_removes_the_pod_and_its_secrets(tmp
     lab.write(file("name: a"))
     east = Key("cluster", "east")
     state = State(Owner("", ""), resources={east: Recorded(east, RecordPhase.CREATED)})
-    monkeypatch.setattr(bundle.Lab, "state", lambda _: state)
+    monkeypatch.setattr(bundle.LocatedLab, "state", lambda _: state)
 
     files = workload_logs(lab.lab, "east/shop/deployment/web")
 
