@@ -126,7 +126,7 @@ def enter_and_tell(channel: socket.socket, message: bytes) -> None:
 
 
 def receive(channel: socket.socket) -> tuple[bytes, int | None]:
-    """Receive the message of `enter_and_tell`, and the seccomp listener, or None if there is none."""
+    """Receive a child's message and its seccomp listener's descriptor, which is None without a filter."""
     message, descriptors, _, _ = socket.recv_fds(channel, 32, 1)
     if not descriptors:
         return message, None

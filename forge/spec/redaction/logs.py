@@ -19,7 +19,7 @@ from forge.spec.redaction.values import MASK
 Span = tuple[int, int]
 
 _MIN_LENGTH = 4
-"""The shortest value that is masked. Masking shorter values would garble the text."""
+"""The minimum length of a value that is masked. Masking shorter values would garble the text."""
 _PIECE = 16
 _PIECES_UP_TO = 256
 """How many leading characters of an encoded secret are also searched for in short pieces.
