@@ -1,4 +1,7 @@
-"""The use cases behind the commands. They return values and report progress, but never print."""
+"""The application layer: what each `praxis-forge` command does, apart from its arguments and output.
+
+Its functions return values and report progress through callbacks, but never print.
+"""
 
 from forge import moved
 

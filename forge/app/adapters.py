@@ -118,9 +118,10 @@ class Adapters:
         return ContainerLinks(self._state_dir, Engine(self._runtime), self._tool_images)
 
     def _tool_images(self) -> tuple[str, ...]:
-        """Return the lab's images that may have the network tools for a fault.
+        """Return the lab's images that may contain the network tools, such as `tc`, that a fault needs.
 
-        A fault must end even if forge.yaml does not load. Forge then finds an image by itself.
+        Return no images if forge.yaml does not load, because a fault must still be able to end. Forge then
+        finds an image by itself.
         """
         try:
             return tool_images(self._lab.load().environment)
@@ -145,7 +146,9 @@ class Adapters:
             from forge.host.kube.client import open_kube
 
         access = self.clusters.access(cluster)
-        made = access.kubeconfig.stat().st_mtime_ns  # changes when a run replaces the cluster
+        # A run can replace a cluster, which rewrites its kubeconfig. The file's modification time is part of
+        # the cache key, so that the new cluster gets a new client.
+        made = access.kubeconfig.stat().st_mtime_ns
         return self._open(f"kube {cluster} {made}", lambda: open_kube(access, cluster))
 
     def job_history(self, cluster: str) -> JobHistory:
@@ -173,11 +176,15 @@ class Adapters:
 
 
 AdaptersFactory: TypeAlias = "Callable[[LocatedLab, str, Owner], resource_kind.LabAdapters]"
-"""Creates the adapters from a lab, its runtime and its owner."""
+"""The type of a function that creates a lab's adapters from the lab, its runtime and its owner."""
 
 
 def namespaces(adapters: LabAdapters, state: State, cluster: str) -> Sequence[str]:
-    """Return the namespaces to read: the lab's own in an existing cluster, and otherwise "" for all."""
+    """Return the Kubernetes namespaces that Forge may read in a cluster.
+
+    In an existing cluster, which Forge did not create, these are the namespaces that the lab uses. In any
+    other cluster the result is `("",)`, which stands for all namespaces.
+    """
     if adapters.clusters.driver(cluster) is Driver.EXISTING:
         return state.used_namespaces(cluster)
     return ("",)

@@ -31,7 +31,10 @@ _DEFINITIONS = ("Namespace", "CustomResourceDefinition")
 
 @dataclass(frozen=True, slots=True)
 class ClusterSurvey:
-    """Judges the objects of one cluster. `desired` is empty if forge.yaml cannot be loaded."""
+    """Checks the readiness of the Kubernetes objects that a lab's steps have applied to one cluster.
+
+    `desired` is empty if forge.yaml cannot be loaded.
+    """
 
     lab: LabAdapters
     state_dir: Path

@@ -51,7 +51,10 @@ def _recorded_clusters(lab: LocatedLab, request: RunOptions) -> RecordedClusters
 
 
 def clusters(lab: LocatedLab, request: RunOptions = DEFAULTS) -> tuple[ClusterSummary, ...]:
-    """Observe the recorded clusters. Raises UsageError FG0401 if the lab is not up."""
+    """Return a summary of each of the lab's clusters: its live status, kubeconfig and address pool.
+
+    Raises UsageError FG0401 if the lab is not up.
+    """
     found = _recorded_clusters(lab, request)
     if not found.recorded:
         return ()
@@ -71,7 +74,10 @@ def _summary(found: RecordedClusters, key: Key, live: Observed | None) -> Cluste
 
 
 def access(lab: LocatedLab, name: str, request: RunOptions = DEFAULTS) -> tuple[ClusterAccess, Driver]:
-    """Return how to reach a cluster. Raises UsageError FG0784 or FG0870."""
+    """Return a cluster's access details, such as its kubeconfig and API address, and its driver.
+
+    Raises UsageError FG0784 for an unknown cluster, or FG0870 if the lab is stopped or suspended.
+    """
     found = _recorded_clusters(lab, request)
     _select(found, [name])
     require_running(found.state, name)
@@ -91,7 +97,9 @@ def _document(found: RecordedClusters, names: Sequence[str], *, network: bool) -
     for name in _select(found, names):
         access = found.adapters.clusters.access(name)
         config = private_kubeconfig.read(access.kubeconfig, access.context)
-        while config.context in taken:  # as in two files of k3s or kubeadm; kubectl refuses a repeated name
+        # Two existing clusters can have the same context name, as the kubeconfigs of k3s or kubeadm do.
+        # kubectl refuses a file in which a name is repeated.
+        while config.context in taken:
             config = config.with_name(f"{config.context}-{name}")
         taken.add(config.context)
         documents.append(

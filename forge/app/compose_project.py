@@ -17,7 +17,10 @@ from forge.state.overrides import read_overrides
 
 
 def has_other_flags(lab: LocatedLab) -> bool:
-    """Whether the command chooses other files or profiles than the last `up`."""
+    """Whether this command's Compose flags, such as files and profiles, differ from the last `up`'s.
+
+    A command without such flags uses the remembered ones, so the result is then False.
+    """
     if lab.options.compose == NO_FLAGS:
         return False
     return lab.overrides().compose != read_overrides(lab.state_dir).compose
@@ -29,7 +32,9 @@ def require_same_project(lab: LocatedLab) -> None:
     if not _is_up(lab):
         return
     running = read_overrides(lab.state_dir).project
-    if not running and has_other_flags(lab):  # an earlier release brought it up
+    # Earlier releases did not record the project's name. It is then read from the Compose files of the last
+    # `up`.
+    if not running and has_other_flags(lab):
         running = replace(lab, options=replace(lab.options, compose=NO_FLAGS)).load().compose_name
     if running:
         require_project(running, lab.load().compose_name, "run a plain `down` first")
@@ -47,7 +52,8 @@ def refuse_project_variable(lab: LocatedLab) -> None:
 
 
 def _is_up(lab: LocatedLab) -> bool:
-    state = replace(lab, is_for_teardown=True).store.read()  # a moved folder is for the command to judge
+    # Reading the state as for a teardown skips the check for a moved folder, which the command itself makes.
+    state = replace(lab, is_for_teardown=True).store.read()
     return state is not None and bool(state.resources)
 
 

@@ -1,8 +1,9 @@
-"""Find out and record which of Compose's volumes each of a lab's volumes holds.
+"""Track the name that Docker Compose would give to each of a lab's volumes.
 
-A new volume has Compose's name as a label. Folders of the embedded runtime, volumes with a `size` and volumes
-of earlier releases lack that label, so the names are also recorded with the lab.
-`forge.plan.compose_volumes` decides what follows from them.
+Other Compose files or variables can give the same lab volume another Compose name, and then mean other data.
+A new volume has its Compose name as a label. Folders of the embedded runtime, volumes with a `size` and
+volumes of earlier releases lack that label, so the names are also recorded with the lab.
+`forge.plan.compose_volumes` decides when a changed name is refused.
 """
 
 from __future__ import annotations
@@ -70,12 +71,13 @@ def volume_under_second_name(
 def require_recorded_names(lab: LocatedLab) -> None:
     """Raise UsageError FG0961 if the running lab mounts a volume whose Compose name has changed.
 
-    This is for a test that uses the lab as it is, without the `up` that would check the names.
+    This is for a test that reuses a running lab, and so skips the `up` that would check the names.
     """
     recorded = read_overrides(lab.state_dir).volume_names
     if not recorded:
         return
-    with suppress(ConfigErrors):  # a lab that is used as it is needs no valid files
+    # A test may reuse a running lab whose files do not load at the moment.
+    with suppress(ConfigErrors):
         for volume, meant in lab.load().compose_volume_names.items():
             if refusal := second_name_refusal(volume, recorded.get(volume, ()), meant):
                 raise refusal
@@ -147,9 +149,9 @@ def _volumes_with_name(loaded: Loaded) -> set[str]:
 
 
 def _without_overruled_variables(lab: LocatedLab) -> LocatedLab:
-    """Return the lab without the remembered `--set` values of variables that the shell also sets.
+    """Return a copy of the lab that ignores remembered `--set` values which the shell also sets.
 
-    The lab then reads its variables as Compose would, where the shell wins.
+    The copy reads its variables as Compose would, where the shell's environment wins.
     """
     given = dict(lab.options.inputs)
     overruled = [name for name in lab.overrides().inputs if name in os.environ and name not in given]

@@ -59,7 +59,9 @@ def doctor(
     owner = state.owner if state is not None else Owner("", "")
     factories = RunOptions(open_host=open_host).factories(lab, owner)
     if lab.options.config is not None and not lab.config.exists():
-        lab.load()  # refuses the mistyped path, as for any other command
+        # The file that `--config` names does not exist. Loading it raises the same error as in any other
+        # command.
+        lab.load()
     if lab.config.exists():
         try:
             desired_state, _ = load_desired_state(lab, state, factories, note)
@@ -105,7 +107,10 @@ def _kind_nodes(lab: LocatedLab, runtime: str) -> int:
 
 
 def _with_engine_machine(facts: HostFacts, host: Host) -> HostFacts:
-    """Describe the machine that runs the containers, such as Docker Desktop's VM, if it is not this one."""
+    """Return the facts with the memory and cgroup version of the machine that runs the containers.
+
+    The facts change only if that is another machine than this one, such as Docker Desktop's VM.
+    """
     other = host.other_machine() if facts.engine else None
     if other is None:
         return facts
@@ -166,7 +171,8 @@ def _missing_programs(lab: LocatedLab, desired_state: DesiredState | None) -> di
     """Return the service programs that the embedded runtime would not find."""
     if desired_state is None or traits_of(desired_state.runtime).runs_images:
         return None
-    # From the file: a service whose arguments read a value that `up` generates has no resource yet.
+    # The services are read from the spec and not from the desired resources. A service whose arguments use a
+    # value that `up` generates has no resource yet.
     spec = desired_state.spec.spec
     wanted = []
     for service in spec.services:
@@ -179,7 +185,7 @@ def _missing_programs(lab: LocatedLab, desired_state: DesiredState | None) -> di
 
 
 def _check_kind(desired_state: DesiredState) -> tuple[tuple[ImageResource, ...], str]:
-    """The missing node images, and why kind cannot be run (empty if it can)."""
+    """Return the kind node images that are missing, and why kind cannot be run ("" if it can)."""
     clusters = [
         (c.node_image, c.kind_config) for c in desired_state.clusters.values() if c.driver is Driver.KIND
     ]

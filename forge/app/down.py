@@ -63,7 +63,10 @@ from forge.state.model import State
 from forge.threads import IMPORT_LOCK
 
 _OPENS_DATA = ("secret", "authority")
-"""The kinds that `down` keeps together with a volume, whose database may need the generated password."""
+"""The resource kinds that `down` keeps whenever it keeps a volume: generated secrets and CAs.
+
+A database in the kept volume may still need its generated password.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,15 +128,20 @@ def down(
 
             follow_move(lab.state_dir, Path(state.root), lab.root)
         journal = Journal(lab.store, state, now, required=False)
-        thaw(journal, factories)  # undo commands need the lab, and a frozen process cannot shut down
+        # A suspended lab is resumed first. Undo commands need a running lab, and a frozen process cannot shut
+        # down gracefully.
+        thaw(journal, factories)
         state = _with_all_volumes(lab, journal.state)
         plan, observed = _plan(lab, state, factories, retention=retention)
-        if retention.older is None:  # `test` removes only what it has created
+        # The cleanup after `test` skips this check, because it removes only what the test has created.
+        if retention.older is None:
             require_services_in_files(lab, plan)
         _announce(lab, state, plan, listener, retention)
         present = {key: record for key, record in state.resources.items() if key in observed}
         past_runs.remember(lab.root, completed_services(observed, present))
-        for one_off in _one_offs(state, factories):  # first, because they hold the network and the volumes
+        # Containers that `run` has left go first, because the engine cannot remove a network or a volume that
+        # they still use.
+        for one_off in _one_offs(state, factories):
             delete.one_off(one_off, state.owner, factories.host(state.runtime), DeletionPolicy(DOWN))
         kept = {change.key: observed[change.key] for change in plan.kept}
         compose_names = names_to_remember(lab, kept, is_down_v=retention.deletes_declared)
@@ -159,9 +167,9 @@ def _with_all_volumes(lab: LocatedLab, state: State) -> State:
 
 
 def _former_root(lab: LocatedLab, state: State, home: Path) -> Path:
-    """Return the folder that a moved lab's forge.yaml was in.
+    """Return the folder that a moved lab's forge.yaml was in before the move.
 
-    Early releases recorded only its state's *home*.
+    Early releases recorded only *home*, the former state directory, so the folder is then derived from that.
     """
     if state.root:
         return Path(state.root)
@@ -172,7 +180,7 @@ def _former_root(lab: LocatedLab, state: State, home: Path) -> Path:
 
 
 def _with_moved_volumes(lab: LocatedLab, state: State) -> State:
-    """Update the paths of the embedded runtime's volumes in the state, if the state directory has moved."""
+    """Return the state with the embedded runtime's volume paths corrected, if its directory has moved."""
     if location.former_home(state, lab.state_dir) is None:
         return state
     for key, record in state.resources.items():
@@ -211,7 +219,9 @@ def delete_cluster(
         journal.activity.begin(f"cluster delete {name}", len(plan.actions))
         how = _Removal(listener, cancel, request.parallel, factories)
         outcome = _remove(lab, journal, plan, observed, DeletionPolicy(CLUSTER_DELETE), how)
-        if plan.is_empty:  # already deleted outside Forge
+        # The plan is empty if the cluster was already deleted outside Forge. Only its record is left to
+        # remove.
+        if plan.is_empty:
             journal.remove_record(Key("cluster", name))
         return plan, outcome
 
@@ -264,7 +274,10 @@ def _plan(
     is_part: Callable[[Key], bool] = lambda _: True,
     retention: Retention = AS_DECLARED,
 ) -> tuple[Plan, dict[Key, Observed]]:
-    """Plan the removal of the lab, or of a part, from what exists now. Also returns what it observed."""
+    """Plan the removal of the lab's existing resources, and return the plan and the observed resources.
+
+    *is_part* selects the resources, for a command that removes only a cluster or some services.
+    """
     name = state.owner.environment
     if not state.runtime:
         return Plan(name, "", ()), {}
@@ -316,7 +329,7 @@ def _announce(lab: LocatedLab, state: State, plan: Plan, listener: RunListener, 
 
 
 def _announce_remembered_choice(lab: LocatedLab, plan: Plan, note: Callable[[str], None]) -> None:
-    """Say which volumes `down -v` deletes, if the flags of an earlier command have chosen them.
+    """Tell the user which volumes `down -v` deletes, if it is using flags remembered from the last `up`.
 
     Compose remembers no flags, so after `up --env-file ci.env` its users expect other volumes to go.
     """
@@ -345,6 +358,10 @@ def _run(
     observed: dict[Key, Observed],
     how: _Removal,
 ) -> RunOutcome:
+    """Carry out the plan of `down`, and delete the lab's state if nothing is left but kept data.
+
+    After a failure, or if a resource has reappeared, the state stays so that `down` can be run again.
+    """
     factories = how.factories
     journal = Journal(lab.store, state, now, required=False)
     journal.begin_operation("down", state.runtime, state.allocation)
@@ -412,6 +429,7 @@ def _remove(
 def remove_empty_state_dir(lab: LocatedLab) -> None:
     """Remove the state directory if it is empty. Call after `down` has released the lock."""
     remove_if_unused(lab.state_dir)
-    with suppress(OSError):  # missing, or holds other labs
+    # These directories may be missing, or may still hold the state of other labs.
+    with suppress(OSError):
         (lab.root / DIRECTORY / NAMED_LABS).rmdir()
         (lab.root / DIRECTORY).rmdir()

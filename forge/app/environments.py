@@ -62,7 +62,11 @@ def _summary(entry: RegistryEntry, engine: Mapping[Owner, int]) -> EnvironmentSu
 
 
 def _without_state(entry: RegistryEntry, on_engine: int, *, is_reused: bool) -> EnvironmentSummary:
-    """Describe a lab whose state is not where it was registered: it has moved, or is an orphan."""
+    """Return the `ls` row of a registered lab whose state cannot be read at the registered path.
+
+    The lab is shown as moved, or as an orphan if its directory is gone or belongs to another lab. Otherwise,
+    as with a damaged state file, it is shown as up.
+    """
     standing = EnvironmentStatus.UP
     state_dir = entry.state_dir
     if location.has_moved(entry):
@@ -77,7 +81,7 @@ def _without_state(entry: RegistryEntry, on_engine: int, *, is_reused: bool) -> 
 def remove_orphans(
     note: Note, *, dry_run: bool = False
 ) -> tuple[tuple[EnvironmentSummary, tuple[str, ...]], ...]:
-    """Remove orphaned labs; return each with the names of its resources.
+    """Remove the resources of labs whose state directory is gone; return each lab with their names.
 
     Unregistered labs are skipped, because their directory is unknown. Embedded labs leave nothing behind: the
     supervisor exits when its directory is deleted.

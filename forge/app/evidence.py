@@ -16,7 +16,10 @@ from forge.errors import OperationFailed, UsageError
 from forge.plan.values import Observed
 
 _START_TOLERANCE_S = 1e-5
-"""Marks saved by 0.1.0 hold start times in nanoseconds; python-on-whales reports microseconds."""
+"""The largest difference, in seconds, at which two start times of a service count as the same.
+
+Marks saved by 0.1.0 hold start times with nanosecond precision; python-on-whales reports microseconds.
+"""
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 
 
@@ -96,7 +99,9 @@ def _snapshot_services(lab: LocatedLab, open_host: labs.HostFactory) -> Evidence
 
 def _snapshot(instance: Observed) -> ServiceSnapshot:
     started_at = instance.started_at
-    if started_at is not None:  # the engine's own time is the same for every command
+    # The start time is converted back to the engine's clock. Each command estimates the offset between the
+    # clocks anew, so a time on this machine's clock would differ between `mark` and `diff`.
+    if started_at is not None:
         started_at += instance.clock_lead_s
     return ServiceSnapshot(instance.id, instance.pid, started_at, instance.restarts, instance.phase.value)
 

@@ -1,4 +1,4 @@
-"""The entry point under which release 0.3.0 starts forge/app/faults/timer.py."""
+"""An alias of forge/app/faults/timer.py, under the module name that release 0.3.0 starts."""
 
 import sys
 

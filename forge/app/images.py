@@ -30,7 +30,10 @@ Note = Callable[[str], None]
 
 
 def pull(lab: LocatedLab, names: Sequence[str], note: Note, cancel: Cancel) -> list[str]:
-    """Pull the images that the lab does not build, and return them. One failure stops no other."""
+    """Pull the images that the lab does not build, and return their references.
+
+    If a pull fails, the other images are still pulled, and OperationFailed is raised at the end.
+    """
     desired_state, images = _load(lab, names, note)
     pulled = []
     failures = []
@@ -67,7 +70,8 @@ def build(
         if not isinstance(image, ImageResource) or image.build is None:
             continue
         engine = Engine(desired_state.runtime)
-        # `docker build --pull` would leave the parent's tag as it is, so the next `up` would build on that.
+        # Parent images are pulled separately. `docker build --pull` would leave the parent's local tag as it
+        # is, so the next `up` would build on the old parent again.
         for parent in image.build.parents if pull_parents else ():
             if qualify(parent) not in local:
                 note(f"{parent}: pulling")

@@ -1,7 +1,8 @@
-"""Detect changes to the files that a run has read.
+"""Detect changes to the files that `up` has read, so that watch mode can run it again.
 
-Each file is stamped before it is first read, so an edit during the run is not missed. Other files, such as
-a log beside forge.yaml, never trigger a run. Polling also works on mounts that deliver no file events.
+Each file's inode, size and change time are noted before it is first read, so an edit during the run is not
+missed. Other files, such as a log beside forge.yaml, never trigger a run. Polling also works on mounts that
+deliver no file events.
 """
 
 from __future__ import annotations
@@ -34,7 +35,10 @@ class InputFiles:
         self._stamps[path] = self._stamp(path)
 
     def track_source(self, path: Path) -> None:
-        """Track a service's source file or folder. A cache or log that appears in the folder is no change."""
+        """Watch a service's source file or folder for changes.
+
+        A cache or log file that a program creates in the folder does not count as a change.
+        """
         if path not in self._stamps:
             self._sources.add(path)
             self.track(path)
@@ -53,11 +57,16 @@ class InputFiles:
         return paths
 
     def wait(self, cancel: Cancel) -> list[Path]:
-        """Return the changed files once they have stopped changing, or nothing if cancelled."""
+        """Block until tracked files have changed and then stopped changing, and return their paths.
+
+        Return an empty list if cancelled.
+        """
         previous: dict[Path, object] = {}
         while True:
             began = time.thread_time()
             changes = self._changes()
+            # An editor or `git checkout` writes in several steps, so the changes must look the same in two
+            # scans.
             if changes and changes == previous:
                 return self._paths(changes)
             previous = changes

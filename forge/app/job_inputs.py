@@ -15,14 +15,17 @@ _SAVED_LOGS = "lab-logs"
 
 
 def changed_job_files(root: Path, spec: Environment, job: Observed) -> list[str]:
-    """Return the names of the job's mounted files that changed after it ended, apart from a database's files.
+    """Return the names of the files mounted into a job that have changed since the job ended.
+
+    Files that look like a service's data, editor files and saved logs are ignored.
 
     Args:
         root: The folder of forge.yaml.
     """
     services = spec.spec.services
     mounts = next((one.volumes for one in services if one.name == job.key.name), ())
-    ended_at = job.ended_at or job.started_at  # until it ended, the job may have written files itself
+    # Changes count from the job's end, because the job may itself have written to these files while it ran.
+    ended_at = job.ended_at or job.started_at
     if not mounts or ended_at is None:
         return []
     written: dict[Path, str] = {}

@@ -151,19 +151,20 @@ class Journal:
             is_marked = key in desired and desired[key].captures_secrets
             if is_marked or any(map(is_secret, record.captures.values())):
                 self._put(replace(record, secret=True))
-                self._write(lambda state: state)  # the backup has them until the next write
+                # The state's backup file still holds the secret values, until a second write replaces it.
+                self._write(lambda state: state)
 
     def update_fingerprint(self, key: Key, fingerprint: str) -> None:
         self._change(key, lambda record: replace(record, fingerprint=fingerprint))
 
     def update_dependencies(self, desired: Desired) -> None:
-        """Record an edit of `dependsOn`, which replaces no service."""
+        """Save a service's changed `dependsOn` in its record. Such an edit does not recreate the service."""
         before = self.state.resources.get(desired.key)
         if before is not None and before.depends_on != desired.depends_on:
             self._put(replace(before, depends_on=desired.depends_on))
 
     def mark_refused(self, key: Key, name: str) -> None:
-        """Record data that a run refused to delete, so that the next plan warns about it."""
+        """Record the name of data that `up` has refused to delete, so that the next plan warns about it."""
         self._change(key, lambda record: replace(record, refused=(*record.refused, name)))
 
     def mark_ready(self, key: Key) -> None:
@@ -202,7 +203,7 @@ class Journal:
         return next(f for f in self.state.faults if f.name == fault.name)
 
     def replace_fault(self, changed: Fault) -> None:
-        """Update the record of an active fault, which goes on."""
+        """Overwrite the record of the active fault that has the same name as *changed*."""
 
         def update(state: State) -> State:
             faults = tuple(changed if fault.name == changed.name else fault for fault in state.faults)
@@ -254,7 +255,10 @@ class Journal:
 
 
 def _take_over_releases(state: State, key: Key, releases: tuple[HelmRelease, ...]) -> State:
-    """Remove *releases* from other steps' records. Steps are keyed by position, which an insertion shifts."""
+    """Return the state with these Helm releases removed from the records of the cluster's other steps.
+
+    Steps are keyed by their position, so after a step is inserted, a release belongs to another key.
+    """
     for other, record in state.resources.items() if releases else ():
         if other != key and other.cluster == key.cluster and set(record.releases) & set(releases):
             left = tuple(r for r in record.releases if r not in releases)

@@ -40,7 +40,10 @@ FILE = "forge.yaml"
 DIRECTORY = ".forge"
 NAMED_LABS = "labs"
 TESTED_LAB = "FORGE_TESTED_LAB"
-"""The variable in which `test` passes its Compose flags on to its command, as only `up` records them."""
+"""The environment variable in which `praxis-forge test` passes its Compose flags to the test command.
+
+Only `up` saves those flags, so Forge commands inside the test could not find them otherwise.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +66,9 @@ class LabOptions:
 
 @dataclass(frozen=True, slots=True)
 class LocatedLab:
-    """The absolute paths of a lab's forge.yaml, which need not exist, and state directory.
+    """A handle to a lab on disk, through which commands load forge.yaml, read the state and take the lock.
+
+    It holds the absolute paths of forge.yaml, which need not exist, and of the state directory.
 
     Attributes:
         on_read: Called with each other file before `load` reads it.
@@ -90,7 +95,10 @@ class LocatedLab:
 
     @property
     def attachment(self) -> Attachment | None:
-        """The record of an attachment as it is now, or None for a lab."""
+        """The record of the Compose project or kind cluster attached to this folder, read from disk.
+
+        None for an ordinary lab.
+        """
         return attachments.read(self.state_dir)
 
     def required_attachment(self) -> Attachment:
@@ -98,7 +106,10 @@ class LocatedLab:
         return _required_attachment(self.state_dir)
 
     def refuse_attachment(self, what: str) -> None:
-        """Raise UsageError FG0971 for an attachment. *what* is an action that only a lab allows."""
+        """Raise UsageError FG0971 if this is an attached Compose project or cluster rather than a lab.
+
+        *what* describes the refused action, for the error message.
+        """
         attachment = self.attachment
         if attachment is not None:
             raise attachment.refusal(what)
@@ -160,7 +171,8 @@ class LocatedLab:
         merged = {**saved.inputs, **dict(self.options.inputs)}
         inputs = {name: value for name, value in merged.items() if value is not None}
         compose = saved.compose
-        if self.options.compose != NO_FLAGS:  # as with Compose, the flags of one command say everything
+        # As with Compose, a command's own Compose flags are complete. They replace all of the saved ones.
+        if self.options.compose != NO_FLAGS:
             given = self.options.compose
             compose = replace(
                 given, files=self._relative(given.files), env_files=self._relative(given.env_files)
@@ -217,7 +229,8 @@ class LocatedLab:
 
     def _require_own_file(self, state: State) -> None:
         given = self.options.config
-        if given is not None and given.name == self.config.name:  # otherwise it is a folder
+        # If the names differ, `--config` has named a folder, and so has not chosen a particular file.
+        if given is not None and given.name == self.config.name:
             require_own_file(self.config, state, self.state_dir)
 
     def state(self) -> State:
@@ -252,7 +265,9 @@ class LocatedLab:
         if not if_attached:
             self.refuse_attachment(f"run `{command.removeprefix('praxis-forge ')}`")
         if self.state_dir.parent == self.root / DIRECTORY / NAMED_LABS:
-            with suppress(OSError):  # the unnamed lab's directory must stay private
+            # A named lab's state is inside the unnamed lab's state directory, so that directory is created
+            # first, with private permissions.
+            with suppress(OSError):
                 (self.root / DIRECTORY).mkdir(mode=0o700)
         with locked(
             self.state_dir,
@@ -360,7 +375,11 @@ def _holds_a_lab(folder: Path) -> bool:
 
 
 def _nearest_config(cwd: Path) -> Path:
-    """Search upwards for forge.yaml or a state, so that a deleted file never selects a parent's lab."""
+    """Return the path of forge.yaml in the nearest folder, from *cwd* upwards, that holds a lab.
+
+    A folder with only a lab's state counts too, so that deleting forge.yaml never selects a parent folder's
+    lab.
+    """
     for folder in (cwd, *cwd.parents):
         if _holds_a_lab(folder):
             return folder / FILE
@@ -391,7 +410,10 @@ def open_host(runtime: str, state_dir: Path) -> Host:
 
 
 def open_attached_host(runtime: str, state_dir: Path) -> AttachedHost:
-    """Create the host adapter of an attachment, which can create and remove nothing."""
+    """Return the host adapter for an attached Compose project or cluster.
+
+    Unlike a lab's adapter, it cannot create or remove containers.
+    """
     with IMPORT_LOCK:
         from forge.host.engine import Engine
         from forge.host.engine.attached_host import AttachedHost

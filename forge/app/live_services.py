@@ -1,4 +1,7 @@
-"""Find the services that a lab has now. It needs neither forge.yaml nor the planner."""
+"""Find a lab's existing services, and resolve the names that a user gives to services and replicas.
+
+Observing the services needs neither forge.yaml nor the planner.
+"""
 
 from __future__ import annotations
 
@@ -104,7 +107,7 @@ def with_created_replicas(lab: LocatedLab, names: Sequence[str], created: Collec
 
 
 def _scaled_up_earlier(loaded: Loaded, created: Collection[str]) -> dict[str, list[str]]:
-    """Return the replicas of each Compose service that has several, although the files now ask for one.
+    """Return the existing replicas of each Compose service whose files now ask for only one container.
 
     After `WORKERS=2 praxis-forge up`, a plain `stop worker` must find `worker-1` and `worker-2`.
     """

@@ -15,12 +15,15 @@ _MAX_LINE = 2000
 """The longest line shown, in characters. Lines are masked before they are cut, or a secret could slip by."""
 _COLOURS = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|\r(?=\n|\Z)")
 _INVISIBLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
-"""Control characters, and those that reverse the text after them."""
+"""Matches the characters that are replaced before text is shown, such as control characters.
+
+It also matches lone surrogates, and the Unicode controls that reverse the direction of the text after them.
+"""
 _KEY_END = re.compile(r"-----END [A-Z ]{0,20}PRIVATE KEY-----")
 
 
 class Masker:
-    """Replaces every secret that it has been told about. Thread-safe."""
+    """Replaces known secret values in text with a mask. Callers add the values with `learn`. Thread-safe."""
 
     def __init__(self) -> None:
         self._known = KnownValues()
@@ -29,7 +32,7 @@ class Masker:
 
     @contextmanager
     def learning(self) -> Iterator[KnownValues]:
-        """Yield the known values, so that the caller can add to them under the lock."""
+        """Lock the masker, and yield its set of known secret values so that the caller can add to it."""
         with self._lock:
             before = self._size()
             try:
@@ -53,7 +56,10 @@ class Masker:
         return mask(text)
 
     def log(self, lines: Iterable[str]) -> str:
-        """Mask the end of a log, which may begin inside a private key."""
+        """Return the last lines of a log as one text, with secrets masked and overlong lines cut.
+
+        The lines may begin in the middle of a PEM private key, whose remainder is masked too.
+        """
         text = "\n".join(lines)
         if (end := _KEY_END.search(text)) and "-----BEGIN" not in text[: end.start()]:
             text = MASK + text[end.end() :]

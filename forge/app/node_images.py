@@ -1,4 +1,4 @@
-"""`cache nodes`: keep node images that already hold a lab's images, for its next `up`."""
+"""`cache nodes`: save kind node images with the lab's images preloaded, to speed up the next `up`."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Require that an attached system works before a test or a sweep begins.
+"""Check that an attached Compose project or kind cluster is healthy before a test or sweep begins.
 
-A lab is brought up for that. Forge starts nothing in an attachment, so it prints the user's own command.
+An ordinary lab is brought up at that point. Forge starts nothing in an attachment, so its error gives the
+command that the user can run.
 """
 
 from __future__ import annotations
@@ -47,10 +48,11 @@ def require_working(lab: LocatedLab) -> None:
 
 
 def refuse_running_jobs(attachment: Attachment, running: Collection[str]) -> None:
-    """Raise Unhealthy FG0973 if a presumed job is among the running containers.
+    """Raise Unhealthy FG0973 if a container that Forge took for a finished job is running.
 
-    It may be a server that was stopped when the user attached. A sweep would give it no row, and would
-    accept its exit with 0 during a fault.
+    Forge presumes that a container is a job if it had exited with 0 when first seen. It may instead be a
+    server that was stopped when the user attached. A sweep would then inject no fault into that server, and
+    would accept its exit with 0 during another fault.
     """
     names = ", ".join(name for name in attachment.presumed_jobs if name in running)
     if names:

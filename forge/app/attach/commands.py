@@ -27,9 +27,10 @@ _FOR_A_SERVICE = "To attach a terminal, use `docker attach`; a service's contain
 def attach(
     nearest: LocatedLab, name: str | None, note: Callable[[str], None], *, is_cluster: bool
 ) -> LocatedLab:
-    """Attach the working directory, or the folder of `--config`, and return it as a lab.
+    """Attach a folder to the user's running Compose project or kind cluster, and return it as a lab.
 
-    Attaching to the same system again only looks it up again. Raises UsageError FG0970.
+    The folder is the working directory, or that of `--config`. Attaching to the same system again only
+    refreshes the record of its containers or workloads. Raises UsageError FG0970.
 
     Args:
         nearest: The lab that other commands would select here, which may be that of a parent folder.
@@ -58,15 +59,21 @@ def attach(
 
 
 def _record(lab: LocatedLab, new: Attachment) -> None:
-    """Write the state, and then the file that makes the folder an attachment. The caller holds the lock."""
+    """Save a new attachment: first the lab's state, and then the file that marks the folder as attached.
+
+    Raises UsageError FG0970 if another folder is attached to the same system, or if the cluster's API server
+    does not answer. The caller holds the lock.
+    """
     for other in attachments.of_other_folders(lab.state_dir):
-        # Each of two records would remove the other's network rules, and take its faults for crashes.
+        # Two folders must not attach the same system. Each would remove the other's network rules, and would
+        # mistake the other's faults for crashes.
         if (other.name, other.endpoint, other.is_cluster) == (new.name, new.endpoint, new.is_cluster):
             config = shlex.quote(str(Path(other.folder, FILE)))
             hint = f"work there, or run `praxis-forge detach --config {config}`"
             raise _refusal(f"{other} is attached in {other.folder}", hint)
     store = StateStore(lab.state_dir)
-    state = store.read()  # one is left if the user has deleted a damaged record
+    # A state file already exists if the user has deleted a damaged attachment record. Its ID is kept.
+    state = store.read()
     new = replace(new, id=state.owner.environment_id if state else os.urandom(8).hex())
     if state is None:
         store.write(State(new.owner, runtime=new.runtime))

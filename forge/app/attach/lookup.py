@@ -1,4 +1,4 @@
-"""Look an attachment's containers or workloads up again, and update its record."""
+"""Keep the record of an attached Compose project or kind cluster up to date with what runs there."""
 
 from __future__ import annotations
 
@@ -36,7 +36,8 @@ def refresh(lab: LocatedLab) -> None:
         return
     with _one_lookup_at_a_time(lab) as is_needed:
         known = lab.attachment
-        if known is None or not is_needed:  # None: another command has just detached
+        # The attachment is None if another command has detached the folder while this one waited.
+        if known is None or not is_needed:
             return
         current = looked_up(lab, known)
         if current != known:
@@ -44,7 +45,7 @@ def refresh(lab: LocatedLab) -> None:
 
 
 def looked_up(lab: LocatedLab, known: Attachment) -> Attachment:
-    """Return the attachment as the engine or the cluster shows it now."""
+    """Return a copy of the attachment with its current containers, or its cluster's current workloads."""
     engine = engine_of(known)
     if known.is_cluster:
         return _with_workloads(lab, known, engine)
@@ -103,7 +104,10 @@ def _names_in_faults(lab: LocatedLab) -> set[str]:
 
 
 def _with_workloads(lab: LocatedLab, known: Attachment, engine: Engine) -> Attachment:
-    """Return the record with the cluster's current workloads, or unchanged if the cluster does not answer."""
+    """Return the attachment with its cluster's current workloads.
+
+    Return it unchanged if the cluster does not answer.
+    """
     with IMPORT_LOCK:
         from forge.host.clusters.attached import connect
 
@@ -115,7 +119,10 @@ def _with_workloads(lab: LocatedLab, known: Attachment, engine: Engine) -> Attac
 
 
 def _users_workloads(kube: Kube) -> Iterator[ObjectRef]:
-    """Yield the workloads outside Kubernetes' own namespaces, and the running pods that belong to none."""
+    """Yield the user's Deployments, StatefulSets and DaemonSets, and running pods that stand alone.
+
+    A pod stands alone if no built-in controller owns it. Kubernetes' system namespaces are left out.
+    """
     with IMPORT_LOCK:
         from forge.stack.pod_containers import SYSTEM_NAMESPACES
 

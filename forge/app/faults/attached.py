@@ -47,7 +47,10 @@ def _target(fault: Fault) -> Key:
 
 
 def lapse(fault: Fault, containers: Mapping[Key, ContainerInfo]) -> str:
-    """Return how a command outside Forge has ended a fault, or an empty string."""
+    """Return how a change outside Forge has ended a fault early, or "" if the fault still holds.
+
+    For example, the user's `docker compose up` may have replaced or restarted the target's container.
+    """
     hit = fault.container
     if hit is None:
         return ""
@@ -75,10 +78,10 @@ def _was_about_to_restart(fault: Fault, container: ContainerInfo) -> bool:
 
 
 class ContainerRestore:
-    """Ends the stops, kills and pauses of one restore. The caller holds the lock.
+    """Starts or unpauses the containers of an attached Compose project whose faults are ending.
 
-    The first call of `finish` resumes all containers, and each call then waits for one of them. A service
-    may become healthy only once another that it needs is back.
+    The first call of `finish` resumes all containers, and each call then waits for one of them, because a
+    service may become healthy only once another that it needs is back. The caller holds the lab's lock.
     """
 
     def __init__(
@@ -111,7 +114,7 @@ class ContainerRestore:
             self._await_healthy(key, context, timeout_s)
 
     def _resume_all(self) -> dict[Key, bool | ForgeError]:
-        """Resume all halted containers, and return for each service whether it did so, or the error."""
+        """Resume all halted containers, and return for each service whether it was resumed, or the error."""
         before = self._attachment()
         results: dict[Key, bool | ForgeError] = {}
         for fault in sorted(self._faults, key=lambda one: _start_order(one, before)):
@@ -162,7 +165,11 @@ class ContainerRestore:
         self._links.after(Change(Verb.START, key, ""))
 
     def _restart_sidecars(self, restored: Key) -> None:
-        """Restart the sidecars whose network owner has started again, and left them a stale network."""
+        """Restart the sidecars that share the network namespace of a container which has started again.
+
+        With `network_mode: container:...`, a sidecar otherwise stays in the old namespace, which has no
+        network.
+        """
         containers = self._host.containers()
         for key, sidecar in containers.items():
             owner = self._network_owner(sidecar, containers)

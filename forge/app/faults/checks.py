@@ -1,4 +1,7 @@
-"""Check that a lab's faults have their effect, and that nothing else broke. Takes no lock."""
+"""Check that a lab's active faults are still in effect, and have had something to act on.
+
+These checks do not take the lab's lock.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from forge.threads import IMPORT_LOCK
 
 
 def lapses(lab: LocatedLab, request: RunOptions = DEFAULTS) -> dict[str, str]:
-    """Return why each fault that is recorded as active has no effect, by name."""
+    """Return the active faults that have lost their effect, as a map from fault name to reason."""
     view = _view(lab, request)
     if view is None:
         return {}
@@ -33,7 +36,11 @@ def lapses(lab: LocatedLab, request: RunOptions = DEFAULTS) -> dict[str, str]:
 def missing_evidence(
     lab: LocatedLab, name: str, connections: OwnConnections, request: RunOptions = DEFAULTS
 ) -> str:
-    """Return why the active fault of this name has had nothing to act on, or ""."""
+    """Return why the named active fault cannot have affected the test, or "" if it may have.
+
+    For example, a partition may have dropped no packet. A test that passes during such a fault proves
+    nothing.
+    """
     view = _view(lab, request, connections)
     if view is None:
         return ""
@@ -50,7 +57,9 @@ def unaffected_client(
     connections: OwnConnections,
     request: RunOptions,
 ) -> str:
-    """Return a warning if this machine calls the target of a network fault that does not act on those calls.
+    """Return a warning if the test's own connections to a service bypass a network fault on it, or "".
+
+    A network fault affects traffic from this machine only if it has the peer `host`.
 
     Args:
         addressed: The services whose address the test has asked for.
@@ -60,7 +69,9 @@ def unaffected_client(
         return ""
     state = view.state
     target = fault.traffic.target
-    if HOST in fault.traffic.peers:  # a fault whose duration has run out is no longer among the paths
+    # The fault's own peers are checked first, because a fault whose duration has run out is not among the
+    # active paths below.
+    if HOST in fault.traffic.peers:
         return ""
     if any(HOST in pair and target in pair for pair in view.topology.paths):
         return ""

@@ -34,7 +34,7 @@ class SocketTable:
 
 @dataclass(frozen=True, slots=True)
 class OwnConnections:
-    """What this machine has connected to during a fault.
+    """The network connections that programs on this machine have had during a fault.
 
     Attributes:
         endpoints: Both ends of each connection, or None if the system does not show them.
@@ -71,9 +71,10 @@ def _endpoint(address: str, port: int) -> Endpoint:
 
 
 def endpoints_since(before: SocketTable | None, now: SocketTable | None) -> set[Endpoint] | None:
-    """Return the ends of the connections that are open, or were made since *before*.
+    """Return the (address, port) ends of the connections that are open, or were made since *before*.
 
-    Both ends count, because only the side that closes first keeps its entry.
+    Both ends are returned, because only the side that closes first keeps its entry in the socket table.
+    Return None if the table cannot be read.
     """
     if now is None:
         return None
@@ -93,9 +94,10 @@ def reaches(
     adapters: LabAdapters,
     listeners: Collection[Listener] = (),
 ) -> bool:
-    """Whether one of the connections leads into the target. If they are unknown, whether one could.
+    """Whether any of this machine's connections leads to the target service or cluster.
 
-    *listeners* are those of a service, where the runtime knows them.
+    If the connections are unknown, return whether the target has any address that this machine could connect
+    to. *listeners* are the service's listening sockets, where the runtime knows them.
     """
     if target.kind == "service":
         entrances = list(_service_entrances(target.name, spec, state))
@@ -118,9 +120,10 @@ def reaches_through_relay(
     state: State,
     listeners: Collection[Listener],
 ) -> bool:
-    """Whether one of the connections leads to a published or borrowed port of a service.
+    """Whether any of this machine's connections goes to a port that Forge relays to the named service.
 
-    Unlike the service's own address, such a port is used neither by other services nor by health checks.
+    That is a published port, or a port that the embedded runtime listens on in the service's place. Unlike
+    the service's own address, such a port is used neither by other services nor by health checks.
     """
     entrances = [_listening_at(*one.entrance) for one in listeners if one.entrance != one.address]
     for service in spec.services:

@@ -1,4 +1,7 @@
-"""This machine as the peer `host` of a network fault, which lets a fault act on a test's own client."""
+"""Support for `--peer host`, which makes a network fault affect the traffic from this machine.
+
+With it, a fault can act on a test's own client.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,10 @@ from forge.plan.values import Key
 
 
 def peer_key(context: FaultContext, name: str) -> Key:
-    """Find a peer. `host` is this machine, unless the lab has a service or a cluster of that name."""
+    """Return the resource key for the name of a network fault's peer.
+
+    `host` means this machine, unless the lab has a service or a cluster of that name.
+    """
     if name == str(HOST) or name == links.short_name(HOST, _ends(context.state.resources)):
         return HOST
     return recorded_key(context, name)
@@ -25,7 +31,10 @@ def _ends(keys: Iterable[Key]) -> list[Key]:
 
 
 def require_service(how: FaultMode, target: Key) -> None:
-    """Raise UsageError FG0990 for a cluster, which Forge itself must keep reaching from this machine."""
+    """Raise UsageError FG0990 unless the target of a fault with the peer `host` is a service.
+
+    A cluster is refused, because Forge itself must keep reaching it from this machine.
+    """
     if target.kind != "service":
         raise UsageError(
             "FG0990",
@@ -56,7 +65,10 @@ def require_effect(context: FaultContext, faults: Sequence[Fault]) -> None:
 
 
 def unaffected_client_warning(fault: Fault, resources: Iterable[Key]) -> str:
-    """Say that a fault without the peer `host` did not act on the caller, and show the line that would."""
+    """Return the warning that a fault without the peer `host` missed this machine's connection.
+
+    The warning includes the Python call and the command that would cover the connection.
+    """
     if fault.traffic is None:
         return ""
     traffic = fault.traffic

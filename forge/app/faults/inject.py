@@ -91,11 +91,13 @@ def inject(  # noqa: PLR0913 - the options of every fault command
                 injected.append(record(replace(fault, at=now())))
                 act(injected[-1])
             context.journal.activity.injected(injected)
+            # Injecting can take a while, so the faults are recorded again with a deadline that counts from
+            # here.
             return tuple(map(record, injected) if duration_s else injected)
 
 
 def _with_containers(lab: LocatedLab, injections: Sequence[Injection]) -> list[Injection]:
-    """Record in each fault of an attachment which container it hits."""
+    """Return the injections with the ID and start time of each target's container added to its fault."""
     with IMPORT_LOCK:
         from forge.app.faults.attached import with_container
 
@@ -176,10 +178,10 @@ def restore(
 
 
 def restore_foreign_workloads(context: FaultContext, observed: Mapping[Key, Observed]) -> None:
-    """Before `down`, end the faults in existing clusters, which outlive the lab.
+    """Before `down`, end the faults in clusters that Forge did not create, which outlive the lab.
 
     A stopped or killed workload of the lab's own is about to be deleted, so it is not scaled up first. A
-    failure is reported with the replica count, because the record is about to be deleted.
+    failure is reported with the replica count, because the fault's record is about to be deleted.
     """
     state = context.state
     ours = {ref.uid for record in state.resources.values() for ref in record.objects}

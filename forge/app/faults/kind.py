@@ -22,7 +22,7 @@ Injection = tuple[Fault, Callable[[Fault], None]]
 
 @dataclass(frozen=True, slots=True)
 class FaultRequest:
-    """The targets and settings of one command.
+    """The targets and settings that the user has given to one `fault` command.
 
     Attributes:
         pod: The one pod of a workload to hit, or `any`.
@@ -41,7 +41,7 @@ class RestoreContext:
     """The journal, links and adapters with which a kind of fault is undone.
 
     Attributes:
-        faults_remain: Other faults may keep its target from becoming ready.
+        faults_remain: Whether other faults stay active, which may keep the target from becoming ready.
     """
 
     journal: Journal
@@ -94,8 +94,14 @@ class FaultKind(ABC):
 
     @abstractmethod
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:
-        """Return why an active fault has had nothing to act on, so that it could fail no test, or ""."""
+        """Return why an active fault cannot have affected the test, or "" if it may have.
+
+        For example, a disk fault proves nothing if the service has never written to the volume.
+        """
 
     def random_settings(self, strength: float) -> dict[str, float]:  # noqa: ARG002 - for subclasses
-        """Return the settings of a round of `lab.fault.random`. *strength* is from 0 to 1."""
+        """Return the fault's settings, such as a delay, for one round of `lab.fault.random`.
+
+        *strength* is from 0 for the mildest fault to 1 for the most severe.
+        """
         return {}

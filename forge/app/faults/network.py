@@ -1,4 +1,4 @@
-"""The options and names of the faults that act on traffic."""
+"""Build and validate the network faults `partition`, `delay` and `loss` from their options."""
 
 from __future__ import annotations
 
@@ -34,7 +34,10 @@ ALL_TRAFFIC = TrafficOptions()
 
 
 def has_named_peers(fault: Fault) -> bool:
-    """Whether the fault was aimed at certain peers. This is the released name of `Fault.has_named_peers`."""
+    """Whether the user limited a network fault to certain peers.
+
+    This is an alias of `Fault.has_named_peers`, kept because a release has published it.
+    """
     return fault.has_named_peers
 
 

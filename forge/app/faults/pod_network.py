@@ -83,12 +83,14 @@ def injection(
 def _apply(network: PodNetwork, nodes: Mapping[str, NodeRoutes], fault: Fault, *, is_repeat: bool) -> None:
     traffic = _traffic_of(fault)
     network.apply(traffic, nodes)
-    if is_repeat:  # the pods may have moved to other nodes since
+    # The pods may have moved since the fault was first injected, so its rules are removed from the other
+    # nodes.
+    if is_repeat:
         network.remove(traffic, keep_on=nodes)
 
 
 def apply_again(context: FaultContext, fault: Fault) -> None:
-    """Give an active fault its recorded rules back, after a nested test block has changed them."""
+    """Reapply a pod network fault's recorded firewall rules, after a nested `with` block changed them."""
     network = context.adapters.clusters.pod_network(fault.target.cluster)
     _apply(network, network.inspect(_traffic_of(fault)), fault, is_repeat=True)
 
@@ -198,7 +200,11 @@ def restore(fault: Fault, context: RestoreContext) -> None:
 
 
 def lapse(fault: Fault, lab: LabView) -> str:
-    """Return how the rules have stopped covering the fault's pods, or an empty string."""
+    """Return why a fault between pods is no longer in effect, or "" if it still is.
+
+    Its firewall rules stop working when a node restarts, when the pods change, or when someone removes the
+    rules.
+    """
     traffic = _traffic_of(fault)
     cluster = fault.target.cluster
     if lab.state.resources[Key("cluster", cluster)].stopped:
@@ -214,7 +220,8 @@ def lapse(fault: Fault, lab: LabView) -> str:
         change = change or pod_change(traffic.peer_pods, _present_pods(kube, peers))
         if not change and network.dropped_packets(traffic) is None:
             return "its iptables rules were removed"
-    except ForgeError as error:  # `status` must still report a cluster that does not answer
+    # `status` calls this function, and must still print its report when the cluster does not answer.
+    except ForgeError as error:
         return f"it cannot be checked: {error.why or error.what}"
     return change
 
@@ -229,7 +236,7 @@ def _present_pods(kube: Kube, names: Sequence[str], only_pod: str = "") -> list[
 
 
 def missing_evidence(fault: Fault, lab: LabView) -> str:
-    """Return why the fault proves nothing if it has dropped no packet, and otherwise an empty string."""
+    """Return an explanation if a fault between pods has dropped no packet, and otherwise ""."""
     if lab.adapters.clusters.pod_network(fault.target.cluster).dropped_packets(_traffic_of(fault)) != 0:
         return ""
     return "it dropped no packet; probes, `kubectl exec` and port forwards bypass a fault between pods"

@@ -1,7 +1,8 @@
-"""End faults, and change nothing else.
+"""End faults without applying any other change to the lab.
 
-While forge.yaml still describes the targets, a partial `up` does it, with health checks and dependencies.
-After an edit, if the file does not load, or in an attachment, the restore works from the state alone.
+While forge.yaml still describes the targets, a partial `up` restores them, with health checks and
+dependencies. After an edit, if the file does not load, or in an attachment, the restore works from the lab's
+recorded state alone.
 """
 
 from __future__ import annotations
@@ -42,7 +43,10 @@ class _EditedError(Exception):
 
 
 class _NewFaultError(Exception):
-    """Another command injected a fault meanwhile, whose restore takes over the wait."""
+    """Raised to skip the final health wait of a restore, because another command has injected a fault.
+
+    The restore of that new fault does the waiting instead.
+    """
 
 
 def end_faults(
@@ -87,7 +91,10 @@ def end_faults(
 
 
 def _may_have_exited(lab: LocatedLab, faults: Collection[Fault]) -> tuple[Key, ...]:
-    """Return the services that may have exited because of a full disk, and that nothing else keeps down."""
+    """Return the services with a `disk-full` fault among *faults*, which may have crashed because of it.
+
+    A service that was stopped on purpose is left out, so that the restore does not start it.
+    """
     services = []
     for key in dict.fromkeys(services_with_full_disks(faults)):
         record = lab.state().resources.get(key)
@@ -104,6 +111,11 @@ def _restore(
     request: RunOptions,
     once_locked: Callable[[], None],
 ) -> tuple[Plan, RunOutcome]:
+    """Restore the resources with a partial `up`, or from the recorded state if that cannot be used.
+
+    The fallback is taken if `up` fails before its first action, or if it would also apply an edit of
+    forge.yaml.
+    """
     has_begun = False
 
     def check(plan: Plan) -> None:
@@ -155,6 +167,7 @@ def _restore_attached(
 
 
 def _applies_an_edit(change: Change, plan: Plan, state: State) -> bool:
+    """Whether a planned change goes beyond ending a fault, as after an edit of forge.yaml."""
     if change.verb in (Verb.REPLACE, Verb.REMOVE) or (change.data_loss and not change.is_loss_conditional):
         return True
     if change.key.kind == FAULT or change.verb in (Verb.START, Verb.WAIT):
@@ -251,7 +264,8 @@ class _AttachedRestore(_StateRestore):
             from forge.app.attach.commands import is_cluster_deleted
             from forge.app.faults import attached
 
-        # One service's wait must not keep another fault from ending.
+        # Each fault gets its own worker, so that the wait for one service cannot keep another fault from
+        # ending.
         super().__init__(lab, listener, cancel, replace(request, parallel=len(keys)))
         state = self._journal.state
         host = open_attached_host(state.runtime, lab.state_dir)

@@ -79,7 +79,10 @@ def target_type(context: FaultContext, name: str) -> TargetType:
 
 
 def recorded_key(context: FaultContext, name: str) -> Key:
-    """Find a service or cluster. Raises UsageError FG0780, or FG0783 for a workload."""
+    """Return the key of the lab's service or cluster that the user means by *name*.
+
+    Raises UsageError FG0780 if the name is unknown or ambiguous, or FG0783 if it is that of a workload.
+    """
     target = parse_target(name)
     if target.type is TargetType.WORKLOAD:
         why = "a workload or pod can be the peer only of another in its cluster"
@@ -114,7 +117,10 @@ def _unknown_target(context: FaultContext, name: str) -> UsageError:
 
 
 def refuse_other_fault(context: FaultContext, name: str, how: FaultMode, pod: str = "") -> None:
-    """Raise UsageError FG0783 if the target has a fault that this one cannot replace."""
+    """Raise UsageError FG0783 if the target already has a fault that conflicts with the new one.
+
+    A fault may be repeated if it leaves the target in the same state and neither fault is limited to one pod.
+    """
     for fault in context.state.faults:
         if fault.name == name and (fault.mode.outcome != how.outcome or fault.pod or pod):
             subject = f"its pod {fault.pod}" if fault.pod else "it"
@@ -143,7 +149,9 @@ def find_workload(context: FaultContext, target: FaultTarget) -> Object:
         raise _unknown_target(context, target.cluster)
     kube = context.adapters.kube(target.cluster)
     spaces = [target.namespace] if target.namespace else _namespaces(context.state, target)
-    if target.kind == POD and not target.namespace:  # a controller made it, so no record has its name
+    # A pod is usually created by a controller, so no record has its name. All of the lab's namespaces are
+    # searched.
+    if target.kind == POD and not target.namespace:
         spaces = sorted({*context.state.used_namespaces(target.cluster), kube.namespace})
     spaces = spaces or [kube.namespace]
     found = [kube.get(target.api_version, target.kind, space, target.name) for space in spaces]

@@ -34,9 +34,9 @@ _ATTEMPTS: Final = 12
 
 @contextmanager
 def started(lab: LocatedLab, names: Collection[str]) -> Iterator[None]:
-    """Start the process that ends the named faults on time; it waits until this block has ended.
+    """Start the background process that ends the named faults when their duration is over.
 
-    It also begins if this process dies first.
+    The process stays idle until the `with` block has ended, or until the calling process dies.
     """
     packages = filter(None, (str(Path(forge.__file__).parent.parent), os.environ.get("PYTHONPATH")))
     try:
@@ -44,7 +44,8 @@ def started(lab: LocatedLab, names: Collection[str]) -> Iterator[None]:
         with (lab.state_dir / LOG).open("ab") as log:
             process = subprocess.Popen(
                 [sys.executable, "-P", "-m", __name__, str(lab.config), str(lab.state_dir), *names],
-                env={**os.environ, "PYTHONPATH": os.pathsep.join(packages)},  # forge.yaml may read the rest
+                # The timer gets the whole environment, because forge.yaml may read any variable.
+                env={**os.environ, "PYTHONPATH": os.pathsep.join(packages)},
                 stdin=subprocess.PIPE,
                 stdout=log,
                 stderr=log,
@@ -57,7 +58,8 @@ def started(lab: LocatedLab, names: Collection[str]) -> Iterator[None]:
     try:
         yield
     finally:
-        threading.Thread(target=process.communicate, daemon=True).start()  # closes its stdin, and reaps it
+        # `communicate` closes the timer's stdin, which is its signal to begin, and later reaps the process.
+        threading.Thread(target=process.communicate, daemon=True).start()
 
 
 def end_expired(lab: LocatedLab, names: Collection[str], request: RunOptions = DEFAULTS) -> None:
@@ -78,9 +80,9 @@ def end_expired(lab: LocatedLab, names: Collection[str], request: RunOptions = D
 
 
 def _timed(lab: LocatedLab, names: Collection[str]) -> list[Fault]:
-    """Return the named faults that are to end by themselves.
+    """Return those of the named faults that are active and have a deadline.
 
-    A lab that is stopped or going down has none: `start` ends every fault.
+    Return none if the lab is going down, or is stopped, since `start` ends every fault.
     """
     state = lab.store.read()
     last = state.last_operation if state else None
@@ -99,10 +101,12 @@ def _not_ended(faults: Collection[Fault], why: str) -> OperationFailed:
 
 
 def main(config: str, state_dir: str, *names: str) -> None:
+    # This blocks until the injecting command closes the pipe, which happens when it has finished or died.
     sys.stdin.read()
     lab, failures = LocatedLab(Path(config), Path(state_dir), LabOptions()), 0
     while failures < _ATTEMPTS and (faults := _timed(lab, names)):
-        if _is_suspended(lab):  # faults that are due end right after `resume`
+        # A suspended lab cannot be restored. Faults that become due meanwhile end right after `resume`.
+        if _is_suspended(lab):
             time.sleep(_SUSPENDED_POLL_S)
             continue
         time.sleep(max(0.0, min(_POLL_S, *((fault.until or 0.0) - now() for fault in faults))))

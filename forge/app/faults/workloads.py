@@ -79,7 +79,10 @@ def running_pods(workload: Object, kube: Kube) -> list[str]:
 
 
 def choose_pod(workload: str, running: Sequence[str], wanted: str) -> str:
-    """Return the pod that a fault hits, or "" for all. Raises UsageError FG0780 or FG0781."""
+    """Return the name of the pod that the `--pod` value *wanted* selects, or "" for all pods.
+
+    Raises UsageError FG0780 if no running pod has that name, or FG0781 if no pod runs at all.
+    """
     if not wanted or wanted in running:
         return wanted
     if not running:
@@ -115,12 +118,18 @@ def stop(fault: Fault, context: ApplyContext) -> None:
 
 
 def kill(fault: Fault, context: ApplyContext, *, on_nodes: bool = False) -> None:
-    """Like `stop`, with SIGKILL. *on_nodes* treats an existing cluster like one of Forge's KIND clusters."""
+    """Kill a workload's pods with SIGKILL and scale it to zero, or kill only the fault's one pod.
+
+    In an existing cluster the pods get SIGTERM first, unless *on_nodes* says that Forge can reach the nodes
+    as in one of its own kind clusters.
+    """
     kube = context.kube(fault.target.cluster)
     workload = find(fault, kube)
     if workload is None:
         return
-    if is_unowned_pod(workload):  # nothing would replace it, so it stays, and the kubelet restarts it
+    # No controller would replace a pod that has no owner, so it is not deleted. Only its containers are
+    # killed, and the kubelet restarts them.
+    if is_unowned_pod(workload):
         context.clusters.kill_pods(fault.target.cluster, _placement([workload]))
         _await_exit_reported(kube, fault, workload, context)
         return
@@ -171,7 +180,9 @@ def scale_up(fault: Fault, context: ApplyContext, *, faults_remain: bool = False
     kube = context.kube(fault.target.cluster)
     workload = find(fault, kube)
     if workload is None:
-        if fault.target.kind == POD and not faults_remain:  # its owner may have made another of that name
+        # The killed pod is gone, but its owner, such as a StatefulSet, may have created another with the same
+        # name.
+        if fault.target.kind == POD and not faults_remain:
             await_available(fault.target, context)
         else:
             context.progress("the workload no longer exists")
@@ -194,7 +205,7 @@ def _suspend(kube: Kube, fault: Fault, workload: Object, context: ApplyContext, 
 
 
 def _scale(kube: Kube, workload: Object, count: int) -> Object:
-    """Set the replica count and give the field back to its previous managers.
+    """Set a workload's replica count, and leave the field's server-side apply ownership as it was.
 
     Any write takes ownership of the fields it changes, which would make helm's next server-side apply
     conflict. Only a separate write to `managedFields` undoes that.
@@ -253,10 +264,10 @@ def _kill_on_nodes(
 
 
 def _await_kubelets(kube: Kube, fault: Fault, pods: Sequence[Object], context: ApplyContext) -> None:
-    """Wait for the event with which a kubelet begins to stop each running pod.
+    """Wait for the `Killing` event that shows that the kubelet has begun to stop each running pod.
 
-    It is not enough that the kubelet knows of the deletion. A sync that it began earlier would still
-    restart the containers.
+    It is not enough that the kubelet knows of the deletion. A sync that it began earlier would still restart
+    the containers.
     """
     waiting = {pod["metadata"]["uid"] for pod in pods if _is_running(pod)}
     deadline = time.monotonic() + _KUBELET_S
@@ -285,8 +296,8 @@ def _pods_to_delete(
 ) -> Sequence[Object]:
     """Return the pods that a kill must delete: the fault's one pod, or else all of the workload's.
 
-    In the second case, first scale to zero and wait until the controller has begun deleting, so that it
-    replaces none.
+    In the second case, this first scales the workload to zero and waits until its controller has begun
+    deleting pods, so that the controller replaces none.
     """
     if fault.pod:
         return before
@@ -311,6 +322,7 @@ def _mark(kube: Kube, pod: ObjectRef) -> None:
     try:
         kube.patch("v1", "Pod", pod.namespace, pod.name, mark)
     except OperationFailed:
+        # The pod may have been deleted since it was listed, and then needs no annotation.
         if kube.get("v1", "Pod", pod.namespace, pod.name) is not None:
             raise
 

@@ -88,7 +88,10 @@ def _cut_logs(bundle: LogBundle, tail: int) -> None:
 
 
 def workload_logs(lab: LocatedLab, name: str) -> dict[str, object]:
-    """Return the masked logs and status of a fault target's pods, or nothing if they cannot be read."""
+    """Return the masked logs and status of the named workload's pods, by their path in a log bundle.
+
+    *name* is a fault target such as CLUSTER/KIND/NAME. The result is empty if the pods cannot be read.
+    """
     with suppress(ForgeError, ValueError):
         target, state = parse(name), lab.state()
         if Key("cluster", target.cluster) not in state.resources:
@@ -129,9 +132,11 @@ def _collect(lab: LocatedLab, tail: int) -> LogBundle:
         found = status(lab, lambda _: None)
         bundle.files["status.json"], rows = status_json(found), found.rows
     recorded = bundle.files["state.json"] = to_json(state)
-    for record in recorded["resources"].values():  # any captured value may be confidential
+    # Any value that a step has captured may be confidential, so none is exported.
+    for record in recorded["resources"].values():
         record.pop("captures", None)
-    for log in lab.state_dir.glob("logs/*.failed.log"):  # masked when they were written
+    # These logs were masked when they were written, so they are safe even if the secrets cannot be read.
+    for log in lab.state_dir.glob("logs/*.failed.log"):
         bundle.files[f"logs/{log.name}"] = log.read_text(encoding="utf-8", errors="replace").rstrip("\n")
     with bundle.part("all logs, because their secrets are unknown"):
         loaded = lab.load()
@@ -153,10 +158,11 @@ def _collect(lab: LocatedLab, tail: int) -> LogBundle:
 
 
 def _collect_cluster(bundle: LogBundle, adapters: Adapters, state: State, cluster: str, tail: int) -> None:
-    """Add the nodes' logs and the status of the applied objects.
+    """Add a cluster's node logs and the status of its applied objects to the bundle.
 
-    A kubelet may quote a pod's variables, so its log needs the cluster's secrets. A node's console does not,
-    and a cluster whose creation did not finish has none.
+    A kubelet's log may quote a pod's variables, so it is added only once the cluster's secrets have been read
+    for masking. A node's console log needs no secrets, and a cluster whose creation did not finish has no
+    secrets.
     """
     logs = {}
     if adapters.clusters.driver(cluster) is Driver.KIND:

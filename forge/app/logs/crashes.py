@@ -1,4 +1,7 @@
-"""Report each crash as it happens, since a wait may give a program a minute of further attempts."""
+"""Watch for crashes of a lab's services and pods, and report each as it happens.
+
+A readiness wait may let a program retry for a minute, and the user should see the crash before that.
+"""
 
 from __future__ import annotations
 
@@ -76,7 +79,8 @@ def watch_service_crashes(lab: LocatedLab, report: Callable[[Crash], None], canc
 def _pod_log(lab: LocatedLab, kube: Kube, container: PodContainer) -> list[str]:
     query = replace(container.log, tail=LOG_LINES, previous=container.is_running)
     lines = _masked(lab, (text for _, text in kube.timed_log(query)))
-    # The kubelet may have started the next run since it reported the exit.
+    # The kubelet may have started the next run since it reported the exit. The crash is then in the previous
+    # log.
     return lines or _masked(lab, (text for _, text in kube.timed_log(replace(query, previous=True))))
 
 

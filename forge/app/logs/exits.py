@@ -1,4 +1,7 @@
-"""Notice the exits of a lab's services. Without a line for an exit, a followed log only falls silent."""
+"""Poll a lab's services to detect when one exits.
+
+`logs --follow` prints a line for each exit, because the log would otherwise just fall silent.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ class ServiceExit:
 
 
 class ExitWatch:
-    """Reports the exits that happen after it was created."""
+    """Polls a lab's services, and reports each exit that happens after the watch was created."""
 
     def __init__(self, lab: LocatedLab, open_host: labs.HostFactory = labs.open_host) -> None:
         self._lab = lab

@@ -93,7 +93,10 @@ class LabLogs:
         return list(self.stream())
 
     def stream(self) -> Iterator[LogLine]:
-        """Like `stored`, but return an iterator that reads each log only as its lines are consumed."""
+        """Return an iterator over the lines logged so far, in time order.
+
+        Unlike `stored`, it reads each log only as its lines are consumed.
+        """
         request = self._request
         found = observe_services(self._lab, self._open_host, is_quick=True)
         self._note_applied(found.state)
@@ -139,7 +142,10 @@ class LabLogs:
         self._note(f"warning: {error.what}: {error.why}")
 
     def follow(self, cancel: Cancel) -> Iterator[LogLine]:
-        """Yield each new line until cancelled. With `only_services`, it ends once those are removed."""
+        """Yield each new log line until cancelled.
+
+        If the request is for services only, the iteration also ends once those services are removed.
+        """
         lines: queue.Queue[LogLine] = queue.Queue(_BUFFERED_LINES)
         if not self._request.only_services:
             start_thread(partial(watch_pods, self._lab, partial(self._on_pod, lines.put, cancel), cancel))
@@ -277,7 +283,10 @@ class LabLogs:
 
 
 def _opened(lines: Iterator[LogLine]) -> Iterator[LogLine]:
-    """Read the first line now, in the calling thread, so that many logs can be opened in parallel."""
+    """Return an iterator over the same log lines, after reading the first one in the calling thread.
+
+    Reading the first line opens the log, so worker threads can open many logs in parallel.
+    """
     return chain(list(islice(lines, 1)), lines)
 
 

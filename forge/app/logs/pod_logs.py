@@ -14,7 +14,10 @@ from forge.plan.interfaces.progress import Cancel
 from forge.stack.pod_containers import PodContainer
 
 MAX_FAILURES = 5
-"""After this many consecutive errors, a log counts as unreadable. Replacing a container causes a few."""
+"""The number of consecutive read errors after which a followed log is reported as unreadable.
+
+A few errors are normal while a container is being replaced.
+"""
 
 
 def stored_lines(kube: Kube, container: PodContainer, tail: int | None, since: float) -> list[LogLine]:
@@ -22,7 +25,8 @@ def stored_lines(kube: Kube, container: PodContainer, tail: int | None, since: f
     query = replace(container.log, tail=tail, since=since)
     lines = list(_read(kube, container, query))
     if container.restarts and (tail is None or len(lines) < tail):
-        # During a back-off, the current and the previous log are the same.
+        # While a container waits in CrashLoopBackOff, its current and its previous log are the same. Only
+        # earlier lines are therefore taken from the previous log.
         earlier = _read(kube, container, replace(query, previous=True))
         lines = [line for line in earlier if not lines or line.at < lines[0].at] + lines
     return lines[-tail:] if tail else lines
@@ -72,7 +76,9 @@ class ContainerFollower:
             container = self._container
             is_complete = False
             try:
-                if container.restarts > restarts:  # a short run may have ended unseen
+                # A container can start and crash between two reads. The output of that run is only in the
+                # previous log.
+                if container.restarts > restarts:
                     self._send(container, replace(container.log, previous=True))
                     restarts = container.restarts
                 self._send(container, replace(container.log, follow=True))

@@ -43,7 +43,9 @@ def start_thread(call: Callable[[], None]) -> Thread:
         try:
             call()
         except RuntimeError:
-            if main_thread().is_alive():  # an exiting interpreter refuses new threads
+            # While the interpreter exits, starting another thread raises RuntimeError. That is not worth a
+            # traceback.
+            if main_thread().is_alive():
                 raise
 
     thread = Thread(target=run, daemon=True)
@@ -58,8 +60,10 @@ def watch_pods(lab: LocatedLab, on_pod: PodCallback, cancel: Cancel) -> None:
 
     def watch(adapters: Adapters, cluster: str, namespace: str) -> None:
         pods = known.setdefault((cluster, namespace), {})
-        with suppress(ForgeError, OSError):  # the cluster is down, or is being replaced
+        # The cluster may be down, or in the middle of being replaced. The loop below starts this watch again.
+        with suppress(ForgeError, OSError):
             kube = adapters.kube(cluster)
+            # A new watch sends no event for pods that were deleted while the connection was lost.
             if pods:
                 present = {pod["metadata"]["uid"] for pod in kube.select("pods", namespace)}
                 for uid in pods.keys() - present:

@@ -1,7 +1,7 @@
-"""Read one cluster: its workloads, and on request their addresses, events and logs.
+"""Read a cluster for the monitor: its workloads, and on request their addresses, events and logs.
 
-Secrets are read after the text that may quote them. In an `existing` cluster, only the lab's namespaces are
-read.
+The cluster's Secrets are read for masking after the text that may quote them, so that no new secret is
+missed. In an `existing` cluster, only the lab's namespaces are read.
 """
 
 from __future__ import annotations
@@ -48,14 +48,20 @@ LOG_LINES = 200
 _EVENTS = 20
 _PODS_WITH_EVENTS = 3
 _STARTING_S = 60.0
-"""A workload that is not ready counts as failing once its newest pod is this old."""
+"""The seconds for which a workload that is not ready is shown as starting rather than failing.
+
+They count from the creation of its newest pod.
+"""
 _SECRETS_EVERY_S = 60.0
 _PREVIOUS = " (previous run)"
 
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """A workload's state. `ref` has no UID, and `reason` is not masked yet."""
+    """The health of one Kubernetes workload, as the monitor has read it.
+
+    `ref` has no UID, and secrets in `reason` are not masked yet.
+    """
 
     ref: ObjectRef
     health: ItemHealth
@@ -110,13 +116,15 @@ class ClusterReader:
                 found += (Workload(ref, ItemHealth.UNKNOWN, verdict.state.value, verdict.remark),)
         seen, (before, at) = (state.generation, {one.reason for one in found}), self._secrets_read
         if seen != before or time.monotonic() - at > _SECRETS_EVERY_S:
+            # A failure's reason may quote a secret. If the user may not read the Secrets, it cannot be masked
+            # and is left out.
             if not unless_refused(lambda: self._learn_secrets(kube, spaces)):
                 return tuple(replace(one, reason="") for one in found)
             self._secrets_read = seen, time.monotonic()
         return found
 
     def details(self, state: State) -> Details:
-        """The cluster's own addresses, nodes and warnings."""
+        """Return the cluster's addresses, driver, nodes and latest warning events, for the details panel."""
         kube, spaces = self._adapters.kube(self._name), self._namespaces(state)
         access = self._adapters.clusters.access(self._name)
         exposed = [
@@ -180,7 +188,11 @@ class ClusterReader:
         return LogTail(self._masker.log(lines), source, tuple(sources))
 
     def unmasked_logs(self, state: State, tail: int) -> list[list[LogLine]]:
-        """Return the logs of all containers except Kubernetes' own, and teach the masker their secrets."""
+        """Return the raw logs of all containers except those of Kubernetes itself.
+
+        This also adds the Secrets of their namespaces to the masker, with which the caller must mask the
+        lines.
+        """
         kube = self._adapters.kube(self._name)
         containers = []
         for pod in _list(kube, "pods", self._namespaces(state)):
@@ -214,7 +226,9 @@ class ClusterReader:
     def _learn_secrets(self, kube: Kube, spaces: Iterable[str]) -> bool:
         with self._masker.learning() as known:
             public = known.public
-        found = KnownValues(public=public)  # read outside the masker's lock, which a slow cluster would hold
+        # The Secrets are read outside the masker's lock, because a slow cluster would otherwise block all
+        # masking.
+        found = KnownValues(public=public)
         add_cluster_secrets(found, kube, spaces)
         self._masker.learn(found)
         return True

@@ -42,7 +42,8 @@ def read_drift(lab: LocatedLab, state: State) -> Drift:
         edited = tuple(_edited(report, adapters))
     found = {row.key: row.drift for row in report.rows if row.drift}
     for row in report.rows:
-        if row.key.kind == "forward" and row.health is Health.UNHEALTHY:  # it is not an item of its own
+        # A port forward has no item of its own on the page, so its failure is shown among the drift messages.
+        if row.key.kind == "forward" and row.health is Health.UNHEALTHY:
             found[row.key] = (*row.drift, f"unhealthy: {row.health_detail}")
     desired = {row.key: row.desired for row in report.rows if row.desired}
     return Drift(desired, found, edited)

@@ -1,4 +1,4 @@
-"""A lab's forge.yaml, state and activity log, each parsed again only when one of its files changes."""
+"""Cache a lab's parsed forge.yaml, state and activity log, and parse each again when it changes."""
 
 from __future__ import annotations
 

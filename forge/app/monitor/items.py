@@ -1,4 +1,7 @@
-"""Judge each cluster, workload and service from what has been read. No I/O; texts are not masked yet."""
+"""Turn the monitor's observations into the clusters, workloads and services that the web page shows.
+
+This module does no I/O, and secrets in its texts are not masked yet.
+"""
 
 from __future__ import annotations
 
@@ -99,7 +102,7 @@ def workload_id(cluster: str, ref: ObjectRef) -> str:
 
 
 def host_addresses(spec: EnvironmentSpec | None, state: State, item: Item) -> Iterator[tuple[str, str]]:
-    """The addresses that forge.yaml and the state give a cluster or a service."""
+    """Yield (label, address) pairs for a cluster or service: published ports, forwards and lab IP."""
     ports = state.allocation.ports
     if item.kind == "service":
         for service in (one for one in (spec.services if spec else ()) if one.name == item.name):
@@ -157,7 +160,10 @@ def _activity(record: Recorded | None) -> str:
 
 
 def _workloads(found: LabObservations, cluster: Item, live: tuple[Workload, ...] | None) -> Iterator[Item]:
-    """The live workloads, and those that a step applied and that are gone or cannot be read."""
+    """Yield an item for each of a cluster's workloads, including applied ones that have been deleted.
+
+    If the cluster could not be read, *live* is None and the items come from the lab's records.
+    """
     unseen = ItemHealth.UNKNOWN, "unknown", "its cluster has not answered"
     record = found.state.resources.get(Key("cluster", cluster.name))
     if record and record.stopped:
@@ -219,7 +225,8 @@ def _service(found: LabObservations, key: Key) -> Verdict:
         return ItemHealth.UNKNOWN, "unknown" if found.services.error else "reading", found.services.error
     service = found.services.value.get(key)
     is_down = service is None or service.live.phase is Phase.STOPPED
-    if found.run and is_down:  # it was read before the run got to it
+    # While a command runs, the last observation may date from before the command started this service.
+    if found.run and is_down:
         return ItemHealth.UNKNOWN, "reading", ""
     if service is None:
         return ItemHealth.FAILING, "missing", "it was removed outside Forge"

@@ -24,7 +24,8 @@ def link_items(found: LabObservations) -> Iterator[Item]:
         for pair in set(map(frozenset, fault.traffic.paths if fault.traffic else ())):
             faults.setdefault(pair, []).append(fault.name)
     for fault in found.state.faults:
-        if fault.mode is FaultMode.PARTITION and not fault.traffic:  # it cuts every link of its cluster
+        # The partition of a whole cluster lists no paths, but it cuts every link of that cluster.
+        if fault.mode is FaultMode.PARTITION and not fault.traffic:
             cut = [pair for pair in paths if fault.name in map(str, pair)]
             paths |= dict.fromkeys(cut, CUT)
             for pair in set(map(frozenset, cut)):

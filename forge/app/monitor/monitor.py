@@ -53,12 +53,15 @@ _SEARCHED_LINES = 2000
 _SECRETS_WAIT_S = 5.0
 _TIMELINE = 100
 _BUSY = "busy"
-"""The stamp used while a command runs, so that its many state writes do not each trigger a read."""
+"""The placeholder for the version of the lab's files while a command holds the lab's lock.
+
+A command writes the state many times, and each new version would otherwise trigger another read.
+"""
 _WITHHELD = "Logs and events are hidden until it is fixed, because its secrets cannot be masked."
 
 
 class _Session:
-    """The readers of one lab from its `up` to its `down`."""
+    """The monitor's connections and cached readings for one lab, kept from its `up` to its `down`."""
 
     def __init__(self, lab: LocatedLab, state: State, masker: Masker) -> None:
         self.identity = state.owner, state.runtime
@@ -95,7 +98,7 @@ class Monitor:
             session.adapters.close()
 
     def mask(self, text: str) -> str:
-        """Mask the secrets that the monitor has seen."""
+        """Return *text* with every secret value that the monitor knows replaced by a mask."""
         return self._masker.text(text)
 
     def snapshot(self, wait_s: float = 0.3) -> Snapshot:
@@ -127,9 +130,10 @@ class Monitor:
         return replace(found, addresses=(*known.addresses, *found.addresses))
 
     def log(self, item_id: str, source: str = "", search: str = "") -> LogTail:
-        """Return the last 200 lines of a service, or of one of a workload's `sources`.
+        """Return the last 200 log lines of a service, or of a workload's container, with secrets masked.
 
-        With *search*, only lines that have all its words, in any case, among the last 2,000.
+        *source* chooses the container, from the `sources` of an earlier result. With *search*, return only
+        the lines among the last 2,000 that have all its words, in any case.
         """
         item, session, state = self._find(item_id)
         tail = _SEARCHED_LINES if search.strip() else LOG_LINES
@@ -171,9 +175,9 @@ class Monitor:
         return self._searched(read, search, _MERGED_LINES)
 
     def _searched(self, read: Callable[[], LogTail | None], search: str, most: int) -> LogTail:
-        """Read a log, and keep the lines that match.
+        """Read a log, and return at most its last *most* lines that contain every word of *search*.
 
-        Only masked text is searched, so no secret can be guessed.
+        Only masked text is searched, so that a search cannot be used to guess a secret.
         """
         if self._files.config_error:
             return LogTail(problem=f"{self._lab.config.name} cannot be loaded. {_WITHHELD}")
@@ -186,9 +190,10 @@ class Monitor:
         return replace(found, text="\n".join(lines[-most:]))
 
     def _find(self, item_id: str) -> tuple[Item | None, _Session | None, State]:
-        """Look up an item.
+        """Return the item with this ID (or None), the monitor's current session and the lab's state.
 
-        First wait for each cluster's first read, from which the masker learns its Secrets.
+        This first waits briefly for each cluster's first read, from which the masker learns the cluster's
+        Secrets.
         """
         with self._lock:
             found = self._snapshot(0)
@@ -225,7 +230,9 @@ class Monitor:
         files = self._files
         holder = current_holder(self._lab.state_dir)
         files.refresh()
-        holder = holder or current_holder(self._lab.state_dir)  # the state may be that of a new command
+        # A command may have taken the lock since the first check, and the state just read may already be its
+        # work.
+        holder = holder or current_holder(self._lab.state_dir)
         state = files.state.with_frozen_as_stopped()
         stamp = _BUSY if holder else files.stamp
         session = self._refresh(state, stamp, wait_s)
@@ -276,7 +283,8 @@ class Monitor:
         is_halted = state.is_stopped or state.suspension is not None
         if stamp != _BUSY and not self._files.config_error and not is_halted:
             session.drift.refresh(partial(self._read_drift, session, state), stamp, _DRIFT_EVERY_S)
-        probed = {} if stamp == _BUSY else session.desired  # a run has health gates of its own
+        # Services are not probed while a command runs, because the command makes its own health checks.
+        probed = {} if stamp == _BUSY else session.desired
         session.services.refresh(partial(self._read_services, session, state, probed), stamp, _HEALTH_EVERY_S)
         records = (r for key, r in state.resources.items() if key.kind == "cluster" and not r.stopped)
         names = [r.key.name for r in records if r.phase is RecordPhase.CREATED or stamp != _BUSY]

@@ -24,7 +24,11 @@ from forge.state.model import State
 def other_verdicts(
     lab: LabAdapters, state: State, cluster: str, desired: Mapping[Key, Desired], look: Look
 ) -> dict[ObjectRef, Verdict]:
-    """Judge the custom resources, their Jobs and pods, the deleted Jobs, load balancers and claims."""
+    """Return the readiness of a cluster's applied objects that the ordinary workload lists do not cover.
+
+    These are custom resources and their Jobs and pods, Jobs that delete themselves, load balancers and volume
+    claims.
+    """
     kube = lab.kube(cluster)
     steps = [r for key, r in state.resources.items() if (key.kind, key.cluster) == ("step", cluster)]
     resources: list[ObjectRef] = []

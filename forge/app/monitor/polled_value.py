@@ -1,7 +1,7 @@
-"""A value that is read again in the background, and only while somebody asks for it.
+"""`PolledValue`: a cached value that a background thread refreshes while somebody asks for it.
 
-Each has its own thread, so a cluster that does not answer delays nothing else. The pause after a read grows
-with its duration, so a large lab or a busy machine is read less often.
+Each value has its own thread, so a cluster that does not answer delays nothing else. The pause after a read
+grows with its duration, so a large lab or a busy machine is read less often.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ T = TypeVar("T")
 
 _PAUSE_PER_SECOND_READ = 30
 _REST_PER_SECOND_READ = 3
-"""The shortest pause for each second that a read took. It also applies after the lab has changed."""
+"""The minimum pause between two background reads, in seconds for each second that the last one took.
+
+It also applies when the lab has changed, which otherwise triggers a read at once.
+"""
 _OVERDUE_S = 10.0
 
 
@@ -52,7 +55,10 @@ class PolledValue(Generic[T]):
         return not self._idle.is_set() and time.monotonic() - self._began > _OVERDUE_S
 
     def refresh(self, read: Callable[[], T], stamp: object, pause_s: float) -> None:
-        """Start a read if the pause is over or the stamp has changed, unless one is running."""
+        """Start a background read if one is due and none is running.
+
+        A read is due after the pause, or sooner if *stamp*, the version of the lab's files, has changed.
+        """
         if self._idle.is_set() and time.monotonic() >= (
             self._due if stamp == self.result.stamp else self._rested
         ):
@@ -61,11 +67,12 @@ class PolledValue(Generic[T]):
             threading.Thread(target=self._run, args=(read, stamp, pause_s), daemon=True).start()
 
     def wait(self, seconds: float) -> None:
-        """Wait until the running read ends, or has run for this long."""
+        """Block until the background read ends, but at most until *seconds* after it began."""
         self._idle.wait(max(0.0, self._began + seconds - time.monotonic()))
 
     def _run(self, read: Callable[[], T], stamp: object, pause_s: float) -> None:
-        took_s = 0.0  # a failed read has mostly waited
+        # A failed read has spent its time waiting rather than working, so it does not lengthen the pause.
+        took_s = 0.0
         try:
             self.result = Result(read(), stamp=stamp)
             took_s = time.monotonic() - self._began

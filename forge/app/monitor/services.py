@@ -26,7 +26,7 @@ _UNKNOWN_SECRETS = "it was started with other settings or inputs, so its secrets
 
 @dataclass(frozen=True, slots=True)
 class LiveService:
-    """A service as `status` judges it.
+    """The observed state and the health of one service, judged by the same rules as in `status`.
 
     Attributes:
         live: What the runtime reports.

@@ -38,7 +38,10 @@ def _is_of(holder: LockHolder | None, entry: Activity) -> bool:
 
 
 def runs(log: Sequence[Activity], holder: LockHolder | None) -> Iterator[TimelineEntry]:
-    """Yield a timeline entry for each run, with its first failure. A killed run is shown as unfinished."""
+    """Yield a timeline entry for each command in the activity log, such as `up`, with its first failure.
+
+    A command that was killed is shown as unfinished.
+    """
     groups: list[list[Activity]] = []
     for entry in log:
         if entry.type == "begin":
@@ -60,7 +63,11 @@ def runs(log: Sequence[Activity], holder: LockHolder | None) -> Iterator[Timelin
 
 
 def faults(log: Sequence[Activity], active: Sequence[Fault]) -> Iterator[TimelineEntry]:
-    """An entry for each fault. The state decides which are active, since the log may have lost lines."""
+    """Yield a timeline entry for each past and active fault.
+
+    *active* comes from the lab's state and decides which faults still last, since the log may have lost
+    lines.
+    """
     began: dict[str, TimelineEntry] = {}
     for entry in log:
         if entry.type in ("fault", "restore") and entry.subject in began:
@@ -77,7 +84,7 @@ def faults(log: Sequence[Activity], active: Sequence[Fault]) -> Iterator[Timelin
 
 
 class HealthChanges:
-    """Records when items began and stopped failing, while this monitor was watching. It is not stored."""
+    """Records in memory when each item began and stopped failing, while this monitor was watching."""
 
     def __init__(self) -> None:
         self._failing: dict[str, TimelineEntry] = {}

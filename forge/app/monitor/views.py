@@ -1,4 +1,7 @@
-"""What a monitor reports. Times are in Unix seconds, and texts have their secrets masked."""
+"""The data types that the lab monitor returns, such as `Snapshot` and `Item`.
+
+Times are in Unix seconds, and texts have their secrets masked.
+"""
 
 from __future__ import annotations
 
@@ -74,7 +77,10 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class TimelineEntry:
-    """A run, a fault or a failure. `until` is None while it lasts. `item` is an id, or a fault's name."""
+    """One period in a lab's timeline: a command's run, an injected fault, or an item's failure.
+
+    `until` is None while the period lasts. `item` is the failing item's ID, or the fault's name.
+    """
 
     at: float
     until: float | None
@@ -132,9 +138,12 @@ class ItemEvent:
 
 @dataclass(frozen=True, slots=True)
 class Details:
-    """What the page shows about one item.
+    """The details that the web page shows for one selected cluster, service, workload or link.
 
-    addresses, facts: pairs of a label and a value. events: newest first. problem: why some are missing.
+    Attributes:
+        addresses, facts: Pairs of a label and a value.
+        events: The item's events, newest first.
+        problem: Why some details could not be read.
     """
 
     addresses: tuple[tuple[str, str], ...] = ()

@@ -25,7 +25,11 @@ from forge.threads import parallel_map
 _NEEDS_A_DISK = "give the volume a `size`, and run on Docker or as root"
 
 _freeing = threading.Lock()
-"""A lock for freeing disks. Two faults that end together would each leave a shared volume to the other."""
+"""The lock held while a `disk-full` fault ends.
+
+Two faults on a shared volume may end together. Without the lock, each would see the other as still active,
+and neither would free the volume.
+"""
 
 
 @final
@@ -36,7 +40,8 @@ class PowerLoss(FaultKind):
     targets = (TargetType.SERVICE,)
     settings = ("whole_disk",)
     ends_processes = True
-    failures_are_evidence = False  # the kill fails requests, whatever happens to the disk
+    # The kill makes requests fail whatever happens to the disk, so a failure says nothing about lost data.
+    failures_are_evidence = False
     acts_on_volumes = True
 
     def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
@@ -77,9 +82,10 @@ class PowerLoss(FaultKind):
             raise _unsuitable(self.mode, service, why, hint)
 
     def restore(self, fault: Fault, context: RestoreContext) -> None:
-        """End the fault, and remove it from the state.
+        """Remove the power loss from the lab's state.
 
-        Nothing brings the data back. The plan starts the service, like any that is down.
+        The discarded data stays lost. The restore's plan starts the service, like any other service that is
+        down.
         """
         context.journal.remove_fault(fault)
 
@@ -99,6 +105,8 @@ def _cut_power(
     def kill_all() -> None:
         for service in services:
             context.journal.mark_stopped(service.key)
+        # The embedded runtime's supervisor kills the services one after another. All are paused first, so
+        # that none lives to react to the death of another.
         if len(services) > 1 and traits_of(context.state.runtime).uses_loopback:
             # One supervisor kills them in turn, and none may live to see the end of another.
             parallel_map(context.host.pause_service, services, len(services))
@@ -180,9 +188,10 @@ class DiskFull(FaultKind):
 
 
 def _unused_volumes(context: FaultContext, service: Observed, volumes: Sequence[Observed]) -> tuple[Key, ...]:
-    """Return the volumes if the running service has written to none of them, and otherwise ().
+    """Return the keys of *volumes* if the running service has written to none of them, or else ().
 
-    If it has written to only some, warn about the others.
+    A disk fault on unused volumes proves nothing. If the service has written to only some, warn about the
+    others.
     """
     started_at = service.started_at
     if service.phase is not Phase.RUNNING or started_at is None:
@@ -226,9 +235,9 @@ def _services(
 
 
 def _require_running(context: FaultContext, service: Observed) -> None:
-    """Refuse a power loss of a service that does not run.
+    """Raise UsageError if the target of a power loss is not running, or is halted by another fault.
 
-    An engine has already flushed the disk of a service that is down.
+    A container engine has already flushed the disk of a service that is down, so no data would be lost.
     """
     for fault in context.state.faults:
         if fault.key == service.key:
@@ -261,9 +270,9 @@ def _require_every_user(
     services: Sequence[Observed],
     volumes: Sequence[Observed],
 ) -> None:
-    """Refuse a power loss if a running service that is no target mounts one of the volumes.
+    """Refuse a power loss if one of the volumes is also mounted by a live service that is not a target.
 
-    A volume cannot lose power under a process that lives on.
+    A volume cannot lose power under a process that keeps running.
     """
     for key, other in observed.items():
         is_alive = other.phase in (Phase.RUNNING, Phase.STARTING) or other.detail == PAUSED

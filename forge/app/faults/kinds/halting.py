@@ -140,9 +140,10 @@ class HaltingFault(FaultKind):
         return service_lapse(fault, lab)
 
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:  # noqa: ARG002 - the record has it
-        """Return why the fault has had nothing to act on, or an empty string.
+        """Return a reason if the target had no running pod when the fault began, and otherwise "".
 
-        A service or a cluster that does not run is refused, so only a workload can have had no process.
+        Only a workload can be in that position, because a fault on a service or cluster that does not run is
+        refused.
         """
         return "none of its pods was running" if fault.had_no_pods else ""
 
@@ -195,7 +196,8 @@ class Kill(HaltingFault):
 
     def _of_workload(self, context: FaultContext, target: FaultTarget, pod: str) -> Injection:
         fault, act = super()._of_workload(context, target, pod)
-        if context.attachment is None:  # in a lab's existing cluster, a kill deletes the pods
+        # In a lab, a kill needs no access to the nodes: on an existing cluster it deletes the pods instead.
+        if context.attachment is None:
             return fault, act
         _require_nodes(context, fault, "stop the workload instead")
         applying = context.apply_context(fault.name)

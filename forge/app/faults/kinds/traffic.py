@@ -89,11 +89,11 @@ class TrafficFault(FaultKind):
         return ""
 
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:
-        """Return why the fault has had nothing to act on, or an empty string.
+        """Return a reason if the test's requests bypassed this network fault, and otherwise "".
 
-        If the test's requests go directly to the target, the fault must have met some traffic with a peer.
-        For any other target, or with named peers, no traffic may simply mean that the requests do not need
-        it.
+        A reason is returned if this machine sends requests directly to the target, and the fault has met no
+        traffic between the target and its peers. For any other target, or with named peers, a lack of traffic
+        may simply mean that the requests do not need that link.
         """
         target = Key(fault.target.type.value, fault.target.name)
         if fault.has_named_peers or not lab.gets_requests(target) or self.has_met_traffic(fault, lab):
@@ -118,7 +118,10 @@ def _on_lab_network(context: FaultContext) -> list[Key]:
 
 
 def _prepare_host(context: FaultContext, targets: list[Key], impairment: Impairment) -> None:
-    """Check that faults between these services and this machine would take effect, and warn of gaps."""
+    """Check that a fault can affect the traffic between this machine and these services.
+
+    Print a warning for any part of that traffic which the fault would miss.
+    """
     wanted = topology(context.state.resources, context.state.faults)
     for target in targets:
         for warning in context.adapters.links.prepare_host(wanted, target, is_cut=impairment.is_cut):
@@ -126,9 +129,9 @@ def _prepare_host(context: FaultContext, targets: list[Key], impairment: Impairm
 
 
 def _prepare_links(context: FaultContext, request: FaultRequest, faults: list[Fault]) -> None:
-    """Get the tools that these network faults need.
+    """Make sure that the kernel modules and tools for these network faults are available.
 
-    Raises ToolMissing if this machine cannot impair their paths.
+    Raises ToolMissing if this machine cannot impair the traffic that the faults cover.
     """
     paths = {str(fault): fault.traffic.paths for fault in faults if fault.traffic}
     shapes_in_kernel = traits_of(context.state.runtime).shapes_in_kernel
