@@ -136,6 +136,7 @@ def block_layout(block: str) -> BlockLayout:
 
 
 def _subnet(request: AllocationRequest, recorded: Allocation, taken: Mapping[str, str]) -> IPv4Network:
+    """Choose the lab's subnet: the one in forge.yaml, else the recorded one, else the first free one."""
     if request.subnet is not None:
         return _configured_subnet(request, recorded, taken)
     if recorded.subnet is not None:
@@ -170,6 +171,7 @@ def _configured_subnet(
             changed=False,
         )
     holder = _overlap(subnet, taken)
+    # Once the lab is up, its own network is among the subnets in use, and must not count as a conflict.
     if holder is not None and recorded.subnet != str(subnet):
         raise OperationFailed(
             "FG0601",
@@ -228,10 +230,10 @@ def _first_free(
     used: list[tuple[int, int]],
     blocks: Mapping[str, str],
 ) -> int:
-    """Find the first address of a free pool.
+    """Return the first address, as an integer, of a free range for a cluster's load-balancer pool.
 
     An embedded cluster's pool lies in its own block. Others use the upper half of the subnet, excluding the
-    broadcast address.
+    broadcast address. Raises UsageError FG0602 if no range of *size* addresses is free.
     """
     if name in blocks:
         begin = int(IPv4Network(blocks[name])[1024])
@@ -283,7 +285,9 @@ def _candidates(request: AllocationRequest) -> Iterator[IPv4Network]:
         blocks = _ENGINE_RANGE.subnets(new_prefix=ENGINE_PREFIX)
     every = list(blocks)
     name_hash = int.from_bytes(hashlib.sha256(request.environment.encode()).digest()[:4], "big")
-    if every[name_hash % len(every)].overlaps(_SERVICE_RANGE):  # or all these names would share one subnet
+    # Candidates inside kubeadm's Service range are never used. Every lab whose name hashes into that range
+    # would move on to the first subnet after it, so these labs are spread over the other subnets instead.
+    if every[name_hash % len(every)].overlaps(_SERVICE_RANGE):
         every = [block for block in every if not block.overlaps(_SERVICE_RANGE)]
     start = name_hash % len(every)
     yield from every[start:]
@@ -291,15 +295,21 @@ def _candidates(request: AllocationRequest) -> Iterator[IPv4Network]:
 
 
 def _overlap(candidate: IPv4Network, taken: Mapping[str, str]) -> str | None:
-    """Describe the subnet that overlaps the candidate, ignoring default routes and a VPN's /1 routes."""
+    """Describe the subnet in use that overlaps the candidate, or return None if there is none.
+
+    Default routes and a VPN's /1 routes are ignored.
+    """
     for cidr, who in taken.items():
         other = ip_network(cidr, strict=False)
+        # A default route (/0) and the two /1 routes with which a VPN overrides it cover every address. If
+        # they counted as in use, no subnet would ever be free.
         if isinstance(other, IPv4Network) and other.prefixlen > 1 and other.overlaps(candidate):
             return f"{cidr} belongs to {who}"
     return None
 
 
 def _addresses(request: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, str]) -> Mapping[str, str]:
+    """Assign an IP address to each service: its fixed one, else its recorded one, else a free one."""
     addresses = dict(request.fixed)
     for name in request.services:
         if name in kept and kept[name] not in request.fixed.values():

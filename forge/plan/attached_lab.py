@@ -1,6 +1,7 @@
-"""Present an attachment as a lab, so that faults, sweeps, logs and `ui` work on it unchanged. No I/O.
+"""Describe an attached Compose project or kind cluster with the types of an ordinary lab. No I/O.
 
-These values are only for reading. The planner never gets them: `load_desired_state` refuses an attachment.
+Faults, sweeps, logs and `ui` then work on an attachment unchanged. These values are only for reading. The
+planner never gets them: `load_desired_state` refuses an attachment.
 """
 
 from __future__ import annotations
@@ -23,9 +24,10 @@ CLUSTER_FINGERPRINT: Final = "attached"
 
 
 def loaded_spec(attachment: Attachment) -> Loaded:
-    """Return what `LocatedLab.load` gives for an attachment.
+    """Build the equivalent of a loaded forge.yaml for an attached Compose project or kind cluster.
 
-    The models are not validated, because the engine runs names and images that forge.yaml would refuse.
+    `LocatedLab.load` returns this for an attachment. The models are not validated, because the engine runs
+    names and images that forge.yaml would refuse.
     """
     clusters = []
     if attachment.is_cluster:

@@ -83,7 +83,7 @@ class ProjectContainer:
 
 @dataclass(frozen=True, slots=True)
 class Attachment:
-    """The record of an attachment.
+    """The stored description of a user's Compose project or kind cluster that Forge is attached to.
 
     Attributes:
         name: The name of the Compose project or of the kind cluster.
@@ -136,7 +136,7 @@ class Attachment:
         return f"`{shlex.join([self.runtime, 'compose', '-p', self.name, *verb.split(), *services])}`"
 
     def refusal(self, what: str, instead: str = "") -> UsageError:
-        """Return the error for an action that would create or remove a part of the user's system."""
+        """Return the error FG0971 for an action that would create or remove a part of an attached system."""
         own_tool = "`kind` and `kubectl`" if self.is_cluster else f"`{self.runtime} compose`"
         return UsageError(
             "FG0971",
@@ -150,7 +150,9 @@ class Attachment:
 def merged_containers(
     known: Sequence[ProjectContainer], found: Sequence[ProjectContainer], with_faults: Collection[str]
 ) -> tuple[ProjectContainer, ...]:
-    """Return the containers that exist now, with their names and with what Forge has seen of them earlier.
+    """Merge a Compose project's current containers with Forge's record of them, and return the result.
+
+    Each container gets its Forge name and its `is_job` flag. A stopped one keeps its last known addresses.
 
     Args:
         known: The containers in the record.
@@ -181,7 +183,7 @@ def merged_containers(
 
 
 def _awaited_services(containers: Iterable[ProjectContainer], condition: str) -> set[str]:
-    """Return the services for which another one waits with this condition."""
+    """Return the Compose services that another service's `depends_on` waits for with this condition."""
     awaited: set[str] = set()
     for container in containers:
         awaited.update(name for name, wanted in container.depends_on.items() if wanted == condition)

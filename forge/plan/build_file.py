@@ -17,7 +17,9 @@ _PATH_WORD = re.compile(r"[\w.*?/-]+")
 
 @dataclass(frozen=True, slots=True)
 class BuildFile:
-    """The inputs of the stage that is built, and of the stages that it uses.
+    """The parent images and copied context files of a Containerfile's target stage.
+
+    They include those of the stages that the target stage uses.
 
     Attributes:
         parents: The images of FROM, `COPY --from` and `RUN --mount=from`.
@@ -91,7 +93,8 @@ class _Stages:
         return BuildFile(tuple(sorted(stage.parents)), tuple(copies))
 
     def _from(self, instruction: DockerfileInstruction) -> None:
-        self._stage = self._preamble  # FROM sees only the arguments before the first stage
+        # Variables in a FROM line are expanded only with the ARGs that come before the first stage.
+        self._stage = self._preamble
         base = self._stage_or_image(self._expand(instruction.args[0]))
         self._stage = _Stage(dict(base.variables))
         self._stage.include(base)
@@ -106,6 +109,7 @@ class _Stages:
                 self._stage.variables[name] = self._args[name]
             elif has_default:
                 self._stage.variables[name] = self._expand(default)
+            # Inside a stage, `ARG NAME` without a default takes the value of the global ARG of that name.
             elif name in self._preamble.variables:
                 self._stage.variables[name] = self._preamble.variables[name]
 

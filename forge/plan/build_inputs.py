@@ -38,7 +38,7 @@ def has_build(desired: Desired) -> bool:
 
 
 def is_build_skipped(desired: Desired) -> bool:
-    """Whether a resource is a built image that this run uses as it is, even if it is out of date."""
+    """Return True for an image with a `build` that this run will not rebuild, even if it is out of date."""
     return has_build(desired) and not desired.in_place
 
 

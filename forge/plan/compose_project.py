@@ -31,7 +31,11 @@ def require_project(running: str, wanted: str, other_way: str) -> None:
 
 
 def require_declared_owners(removed: Iterable[Key], declared: Collection[str]) -> None:
-    """Raise UsageError FG0405 if an anonymous volume in *removed* belongs to no *declared* service."""
+    """Refuse a `down` that would delete an anonymous volume of a service that the Compose files omit.
+
+    *removed* are the resources that `down` would remove, and *declared* are the services of the chosen files
+    and profiles. Raises UsageError FG0405.
+    """
     for key in removed:
         service = key.name.partition("/")[0]
         if key.kind == "volume" and not is_named_volume(key) and service not in declared:

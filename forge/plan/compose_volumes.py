@@ -1,7 +1,7 @@
-"""Keep each of a lab's volumes for one of Compose's volume names. No I/O.
+"""Prevent two differently named Compose volumes from sharing one of a lab's volumes. No I/O.
 
-With `name: ${STAGE}_data`, or with another project name, Compose has several volumes where a lab has one.
-A test with STAGE=test would then delete the data of STAGE=dev. So a volume belongs to the name under which it
+With `name: ${STAGE}_data`, or with another project name, Compose has several volumes where a lab has one. A
+test with STAGE=test would then delete the data of STAGE=dev. So a volume belongs to the name under which it
 was created, and Forge refuses to use it under another.
 
 Release 0.9.0 and earlier ones did not refuse this. Their volumes may hold the data of several names, or of

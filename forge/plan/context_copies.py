@@ -15,12 +15,12 @@ _DEPENDENCY_LISTS = (
     *("go.mod", "go.sum", "Cargo.toml", "Gemfile", "composer.json", "mix.exs", "pom.xml", "*.gradle*"),
     *("*.csproj", "Makefile"),
 )
-"""Files that a command such as `npm ci` reads without naming them."""
+"""Name patterns of dependency files, which a command such as `npm ci` reads without naming them."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class RunCommand:
-    """A RUN instruction.
+    """A Containerfile's RUN instruction: its line number, and the files that its script may mention.
 
     Attributes:
         words: The words of its script that may be paths or patterns.
@@ -37,7 +37,7 @@ class RunCommand:
 
 @dataclass(frozen=True, slots=True)
 class ContextCopy:
-    """One source of a COPY, an ADD or a bind mount.
+    """A path of the build context that a Containerfile reads with COPY, ADD or `RUN --mount=type=bind`.
 
     Attributes:
         source: A path or pattern, or empty for the whole context.
@@ -79,7 +79,7 @@ def why_it_needs_a_build(path: str, copies: Iterable[ContextCopy], mapped_places
 
 
 def later_runs(paths: Iterable[str], copies: Iterable[ContextCopy]) -> list[int]:
-    """Return the lines of the commands that a full build would repeat after a change to these files."""
+    """Return the line numbers of the RUN instructions that a full build repeats if these files change."""
     paths = tuple(paths)
     lines: set[int] = set()
     for copy in copies:

@@ -12,7 +12,7 @@ from forge.plan.values import Observed, Phase
 
 @dataclass(frozen=True, slots=True)
 class ServiceRun:
-    """A service at one moment.
+    """A service's observed state at one moment, and whether a fault or a command explains an outage.
 
     Attributes:
         is_held: A fault or `service stop` keeps it down.
@@ -50,6 +50,8 @@ def crashes(before: Mapping[str, ServiceRun], after: Mapping[str, ServiceRun]) -
         if earlier is None or earlier.live.id != run.live.id:
             continue
         was_dead_already = earlier.is_dead and earlier.live.started_at == run.live.started_at
+        # A service that was waiting for its restart at the first observation had crashed before it. That one
+        # restart is not a new crash.
         restart_was_due = earlier.live.phase is Phase.STARTING
         had_full_disk = earlier.has_full_disk or run.has_full_disk
         if run.is_dead and not was_dead_already:

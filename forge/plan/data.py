@@ -98,7 +98,7 @@ class VolumeClaims:
     other_names: Mapping[str, Collection[str]]
 
     def why_spared(self, volume: Observed) -> str:
-        """Return why `down -v` must keep a volume, or "" if it may delete it."""
+        """Return why `down -v` must keep a volume, or "" if the volume may be deleted."""
         name = volume.key.name
         if name in self.external:
             return "it is `external`"

@@ -27,7 +27,7 @@ _EXIST_TO_DELETE: Final = frozenset({DOWN, CLUSTER_DELETE, POWER_LOSS, SWEEP})
 
 @dataclass(frozen=True, slots=True)
 class Deletion:
-    """One thing that is about to be removed or replaced.
+    """A resource, Kubernetes object or file that a command is about to delete or replace.
 
     Attributes:
         name: As a plan names it, such as `cluster/east` or `file out/key`.
@@ -45,7 +45,10 @@ class Deletion:
 
 
 class NotAnnounced(UsageError):
-    """Raised when `up` is about to delete data that its plan did not warn about. The next plan will."""
+    """Raised instead of deleting data that the plan of `up` did not warn about.
+
+    The next plan includes the warning, so a second `up` can make the deletion.
+    """
 
     def __init__(self, name: str) -> None:
         super().__init__(
@@ -79,7 +82,10 @@ class DeletionPolicy:
 
     @property
     def discards_layers(self) -> bool:
-        """Whether the files that a container wrote outside its volumes may be lost, as in `compose watch`."""
+        """Whether this command may discard the files that a container wrote outside its volumes.
+
+        Only `up --watch` may, as `docker compose watch` does.
+        """
         return self.command == SAVE
 
     def admit(self, plan: Plan) -> DeletionPolicy:

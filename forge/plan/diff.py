@@ -59,6 +59,8 @@ def diff(
     changes = _skip_deleted_clusters(changes, observed)
     _propagate_replacements(wanted, observed, changes)
     _propagate_updates(wanted, changes)
+    # A restart can update the resources that follow the restarted one, and an update can trigger further
+    # restarts. So both rules are repeated until nothing changes.
     while (restarted := with_restarts(changes, triggers)) != changes:
         changes = restarted
         _propagate_updates(wanted, changes)
@@ -204,7 +206,7 @@ def change_of(desired: Desired, found: Observed | None, recorded: Recorded | Non
 
 
 def _unowned(desired: Desired, found: Observed, recorded: Recorded | None) -> Change:
-    """Return the change for an image that already exists: keep it, unless this lab must build it again."""
+    """Return the change for an image that already exists: KEEP, or UPDATE if the lab must rebuild it."""
     key = desired.key
     if not desired.in_place:
         return Change(Verb.KEEP, key, "present")
@@ -234,6 +236,7 @@ def _missing(desired: Desired, recorded: Recorded | None) -> Change:
 
 
 def _running(desired: Desired, found: Observed, recorded: Recorded | None) -> Change:
+    """Return the change for an existing, up-to-date resource: keep it, start it or wait for its health."""
     key = desired.key
     match found.phase:
         case Phase.PRESENT:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class ClusterAddresses:
-    """A cluster as the lab network sees it.
+    """The API URL, addresses and CA with which other members of the lab network reach a cluster.
 
     Attributes:
         server: Its API's URL.

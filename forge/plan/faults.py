@@ -1,9 +1,10 @@
-"""Injected faults: targets that stay down until `fault restore` or `up`.
+"""Define fault targets and the records of active faults, and plan how `up` ends those faults.
 
-`fault stop` shuts a target down gracefully, `fault kill` sends SIGKILL, `fault pause` freezes its processes
-and `fault partition` cuts a cluster off from the lab network. `fault delay`, `fault loss` and a partition
-of a service, with peers or a direction act on traffic instead (see links.py). `fault power-loss` and
-`fault disk-full` act on a service's named volumes. Targets are written as:
+A fault lasts until `fault restore`, `up` or the end of its duration. `fault stop` shuts a target down
+gracefully, `fault kill` sends SIGKILL, `fault pause` freezes its processes and `fault partition` cuts a
+cluster off from the lab network. `fault delay`, `fault loss` and a partition of a service, with peers or a
+direction act on traffic instead (see links.py). `fault power-loss` and `fault disk-full` act on a service's
+named volumes. Targets are written as:
 
     web, service/web                            a service
     east, cluster/east                          a whole cluster
@@ -12,8 +13,8 @@ of a service, with peers or a direction act on traffic instead (see links.py). `
 
 `fault partition` and `fault loss` on a workload act between pods (see pod_traffic.py).
 
-A fault is recorded, with the data needed to undo it, before it is injected. An interrupted fault is
-therefore restored like any other, and restoring a target that never stopped changes nothing.
+A fault is recorded, with the data needed to undo it, before it is injected. An interrupted fault is therefore
+restored like any other, and restoring a target that never stopped changes nothing.
 """
 
 from __future__ import annotations
@@ -28,13 +29,13 @@ from forge.plan.pod_traffic import PodTraffic
 from forge.plan.values import Change, Desired, Key, Need, Verb
 
 KIND: Final = "fault"
-"""Key kind of the action that restores a workload, a disk or the network."""
+"""The `Key.kind` of a plan's action that ends a fault on a workload, a disk or the network."""
 
 HOST: Final = Key("machine", "host")
 """This machine as the peer of a network fault. Users write `host`."""
 
 OVERDUE_S: Final = 10.0
-"""How long a restore may take after a fault's duration before that is reported."""
+"""Seconds after the end of a timed fault's duration at which a fault still active counts as overdue."""
 
 
 class FaultMode(StrEnum):
@@ -258,6 +259,8 @@ def with_fault(faults: Iterable[Fault], new: Fault) -> tuple[Fault, ...]:
     """Return *faults* with a new one. A workload that is faulted twice keeps its original replica count."""
     kept = {fault.name: fault for fault in faults}
     old = kept.get(new.name)
+    # A second fault on the same target finds it already scaled to 0 or stopped. The first record has the
+    # values that a restore must bring back, so only the fault's settings are updated.
     if old is not None and old.uid == new.uid and old.container == new.container:
         volumes = tuple(dict.fromkeys((*old.volumes, *new.volumes)))
         settings = replace(old, mode=new.mode, until=new.until, volumes=volumes)
@@ -324,7 +327,10 @@ def with_faults_restored(
 
 
 def _restoring_in_service(fault: Fault, desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
-    """Return the desired resources that end a disk fault, after its volumes exist and before their use."""
+    """Return the action that ends a disk fault, and the services that must wait for that action.
+
+    The action runs after the fault's volumes exist, and before any service that mounts them.
+    """
     mounted = tuple(Need(volume) for volume in fault.volumes if volume in desired)
     wanted = {fault.key: Desired(fault.key, fault.name, "", None, needs=mounted)}
     for key, one in desired.items():
@@ -345,7 +351,9 @@ def with_other_faults_kept(
     if not only or not held:
         return wanted
     growing = True
-    while growing:  # a step is as unavailable as the cluster or workload that it needs
+    # A step cannot run while a fault holds down the cluster or workload that it needs. So such steps count as
+    # held too, and so do the steps that need them.
+    while growing:
         blocked = {
             k for k, one in desired.items() if k.kind != "service" and any(n.key in held for n in one.needs)
         }

@@ -26,7 +26,10 @@ They avoid lab subnets and kind's defaults.
 
 
 def ranges_of(cluster: Cluster, allocated: Mapping[str, str]) -> dict[str, str]:
-    """Return the cluster's given and allocated ranges, by their field in kind's `networking`."""
+    """Return a cluster's pod and Service CIDRs, keyed by `podSubnet` and `serviceSubnet`.
+
+    A range that forge.yaml sets overrides an allocated one.
+    """
     own = {name: allocated[key] for name in RANGE_FIELDS if (key := f"{cluster.name}/{name}") in allocated}
     return own | {name: str(given) for name, given in given_ranges(cluster).items()}
 
@@ -36,7 +39,10 @@ def needs_ranges(clusters: Iterable[Cluster], recorded: Mapping[str, str]) -> bo
 
 
 def reserved_ranges(clusters: Iterable[Cluster]) -> dict[str, str]:
-    """Map the given ranges of flat networks to their users, so that the lab's subnet avoids them."""
+    """Map each pod or Service CIDR that forge.yaml sets on a flat network to its cluster.
+
+    The lab's subnet must avoid these ranges.
+    """
     members = (cluster for cluster in clusters if cluster.flat_network)
     return {cidr: f"cluster {c.name}" for c in members for cidr in ranges_of(c, {}).values()}
 
@@ -44,9 +50,10 @@ def reserved_ranges(clusters: Iterable[Cluster]) -> dict[str, str]:
 def allocate_ranges(
     clusters: Sequence[Cluster], subnet: str | None, recorded: Mapping[str, str], taken: Collection[str]
 ) -> dict[str, str]:
-    """Keep the recorded ranges and allocate the missing ones, as `cluster/field` -> CIDR.
+    """Allocate the pod and Service CIDRs of clusters on flat networks, keeping the recorded ones.
 
-    The host's subnets in `taken` are avoided if possible. Raises UsageError FG0820.
+    Returns `cluster/field` -> CIDR. The host's subnets in `taken` are avoided if possible. Raises UsageError
+    FG0820 if ranges overlap or none is left.
     """
     given = {f"{c.name}/{name}": cidr for c in clusters for name, cidr in given_ranges(c).items()}
     unset = [
@@ -64,7 +71,11 @@ def allocate_ranges(
 
 
 def _free_range(cluster: str, name: str, used: Sequence[IPv4Network], taken: Collection[str]) -> IPv4Network:
-    """Return a free range. The search starts at a hash of the cluster's name, so order rarely matters."""
+    """Return an unused pod or Service CIDR for a cluster, preferably one that the host does not use.
+
+    The search starts at a hash of the cluster's name, so the order of the clusters rarely matters. Raises
+    UsageError FG0820 if none is left.
+    """
     first, prefix, count = _POOLS[name]
     base = IPv4Network(f"{first}/{prefix}")
     start = int.from_bytes(hashlib.sha256(cluster.encode()).digest()[:4], "big")

@@ -14,7 +14,7 @@ LAB_FOLDER = "."
 
 @dataclass(frozen=True, slots=True)
 class FolderWriter:
-    """A running program, and a path on this machine that it can write.
+    """A running container or process, and a path on this machine to which it has write access.
 
     Attributes:
         target: Where it has that path mounted.

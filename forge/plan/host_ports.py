@@ -29,7 +29,7 @@ def port_bindings(service: Service, allocated: Mapping[str, int]) -> tuple[PortB
 
 
 def forward_binding(forward: Forward, allocated: Mapping[str, int]) -> PortBinding:
-    """Return a forward's local side. An automatic port is 0 until it is allocated."""
+    """Return the local address and port of a port forward. An automatic port is 0 until it is allocated."""
     return PortBinding(forward.bind_address, forward.local_port or allocated.get(_forward_key(forward), 0), 0)
 
 
@@ -48,9 +48,10 @@ def host_ports(spec: Environment, allocated: Mapping[str, int]) -> Iterator[tupl
 def allocate_ports(
     spec: Environment, recorded: Mapping[str, int], is_free: Callable[[PortBinding], bool]
 ) -> dict[str, int]:
-    """Keep recorded ports and pick the missing ones. Raises OperationFailed FG0504 if none is free.
+    """Choose a host port for each published port or forward that sets none, keeping recorded choices.
 
-    The search starts at a hash of the lab's name, so labs that start together try different ports.
+    The search starts at a hash of the lab's name, so labs that start together try different ports. Raises
+    OperationFailed FG0504 if no port is free.
     """
     wanted = {
         _key(s, port): port for s in spec.spec.services for port in port_bindings(s, {}) if not port.host

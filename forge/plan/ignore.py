@@ -50,7 +50,9 @@ class DockerIgnore:
 
 def _normalize(line: str) -> str:
     pattern = posixpath.normpath(line.removeprefix("!").strip().lstrip("/"))
-    return re.sub(r"(^|/)\*\*(?=[^/])", r"\1**/*", pattern)  # unlike git's, Docker's `**.go` crosses folders
+    # In .dockerignore, `**.go` matches in any folder. pathspec follows git, where it matches only in one, so
+    # the pattern is rewritten as `**/*.go`.
+    return re.sub(r"(^|/)\*\*(?=[^/])", r"\1**/*", pattern)
 
 
 def _may_match_below(pattern: str, folder: str) -> bool:

@@ -1,4 +1,4 @@
-"""What a link or a fault does to the packets that go in one direction."""
+"""Value types for the delay, jitter, loss and bandwidth limit of links and network faults."""
 
 from __future__ import annotations
 

@@ -50,7 +50,7 @@ def published_ports(config: Mapping[str, Any]) -> list[PortBinding]:
 
 
 def with_ranges(config: dict[str, Any], cluster: str, allocated: Mapping[str, str]) -> dict[str, Any]:
-    """Add the pod and Service ranges that were allocated to the cluster."""
+    """Return the kind configuration with the cluster's allocated pod and Service CIDRs in `networking`."""
     own = {name: allocated[key] for name in RANGE_FIELDS if (key := f"{cluster}/{name}") in allocated}
     given = config.get("networking") or {}
     return config | {"networking": {**given, **own}} if own and isinstance(given, Mapping) else config

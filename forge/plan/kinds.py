@@ -53,12 +53,14 @@ TRAITS: Mapping[str, KindTraits] = {
         data_loss="deletes all data in the cluster",
         keyed_field="fingerprint",
     ),
-    # Steps may edit the same Corefile, so the removal waits for them.
+    # A stack's steps may edit the same CoreDNS Corefile as the routes, so the routes are removed only after
+    # the steps have run.
     "routes": KindTraits("cluster", adopted_by=("step",)),
     "mirrors": KindTraits("cluster"),
     "balancer": KindTraits("cluster"),
     "load": KindTraits("cluster"),
-    # Others may start using the namespace that was created for the Secret.
+    # A step or another Secret may start to use the namespace that was created for this Secret, so they are
+    # applied before it is removed.
     "certificate-secret": KindTraits("cluster", adopted_by=("step", "certificate-secret")),
     # Steps are keyed by position, so inserting one shifts objects to later keys.
     "step": KindTraits("cluster", in_sequence=True, adopted_by=("step",), keyed_field="fingerprint"),

@@ -100,8 +100,10 @@ def is_repeat(desired: Desired, live: Observed, record: Recorded, verb: Verb) ->
         live: Its observed state, after `with_exit_judged`.
         verb: The change that the plan has for it.
     """
+    # The user added `job: true` after the service had been repeated. Its last run is still a repeat, so a
+    # failure of that run must not turn into the failure of a first run.
     if record.is_repeat and verb is Verb.KEEP and desired.lifetime is Lifetime.JOB:
-        return True  # `job: true` came after the repeat
+        return True
     if not starts_again(desired) or desired.lifetime is Lifetime.SERVER or record.has_listened:
         return False
     if verb not in (Verb.START, Verb.WAIT, Verb.KEEP):
@@ -131,7 +133,7 @@ def command_to_run(jobs: Collection[str]) -> str:
 def left_out(
     desired: Desired, started: Collection[Key], *, is_whole_up: bool, changed_files: Sequence[str] = ()
 ) -> str:
-    """Return the notice about a completed job that a run has not repeated, or "" if none is needed.
+    """Return the notice that `up` prints about a completed job that it did not run again, or "".
 
     Args:
         started: The services that the run has started.

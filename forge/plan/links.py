@@ -19,7 +19,7 @@ KIND: Final = "link"
 END_KINDS: Final = ("cluster", "service")
 NETEM: Final = "sch_netem"
 MODULES: Final = (NETEM, "sch_htb", "cls_u32", "ifb", "sch_ingress", "act_mirred")
-"""The kernel modules that containers need.
+"""The kernel modules that links and network faults need on a container engine.
 
 The last three serve only the traffic from a service to a cluster, and from this machine to a service.
 """
@@ -34,7 +34,7 @@ Paths = Mapping[tuple[Key, Key], Impairment]
 
 @dataclass(frozen=True, slots=True)
 class Topology:
-    """The impaired paths of a lab.
+    """The delay, loss and rate limit between a lab's clusters and services, from its links and faults.
 
     Attributes:
         names: What the engine calls its network, clusters and services.
@@ -52,6 +52,7 @@ class Topology:
 
 
 def topology(records: Mapping[Key, Recorded], faults: Iterable[Fault]) -> Topology:
+    """Combine the recorded links and the active network faults into one impairment per direction."""
     faults = tuple(faults)
     links = (r for r in records.values() if r.key.kind == KIND and r.phase is not RecordPhase.REMOVING)
     layers = [*(paths_of(decode(r.settings)) for r in links), *(f.traffic.paths for f in faults if f.traffic)]

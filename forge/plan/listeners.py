@@ -52,7 +52,10 @@ def unpublished(published: Collection[PortBinding], listeners: Collection[Listen
 
 
 def working_ports(service: ServiceResource, listeners: Collection[Listener]) -> tuple[PortBinding, ...]:
-    """Return the addresses to show to the user. A service with an image has only its published ones."""
+    """Return the host ports at which a service really accepts connections, for display to the user.
+
+    For a service with an image, only its published ports are considered.
+    """
     return reachable_ports(service.ports, service.address, listeners, has_image=bool(service.image))
 
 
@@ -105,7 +108,7 @@ def is_test_misled(use: OutsiderUse) -> bool:
 
 
 def mix_up(listeners: Collection[Listener]) -> str:
-    """Describe which services have reached an outside program instead of this service, or return ""."""
+    """Describe which services connected to an outside program on this service's port, or return ""."""
     for listener in listeners:
         if listener.misled:
             clients = ", ".join(f"service/{name}" for name in listener.misled)

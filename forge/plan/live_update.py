@@ -27,7 +27,7 @@ EVERYTHING = ("*",)
 
 @dataclass(frozen=True, slots=True)
 class ImageVersion:
-    """One version of an image. Nodes may know it by another id than the engine.
+    """One version of a live-updated image, with its id in the engine and its id on cluster nodes.
 
     Attributes:
         restart: Patterns such as `deployment/web-*`, for the services and workloads that must restart for it.
@@ -40,7 +40,10 @@ class ImageVersion:
 
 @dataclass(frozen=True, slots=True)
 class ImageHistory:
-    """An image's versions, oldest first, and the build inputs of the newest, as in `LiveSources`."""
+    """An image's versions since its last full build, oldest first, and the build inputs of the newest.
+
+    `other_inputs` and `files` have the same meaning as in `LiveSources`.
+    """
 
     other_inputs: str
     files: Mapping[str, str]
@@ -79,10 +82,11 @@ class LiveUpdate:
 
 
 def pending_update(history: ImageHistory | None, sources: LiveSources, image_id: str) -> LiveUpdate | None:
-    """Return the update that brings the engine's image up to date, or None if that takes a full build."""
+    """Return the live update that brings an image up to date, or None if a full build is needed."""
     if history is None or sources.is_rebuilt or history.other_inputs != sources.other_inputs:
         return None
-    if history.versions[-1].id != image_id:  # someone else has built it
+    # Someone else has built an image under this name, so the history does not describe its files.
+    if history.versions[-1].id != image_id:
         return None
     if len(history.versions) > MOST_UPDATES:
         return None

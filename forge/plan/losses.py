@@ -42,7 +42,10 @@ class Loss:
 
 
 def holds_data(ref: ObjectRef) -> bool:
-    """Whether deleting an object of this kind takes stored data or other objects with it."""
+    """Whether deleting this Kubernetes object also deletes stored data or other objects.
+
+    That is true of a PersistentVolumeClaim, a PersistentVolume, a Namespace and a CRD.
+    """
     group, kind, _, _ = ref.identity
     return (group, kind) in _KINDS_WITH_DATA
 
@@ -123,12 +126,17 @@ def with_losses(
     recorded: Mapping[Key, Recorded],
     found: Mapping[Key, Iterable[Loss]],
 ) -> Iterator[Change]:
-    """Add its data losses to each change. *found* has the losses that were found by inspecting the lab."""
+    """Yield each change with a description of the data that the change deletes.
+
+    *found* has the losses that were found by inspecting the lab.
+    """
     for change in changes:
         key = change.key
         losses = list(found.get(key, ()))
         if change.verb in (Verb.REMOVE, Verb.REPLACE) and key in observed:
             losses.extend(filter(None, [resource_loss(key, observed[key])]))
+        # The last run refused these deletions, because its plan had not warned about them. This plan warns
+        # about them, so that the next `up` may make them.
         if change.verb is not Verb.KEEP and key in recorded:
             named = {loss.name for loss in losses}
             refused = [name for name in recorded[key].refused if name not in named]

@@ -23,7 +23,10 @@ A variable's length is limited, and a load balancer hands out its lowest address
 
 
 def lab_hosts(spec: Environment, allocation: Allocation) -> tuple[str, ...]:
-    """List the lab's names and addresses. The subnet is not enough, because Python and wget ignore it."""
+    """List the lab's host names and IP addresses, to be added to a service's `no_proxy`.
+
+    The subnet alone is not enough, because Python and wget ignore a CIDR in that variable.
+    """
     hosts: list[str | None] = []
     for service in spec.spec.services:
         hosts += [service.name, f"{spec.metadata.name}-{service.name}", service.hostname]
@@ -53,7 +56,8 @@ def exemptions(env: Mapping[str, str], hosts: Sequence[str]) -> dict[str, str]:
     for name in ("no_proxy", "NO_PROXY"):
         given = env.get(name) or env.get(name.swapcase(), "")
         entries = dict.fromkeys(filter(None, (*given.split(","), *_LOOPBACK, *hosts)))
-        variables[name] = given if given == "*" else ",".join(entries)  # `*` counts only by itself
+        # Clients take `*` to mean all hosts only if it is the whole value, so nothing may be appended.
+        variables[name] = given if given == "*" else ",".join(entries)
     return variables
 
 

@@ -11,7 +11,10 @@ FIELD_MANAGER = "praxis-forge"
 _SELF_DELETING = "ttl:watched"
 """The value of `ObjectRef.fields` for a Job that deletes itself, which is exempt from drift detection."""
 _SELF_DELETING_UNWATCHED = "ttl"
-"""The same marker as written by older releases, which did not record how such a Job ended."""
+"""The value of `ObjectRef.fields` that older releases wrote for a Job that deletes itself.
+
+Those releases did not record how such a Job ended.
+"""
 
 Object: TypeAlias = dict[str, Any]
 """A Kubernetes object as decoded JSON."""
@@ -60,7 +63,7 @@ class ObjectRef:
 
     @property
     def address(self) -> tuple[str, str, str, str]:
-        """The leading arguments of `Kube.get` and `Kube.patch`."""
+        """The API version, kind, namespace and name, which `Kube.get` and `Kube.patch` take first."""
         return self.api_version, self.kind, self.namespace, self.name
 
     @property
@@ -85,7 +88,7 @@ class ObjectRef:
         return self.api_version.rpartition("/")[0], self.kind, self.namespace, self.name
 
     def is_unchanged(self, now: ObjectRef) -> bool:
-        """Whether the live object has not drifted since Forge wrote it."""
+        """Whether the live object *now* is the one that Forge wrote, with Forge's fields unmodified."""
         same = now.fields == self.fields if self.fields else now.generation == self.generation
         return now.uid == self.uid and same
 
@@ -134,7 +137,10 @@ FOUND_FILE = "found-file"
 
 
 class StepOutput(NamedTuple):
-    """A `file` or a DNS `zone` that a step wrote, or the file that holds its `undo` command."""
+    """Something other than a Kubernetes object that a step leaves behind.
+
+    It is a `file` or a DNS `zone` that the step wrote, or the file that holds the step's `undo` command.
+    """
 
     kind: str
     name: str

@@ -19,7 +19,7 @@ _LONGEST_STEM = 48
 
 @dataclass(frozen=True, slots=True)
 class OneOff:
-    """The arguments of `run`.
+    """The arguments of `praxis-forge run`, which runs one command in a new container of a service.
 
     Attributes:
         command: Empty for the service's own.

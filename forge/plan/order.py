@@ -35,7 +35,9 @@ def order(changes: Iterable[Change], desired: Mapping[Key, Desired]) -> tuple[Ac
             continue
         gets_an_address = resource.network_name is not None and active[key].verb is Verb.CREATE
         if resource.ports or gets_an_address:
-            own.extend(removed_services)  # a renamed service takes over its host ports and its address
+            # A renamed service is a removal plus a creation. The new one can get its host ports and its
+            # address only after the old one has released them.
+            own.extend(removed_services)
     actions = {
         key: Action(change, tuple(sorted({*needs.get(key, ()), *_before_removal(change, active, last)})))
         for key, change in active.items()
@@ -83,9 +85,12 @@ def _removed_first(active: Mapping[Key, Change]) -> list[Need]:
 
 
 def _before_removal(change: Change, active: Mapping[Key, Change], last: Iterable[Key]) -> list[Need]:
+    """Return the actions that must finish before this change removes or replaces its resource."""
     needs = []
     cluster = active.get(Key("cluster", change.key.cluster or ""))
-    is_replaced = cluster is not None and cluster.verb is Verb.REPLACE  # which waits for this removal
+    # The replacement of a cluster waits for the removals inside it. If such a removal also waited for the
+    # cluster or its steps, the plan would have a cycle.
+    is_replaced = cluster is not None and cluster.verb is Verb.REPLACE
     if change.verb is Verb.REMOVE and change.key.traits.adopted_by and not is_replaced:
         needs += [Need(key) for key in last if _may_adopt(key, change.key)]
         needs += [Need(cluster.key)] if cluster is not None and _is_applied(cluster) else []
@@ -96,6 +101,7 @@ def _before_removal(change: Change, active: Mapping[Key, Change], last: Iterable
 
 
 def _active_needs(key: Key, active: Mapping[Key, Change], desired: Mapping[Key, Desired]) -> list[Need]:
+    """Return the plan's actions that a resource must wait for, looking through unchanged dependencies."""
     reached: set[Need] = set()
     queue = list(desired[key].needs)
     while queue:

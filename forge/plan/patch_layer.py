@@ -18,7 +18,7 @@ class NeedsBuild(Exception):
 
 @dataclass(frozen=True, slots=True)
 class ImageFile:
-    """A path in an image.
+    """The type, mode, owner and digest of one file or directory in an image.
 
     Attributes:
         digest: The hex SHA-256 of a regular file, otherwise empty.
@@ -33,7 +33,7 @@ class ImageFile:
 
 @dataclass(frozen=True, slots=True)
 class FileChange:
-    """A changed file at its place in the image.
+    """An added, edited or deleted source file, with the path that a live update gives it in the image.
 
     Attributes:
         before: Its earlier digest.
@@ -71,7 +71,9 @@ _ROOT = ImageFile(is_directory=True, mode=0o755, uid=0, gid=0)
 def layer_entries(
     changes: Sequence[FileChange], image: Mapping[str, ImageFile], targets: Collection[str]
 ) -> list[LayerEntry]:
-    """Return the layer's entries, parents first. Raises NeedsBuild.
+    """Return the files, directories and whiteouts of a live update's image layer, parents first.
+
+    Raises NeedsBuild if a change needs a full build.
 
     Args:
         image: By absolute path, everything in the mapped *targets*, and the directories above them.
@@ -120,6 +122,7 @@ def parents(path: str) -> Iterator[str]:
 def _require_plain_copy(
     change: FileChange, image: Mapping[str, ImageFile], children: Mapping[str, list[str]]
 ) -> None:
+    """Raise NeedsBuild unless writing or deleting this file in the image equals a full build's result."""
     path = change.path
     if any(part.startswith(_WHITEOUT) for part in path.split("/")):
         raise NeedsBuild(f"a layer cannot hold the name {path}")
@@ -183,7 +186,10 @@ def _unwanted_directories(changes: Sequence[FileChange]) -> set[str]:
 def _with_emptied_directories(
     deleted: set[str], written: Collection[str], children: Mapping[str, list[str]], removable: Collection[str]
 ) -> list[str]:
-    """Return the paths to delete, with a *removable* directory in place of its files if all of them go."""
+    """Return the paths to delete from the image, collapsing directories that become empty.
+
+    If all files of a *removable* directory are deleted, the directory is returned in their place.
+    """
     in_use = {parent for path in written for parent in parents(path)}
     gone = set(deleted)
     for path in deleted:

@@ -59,6 +59,7 @@ class Decision(Enum):
 
 
 def decide(verdict: Verdict, expected: Expectation, clock: Clock) -> Decision:
+    """Decide whether to keep waiting for a service or workload, to finish, to warn or to fail the run."""
     if verdict.cause is Cause.NONE:
         return Decision.DONE
     if not expected.may_fail or verdict.cause is Cause.HELD:
@@ -76,6 +77,7 @@ def decide(verdict: Verdict, expected: Expectation, clock: Clock) -> Decision:
 
 
 def _decide_down(verdict: Verdict, expected: Expectation, clock: Clock) -> Decision:
+    """Decide whether to keep waiting for a program that has crashed or cannot start, or to fail the run."""
     if expected.repair_s and verdict.state is State.FAILED and clock.now < clock.timeout_at:
         # The failure may be older than the edit that fixes it, which its operator has yet to act on.
         if clock.now < clock.quiet_at + expected.repair_s:
@@ -86,9 +88,12 @@ def _decide_down(verdict: Verdict, expected: Expectation, clock: Clock) -> Decis
         return Decision.FAIL
     if verdict.cause is Cause.CANNOT_START:
         return Decision.FAIL if clock.now >= clock.installed_at else Decision.WAIT
-    is_start_unknown = bool(verdict.pod) and not verdict.started_at  # its node has dropped the last run
+    # A pod has no start time if its node has dropped the record of the container's last run.
+    is_start_unknown = bool(verdict.pod) and not verdict.started_at
     supplied_at = clock.quiet_at
-    if verdict.is_slow_crash:  # it may time out on a database that looks ready, but is still loading
+    # A program that runs for a while before it crashes may be timing out on a database that looks ready, but
+    # is still loading. Its crashes count only once the other programs have had time to load.
+    if verdict.is_slow_crash:
         supplied_at = max(supplied_at, clock.other_started_at + PATIENCE_S)
     has_tried_again = is_start_unknown or verdict.started_at >= supplied_at
     # A kubelet's back-off grows to five minutes, which only a program that the run has changed is worth.

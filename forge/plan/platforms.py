@@ -7,10 +7,11 @@ from forge.spec.images import Image
 
 
 def platform_of(image: Image | None, context: PlanContext) -> str | None:
-    """Return the platform of an image, whose entry in forge.yaml is *image*. None is the engine's own.
+    """Return the platform, such as `linux/amd64`, for an image, or None for the engine's own platform.
 
-    As in Compose, a declared platform wins over the user's default. That default does not apply to an image
-    that is loaded into nodes, because they have the engine's platform.
+    *image* is its entry in forge.yaml, if it has one. As in Compose, a declared platform wins over the user's
+    DOCKER_DEFAULT_PLATFORM. That default does not apply to an image that is loaded into nodes, because they
+    have the engine's platform.
     """
     if image is not None and (image.platform or image.load):
         return image.platform

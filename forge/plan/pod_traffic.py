@@ -37,7 +37,7 @@ class PodPlace:
 
 @dataclass(frozen=True, slots=True)
 class PodTraffic:
-    """What a fault does between pods, and the pods that it found when it began.
+    """A network fault between pods: its direction and packet loss, and the pods that its rules cover.
 
     Attributes:
         target: The workload or pod, as `fault list` writes it.
@@ -105,7 +105,7 @@ def is_ipv6(address: str) -> bool:
 
 
 def rules(traffic: PodTraffic, routes: Mapping[str, PodRoute], *, for_ipv6: bool) -> list[str]:
-    """Return the rules of one node and address family, as lines for `iptables-restore`.
+    """Return a pod network fault's iptables rules for one node and IP family, as `iptables-restore` lines.
 
     Args:
         routes: The route to each address of the target pods on that node.
@@ -128,7 +128,7 @@ def rules(traffic: PodTraffic, routes: Mapping[str, PodRoute], *, for_ipv6: bool
 def _rules_of_pod(
     start: str, traffic: PodTraffic, address: str, route: PodRoute, peer_side: str
 ) -> list[str]:
-    """Return the rules for one direction of one pod.
+    """Return the iptables rules that drop one pod's packets in one direction.
 
     Args:
         peer_side: `d` if the peer is a packet's destination, and `s` if it is the source.
@@ -157,7 +157,10 @@ def _peer_matches(traffic: PodTraffic, own_address: str, side: str) -> Iterator[
 
 
 def pod_change(recorded: Sequence[PodPlace], present: Sequence[PodPlace]) -> str:
-    """Describe how the pods differ from those that the rules were made for, or return an empty string."""
+    """Describe how the present pods differ from those for which a fault's iptables rules were written.
+
+    Returns an empty string if they are the same.
+    """
     present_by_uid = {pod.uid: pod for pod in present}
     for pod in recorded:
         if pod.uid not in present_by_uid:

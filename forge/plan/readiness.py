@@ -26,7 +26,10 @@ _MAX_LOST_UPTIMES = 7
 MAX_RESTARTS = 3
 """The number of restarts after which a service that is down again counts as being in a crash loop."""
 _RECENT_S = 600.0
-"""How long after its start a program's earlier restarts are reported. A kubelet forgets them then too."""
+"""Seconds of uptime during which a program's earlier restarts are still reported as a warning.
+
+A kubelet resets a container's restart back-off after the same time.
+"""
 
 
 class State(StrEnum):
@@ -64,7 +67,7 @@ class Probe(Enum):
 
 @dataclass(frozen=True, slots=True)
 class ContainerState:
-    """One container of a pod, or a service.
+    """The observed state of a service, or of one container of a pod, as input for judging readiness.
 
     Attributes:
         phase: PRESENT until it first starts.
@@ -143,7 +146,10 @@ def not_judged(remark: str = "") -> Verdict:
 
 
 def are_judged(verdicts: Collection[Verdict]) -> bool:
-    """Return True if at least one part was checked, and no unchecked part has a warning."""
+    """Return True if these verdicts give evidence about the readiness of the resource they belong to.
+
+    At least one verdict must be judged, and no unjudged verdict may carry a warning.
+    """
     has_doubt = any(verdict.remark and not verdict.is_judged for verdict in verdicts)
     return not has_doubt and any(verdict.is_judged for verdict in verdicts)
 
@@ -158,6 +164,8 @@ def judge(
     """
     verdicts = []
     for container in program.containers:
+        # On a busy machine, a program may spend its first seconds waiting for a CPU, and so has not yet
+        # reached the code that would crash. That time does not count as uptime, up to a limit.
         lost_s = min(container.cpu_wait_s, _MAX_LOST_UPTIMES * min_uptime_s)
         uptime_s = now - max(container.started_at + lost_s, program.reloaded_at)
         cause, reason = _judge_container(container, uptime_s, min_uptime_s)
@@ -200,7 +208,9 @@ def _judge_restarts(container: ContainerState, uptime_s: float, min_uptime_s: fl
             f"keeps exiting after about {period_s:.0f} s, {restarted}; it must stay up for {needed_s:.0f} s"
         )
         cause = Cause.KEEPS_EXITING if container.restarts > container.max_restarts else Cause.CRASHED
-        if period_s > SLOW_START_S:  # a run would wait too long for its next exit
+        # With such long runs, `up` would wait too long for the next exit to confirm the crash loop. So the
+        # program counts as still starting, and not as down.
+        if period_s > SLOW_START_S:
             cause = Cause.STARTING
         return Verdict(cause, reason, started_at=runs[-1].started_at, is_at_work=True)
     if runs and uptime_s < runs[-1].seconds:
@@ -213,6 +223,7 @@ def _judge_restarts(container: ContainerState, uptime_s: float, min_uptime_s: fl
 
 
 def _judge_container(container: ContainerState, uptime_s: float, min_uptime_s: float) -> tuple[Cause, str]:
+    """Return what keeps one container from being ready, as a cause and a reason for the user."""
     code = container.exit_code
     match container.phase:
         case Phase.RUNNING:

@@ -51,7 +51,7 @@ REGISTRY_STORAGE_MAINTENANCE='{{readonly: {{enabled: true}}}}' registry serve /t
 
 
 class CacheVolume(Volume):
-    """A mount of an engine volume that no lab owns."""
+    """The mount of a pull-through registry cache's volume, which labs share and no lab owns."""
 
     engine_name: str
 
@@ -102,7 +102,7 @@ def local_registry(spec: Environment, allocation: Allocation) -> LocalRegistry |
 
 
 def node_hosts(spec: Environment, cluster: str, allocation: Allocation) -> dict[str, str]:
-    """Return the hosts.toml of each registry, for a cluster's nodes.
+    """Return containerd's hosts.toml for a cluster's nodes, keyed by the registry that each file mirrors.
 
     A node tries the local registry first, then the cache, and then the upstream registry.
     """
@@ -156,7 +156,8 @@ def _service(name: str, registry: Registry, script: str, env: dict[str, str], **
     check = {"type": "http", "port": _PORT, "path": "/v2/", "interval": "250ms", "startPeriod": "90s"}
     common = {"image": registry.image, "network": "environment", "restart": "unless-stopped"}
     service = Service.model_validate({"name": LOCAL, "healthCheck": check, **common, **fields})
-    env = {"OTEL_TRACES_EXPORTER": "none", **env}  # version 3 exports traces by default
+    # Version 3 of the registry exports OpenTelemetry traces by default, and a lab has no collector for them.
+    env = {"OTEL_TRACES_EXPORTER": "none", **env}
     return service.model_copy(update={"name": name, "entrypoint": ("sh", "-c", script), "env": env})
 
 

@@ -16,7 +16,7 @@ def surplus_replicas(
     declared: Collection[str],
     existing: Collection[str],
 ) -> set[str]:
-    """Return the existing services that are former replicas of the selected ones.
+    """Return the existing replicas of the selected Compose services that a new replica count makes obsolete.
 
     Args:
         replicas: By the name of each Compose service, the names that its replicas should have.

@@ -47,7 +47,7 @@ class RestartKind(Enum):
 
 
 def choose_restart(*, is_live_update: bool, can_reload: bool, has_copy: bool) -> RestartKind:
-    """Choose how changed inputs reach a workload.
+    """Choose how a workload gets its changed inputs: by a reload, an in-place restart or a rollout.
 
     Args:
         is_live_update: No other input has changed.

@@ -47,7 +47,10 @@ def schedule(
     observed: Mapping[Key, Observed],
     reloaded_images: Sequence[Key] = (),
 ) -> tuple[Action, ...]:
-    """Return the actions with their restarts and waits, in dependency order. The last one awaits the lab."""
+    """Return a plan's actions with restart and wait tasks inserted, in dependency order.
+
+    The last task waits for the whole lab to be ready.
+    """
     scheduled = []
     last_task: dict[Key, Need] = {}
     everything = []
@@ -74,7 +77,9 @@ def _tasks_before(change: Change, desired: Desired, live: Observed | None) -> li
     tasks = [Task.AWAIT_ROLLOUTS] if uses_programs(desired) else []
     if waits_for_workloads(desired) and change.verb is Verb.UPDATE:
         tasks.append(Task.REPAIR)
-        if has_passed(desired, live):  # so running it cannot fix them
+        # The step has already completed as it is written, so running it again cannot fix its broken
+        # workloads. Their restart must take effect first.
+        if has_passed(desired, live):
             tasks.append(Task.AWAIT_REPAIR)
     return tasks
 

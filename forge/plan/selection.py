@@ -46,6 +46,8 @@ def select(resources: Mapping[Key, Desired], named: Collection[Key], reach: Reac
     if not reach.with_named:
         for key in named:
             for need in selected.pop(key).needs:
-                if need.condition is Condition.HEALTHY:  # no action is left that would wait for it
+                # The named service is dropped from the plan, so no action is left that would wait for this
+                # dependency to be healthy. The dependency must wait for its own health check instead.
+                if need.condition is Condition.HEALTHY:
                     selected[need.key] = replace(selected[need.key], gated=True)
     return selected

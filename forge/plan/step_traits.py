@@ -1,6 +1,6 @@
-"""Questions about a planned step that decide its restarts and waits.
+"""Predicates on a planned stack step, which decide the restarts and waits that are scheduled around it.
 
-For a resource that is not a step, each answer is False.
+For a resource that is not a step, each returns False.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ def awaits_readiness(desired: Desired) -> bool:
 
 
 def has_passed(desired: Desired, live: Observed | None) -> bool:
-    """Return True if a step, as it is now written, has completed at least once."""
+    """Return True if a step has completed at least once with its current definition."""
     if live is None or live.fingerprint != desired.fingerprint:
         return False
     return live.phase is Phase.PRESENT or live.detail == PENDING

@@ -225,7 +225,7 @@ class Observed:
 
     @property
     def is_active(self) -> bool:
-        """Whether it has something to stop: it runs, is paused, or is about to restart."""
+        """Whether the resource has processes to stop: it is running, paused or about to restart."""
         return self.phase in (Phase.RUNNING, Phase.STARTING) or self.detail == PAUSED
 
 
@@ -299,9 +299,10 @@ class Recorded:
 
     @property
     def all_outputs(self) -> tuple[StepOutput, ...]:
-        """The outputs, including a file that an older release recorded only as `name`.
+        """The files, DNS zones and undo commands that this step has left behind.
 
-        Use this for reading.
+        Read this instead of `outputs`, because it includes a file that an older release recorded only as
+        `name`.
         """
         named = (StepOutput("file", self.name),) if self.name and self.key.traits.in_sequence else ()
         return self.outputs or named

@@ -93,7 +93,10 @@ class Clusters(Protocol):
         ...
 
     def stop(self, key: Key, full_name: str) -> None:
-        """Stop the cluster, keeping its data. For an empty `full_name`, see `remove`."""
+        """Stop the cluster, keeping its data.
+
+        An empty `full_name` means the name under which the cluster was observed.
+        """
         ...
 
     def freeze(self, name: str) -> None:
@@ -135,9 +138,9 @@ class Clusters(Protocol):
         ...
 
     def why_no_nodes(self, name: str) -> str:
-        """Return why Forge cannot act on the nodes of an existing cluster, or an empty string if it can.
+        """Return why Forge cannot act on the nodes of an `existing` cluster, or "" if it can.
 
-        It can if they are provably kind's containers on this engine.
+        Forge acts on the nodes only if they are provably kind's containers on the lab's container engine.
         """
         ...
 
@@ -173,7 +176,7 @@ class Clusters(Protocol):
         ...
 
     def route_drift(self, wanted: RoutesResource) -> str:
-        """Describe how the nodes differ from what `set_routes` writes, or return an empty string."""
+        """Describe how the routes on a cluster's nodes differ from *wanted*, or return "" if they match."""
         ...
 
     def addresses(self, name: str) -> ClusterAddresses | None:
@@ -197,11 +200,11 @@ class Images(Protocol):
         ...
 
     def changed_inputs(self, wanted: ImageResource) -> Sequence[str]:
-        """Return the files of its build that have changed since the last one, if that is known."""
+        """Return the image's build files that have changed since its last build, if they are known."""
         ...
 
     def has_new_parent(self, wanted: ImageResource) -> bool:
-        """Whether an image that this one is built from has changed since its last full build."""
+        """Whether a parent (FROM) image of *wanted* has changed since the last full build of *wanted*."""
         ...
 
     def note_parents(self, wanted: ImageResource) -> None:
@@ -235,7 +238,10 @@ class Images(Protocol):
         ...
 
     def set_mirrors(self, cluster: ClusterResource, hosts: Mapping[str, str], progress: Progress) -> None:
-        """Give every node a hosts.toml for each registry in *hosts*, and remove Forge's other ones."""
+        """Configure containerd's registry mirrors on every node of a cluster.
+
+        Writes a hosts.toml for each registry in *hosts*, and removes the others that Forge wrote earlier.
+        """
         ...
 
     def cache_node_image(self, cluster: ClusterResource, progress: Progress, cancel: Cancel) -> str:

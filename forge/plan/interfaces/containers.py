@@ -25,7 +25,10 @@ class Containers(Protocol):
     def copy(
         self, containers: Collection[Container], layer: Sequence[LayerEntry], signals: Collection[str]
     ) -> str:
-        """Copy a layer's files into the containers, and send the signals. Return why that failed, or ""."""
+        """Copy an image layer's files into running containers, and send the signals to those containers.
+
+        Returns "" on success, and otherwise the reason for the failure.
+        """
         ...
 
     def kill_if_ignoring_sigterm(self, containers: Collection[Container]) -> None:

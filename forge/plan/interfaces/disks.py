@@ -13,11 +13,14 @@ class Disks(Protocol):
     """Creates disks for named volumes, and injects disk faults. Methods raise OperationFailed FG0841."""
 
     def why_no_size(self) -> str:
-        """Return why this host cannot make disks, or ""."""
+        """Return why this host cannot give a volume a file system of a fixed size, or "" if it can."""
         ...
 
     def ensure(self, key: Key, name: str, owner: Owner, size: int) -> None:
-        """Create a disk of *size* bytes unless the volume exists. Without disks, create a plain volume."""
+        """Create a named volume with its own file system of *size* bytes, unless the volume exists.
+
+        A host that cannot make such file systems creates a plain volume.
+        """
         ...
 
     def mounted_by(self, service: Observed) -> Collection[str]:
@@ -29,11 +32,11 @@ class Disks(Protocol):
         ...
 
     def was_written(self, volume: Observed, since: float) -> bool:
-        """Whether a file changed since a Unix time, on a volume that a running service mounts."""
+        """Whether any file on a volume has changed since a Unix time. A running service must mount it."""
         ...
 
     def why_no_power_loss(self, volume: Observed) -> str:
-        """Return why the volume cannot lose its unsynced data, or ""."""
+        """Return why a power loss cannot be simulated on this volume, or "" if it can."""
         ...
 
     def power_switch(self, volume: Observed) -> AbstractContextManager[Callable[[], bool]]:
@@ -46,7 +49,7 @@ class Disks(Protocol):
         ...
 
     def fill(self, volume: Observed) -> None:
-        """Take all of a disk's free space."""
+        """Use up all free space on a volume's disk, for `fault disk-full`."""
         ...
 
     def free(self, volume: Observed) -> None:

@@ -22,11 +22,11 @@ class Files(Protocol):
     """
 
     def within(self, root: str) -> Files:
-        """Return a view whose paths may reach up to spec.root (`.`, `..`, `../..`)."""
+        """Return a `Files` that allows any path below *root*, which is spec.root (`.`, `..`, `../..`)."""
         ...
 
     def unwatched(self) -> Files:
-        """Return a view whose files `up --watch` does not follow."""
+        """Return a `Files` whose reads do not add files to those that `up --watch` watches."""
         ...
 
     @property
@@ -49,7 +49,10 @@ class Files(Protocol):
         ...
 
     def save_digests(self) -> None:
-        """Keep the digests of large files for the next command. Call it only under the lab's lock."""
+        """Cache the digests of large files on disk for the next command.
+
+        Call it only under the lab's lock.
+        """
         ...
 
     def folder(self, path: str) -> tuple[str, ...] | None:

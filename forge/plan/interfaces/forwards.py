@@ -12,7 +12,10 @@ from forge.probes.result import ProbeResult
 
 
 class Forwards(Protocol):
-    """A lab's forwards. They outlive the command that starts them."""
+    """Manages the background processes that forward local ports to a lab's Kubernetes Services.
+
+    The processes outlive the command that starts them.
+    """
 
     def observe(self) -> Mapping[Key, Observed]:
         """Return each forward as RUNNING or STOPPED, with its local address."""
@@ -32,7 +35,10 @@ class Forwards(Protocol):
         ...
 
     def try_connection(self, wanted: ForwardResource, access: ClusterAccess) -> str:
-        """Return why no pod accepts a connection now, or "". Raises OperationFailed if none ever could."""
+        """Try one connection to a pod of the forward's Service, and return why it failed, or "".
+
+        Raises OperationFailed if no pod could ever accept a connection.
+        """
         ...
 
     def probe(self, wanted: ForwardResource, access: ClusterAccess) -> ProbeResult:

@@ -112,7 +112,7 @@ class Host(Protocol):
 
     @property
     def disks(self) -> Disks:
-        """The storage behind its named volumes."""
+        """The adapter that creates fixed-size disks for named volumes, and injects disk faults."""
         ...
 
     def describe(self) -> str:
@@ -120,11 +120,11 @@ class Host(Protocol):
         ...
 
     def other_machine(self) -> EngineMachine | None:
-        """Describe the machine that runs the services, unless it is this one."""
+        """Describe the VM or remote machine that runs the containers, or return None if they run here."""
         ...
 
     def has_selinux(self) -> bool:
-        """Whether services may read only the mounted files that SELinux has labelled for containers."""
+        """Whether SELinux is in force, so that containers can read only mounts that are labelled for them."""
         ...
 
     def observe(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
@@ -136,7 +136,10 @@ class Host(Protocol):
         ...
 
     def observe_services(self, owner: Owner, wanted: Mapping[Key, str]) -> Mapping[Key, Observed]:
-        """Like `observe`, but faster: it covers only services, and skips their images and networks."""
+        """Return the live state of only the lab's services, which is faster than `observe`.
+
+        The services' images and networks are not looked up.
+        """
         ...
 
     def unsupported(self, resource: object) -> ForgeError | None:
@@ -201,7 +204,10 @@ class Host(Protocol):
         ...
 
     def resume_service(self, observed: Observed) -> None:
-        """Like `start_service`, but without forge.yaml: the runtime uses the settings that it has stored."""
+        """Resume a paused service, or start a stopped one, with the settings that the runtime has stored.
+
+        Unlike `start_service`, this needs no forge.yaml.
+        """
         ...
 
     def written_files(self, observed: Observed, *, with_temporary: bool = False) -> Collection[str]:
@@ -233,7 +239,7 @@ class Host(Protocol):
         ...
 
     def expected_listeners(self, service: Key, port: int) -> Sequence[Listener]:
-        """Return the listeners that the service would have if it listened on *port* at all addresses."""
+        """Return the sockets that the service would have if it listened on 0.0.0.0:*port*."""
         ...
 
     def displaced_listeners(self, service: Key) -> Sequence[Listener]:
@@ -268,7 +274,7 @@ class Host(Protocol):
         ...
 
     def effective_check(self, observed: Observed, check: HealthCheck) -> HealthCheck:
-        """Return the health check, with the image's own command and intervals filled in if it uses those."""
+        """Return the health check to run, filling in the image's HEALTHCHECK if *check* refers to that."""
         ...
 
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:

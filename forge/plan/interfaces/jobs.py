@@ -11,7 +11,7 @@ from forge.plan.objects import Object
 
 @dataclass(frozen=True, slots=True)
 class SeenJob:
-    """A Job as it was last seen.
+    """The last seen state of a Kubernetes Job, kept because Kubernetes may delete a finished Job.
 
     Attributes:
         job: The object, without its pod template and annotations.

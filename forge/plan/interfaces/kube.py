@@ -12,7 +12,7 @@ from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Owner
 
 IntentCallback: TypeAlias = Callable[[tuple[ObjectRef, ...]], None]
-"""Called with objects before they are created. If it raises, they are not sent."""
+"""A callback that records Kubernetes objects before they are created. If it raises, they are not sent."""
 
 ExistingCallback: TypeAlias = Callable[[Object, Object], Object | None]
 """Called with a manifest and the live object's metadata, just before an existing object is applied.

@@ -13,7 +13,7 @@ class Links(Protocol):
     """Applies delay, loss and partitions to the traffic between clusters and services."""
 
     def prepare(self, paths: Paths) -> None:
-        """Check and fetch everything needed to impair these paths.
+        """Check that the traffic on these paths can be delayed or dropped, and fetch the tools for that.
 
         Raises ForgeError if that is impossible.
         """
@@ -27,10 +27,10 @@ class Links(Protocol):
         ...
 
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:
-        """Make the running clusters and services match *wanted*, without disturbing unchanged paths.
+        """Set the delay, loss and partitions between the running clusters and services to match *wanted*.
 
-        The ends in *verify* are also repaired if someone else changed them. This is not thread-safe.
-        Raises OperationFailed.
+        Unchanged paths are not disturbed. The clusters and services in *verify* are also repaired if someone
+        else changed their rules. This is not thread-safe. Raises OperationFailed.
         """
         ...
 

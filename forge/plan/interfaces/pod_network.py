@@ -11,7 +11,7 @@ from forge.plan.pod_traffic import PodRoute, PodTraffic
 
 @dataclass(frozen=True, slots=True)
 class NodeRoutes:
-    """What one node shows about the target pods on it.
+    """One node's routes to the pods that a network fault targets, and any obstacle to firewall rules.
 
     Attributes:
         routes: The route to each pod address.
@@ -29,7 +29,7 @@ class PodNetwork(Protocol):
     """
 
     def node_runs(self) -> Mapping[str, str]:
-        """Return a text for each running node that changes when the node restarts."""
+        """Map each running node's name to a token that changes whenever the node restarts."""
         ...
 
     def inspect(self, traffic: PodTraffic) -> Mapping[str, NodeRoutes]:
@@ -37,7 +37,10 @@ class PodNetwork(Protocol):
         ...
 
     def apply(self, traffic: PodTraffic, nodes: Mapping[str, NodeRoutes]) -> None:
-        """Set a fault's rules, in one step on each node. They replace earlier rules of the same fault."""
+        """Install a pod network fault's firewall rules, atomically on each node.
+
+        They replace earlier rules of the same fault.
+        """
         ...
 
     def remove(self, traffic: PodTraffic, *, keep_on: Collection[str] = ()) -> None:

@@ -83,7 +83,11 @@ class ApplyResult:
 
 @dataclass(frozen=True, slots=True)
 class ApplyIntent:
-    """Objects, releases and outputs that may exist in the cluster whose id is `cluster`."""
+    """The Kubernetes objects, Helm releases and outputs that a resource may have created in a cluster.
+
+    They are recorded before they are created, so that they can be cleaned up after a failure. `cluster` is
+    the cluster's id.
+    """
 
     cluster: str
     objects: tuple[ObjectRef, ...] = ()
@@ -227,10 +231,13 @@ class ResourceKind(Protocol):
 
 @runtime_checkable
 class LateKind(Protocol):
-    """A kind with values that exist only during a run, such as captures."""
+    """A resource kind whose desired state needs values that exist only during `up`, such as captures."""
 
     def resolve(self, spec: Environment, context: PlanContext, planned: Desired) -> Desired:
-        """Return the final resource, once its dependencies exist. Raises ForgeError."""
+        """Return the planned resource with its runtime values, such as captures, filled in.
+
+        It is called once the resource's dependencies exist. Raises ForgeError.
+        """
         ...
 
 
@@ -239,7 +246,7 @@ class CheckedKind(Protocol):
     """A kind of in-cluster resource that checks its own drift, because it creates no Kubernetes objects."""
 
     def find_drift(self, desired: Desired, lab: LabAdapters) -> str:
-        """Describe how the running cluster differs, or return an empty string."""
+        """Describe how the running cluster differs from the desired resource, or return "" if it matches."""
         ...
 
 
@@ -268,9 +275,9 @@ class SequenceKind(Protocol):
     def prune_leftovers(
         self, key: Key, left: ApplyIntent, context: ApplyContext, stopped_at: Desired | None
     ) -> bool:
-        """Remove the `leftovers` that no later resource adopted, and return whether none remain.
+        """Delete the objects that a step has stopped declaring, unless a later step has taken them over.
 
-        If a partial run ended early, `stopped_at` is its last resource. The resources after it may still
-        adopt some leftovers.
+        Returns True if none of the objects in *left* remains to be deleted. If a partial run ended early,
+        `stopped_at` is its last resource. The resources after it may still take over some of the objects.
         """
         ...

@@ -83,10 +83,11 @@ class Tools(Protocol):
     def generate(
         self, argv: Sequence[str], files: Mapping[str, bytes], pattern: str, *, keep: bool, cancel: Cancel
     ) -> tuple[CommandResult, Mapping[str, bytes]]:
-        """Run a command with a scratch directory of `files` as its last argument.
+        """Run a command that generates files, and return its result and the files that match `pattern`.
 
-        Also returns the files there that match the glob `pattern`. They are cached by `argv` and `files`, for
-        this run or, with `keep`, on disk.
+        The command gets a scratch directory that holds `files` as its last argument, and `pattern` is a glob
+        in that directory. The generated files are cached by `argv` and `files`, for this run or, with `keep`,
+        on disk.
         """
         ...
 

@@ -254,7 +254,10 @@ def _cgroup(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
 
 
 def needs_selinux_label(service: Service) -> bool:
-    """Whether a confined service mounts host files that the engine is not told to relabel."""
+    """Whether SELinux may deny a service its bind mounts, because one has no `z` or `Z` option.
+
+    A service that is privileged or has `label=disable` needs no label.
+    """
     if service.privileged or {"label=disable", "label:disable"} & set(service.security_options or ()):
         return False
     return any(mount.source and {"z", "Z"}.isdisjoint(mount.options) for mount in service.volumes)
@@ -289,7 +292,10 @@ def _links(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
 
 
 def _faults(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
-    """List the faults that this machine can inject. The finding about links warns of missing modules."""
+    """Return the `doctor` finding that lists the kinds of fault that this machine can inject.
+
+    Missing kernel modules cause no warning here, because the finding about links reports them.
+    """
     if needs.runtime == "embedded" and facts.service_links_error:
         found = (
             f"stop, kill, pause; partition, delay and loss not between services: {facts.service_links_error}"

@@ -10,7 +10,7 @@ from forge.plan.values import Owner
 
 
 class EnvironmentStatus(StrEnum):
-    """Whether an environment's state directory still exists.
+    """The status of a lab in `praxis-forge ls`, which depends on whether its state directory exists.
 
     UP, STOPPED or SUSPENDED: it does. ORPHAN: it is gone or now belongs to another environment. UNKNOWN: the
     engine has the environment's resources but no directory is registered (another user or machine). MOVED: it

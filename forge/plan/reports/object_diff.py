@@ -37,7 +37,10 @@ class FieldChange:
 
 @dataclass(frozen=True, slots=True)
 class ObjectDiff:
-    """What step `key` would do to an object. Without `ref`, `note` says what cannot be previewed."""
+    """A preview of the change that the step `key` would make to one Kubernetes object.
+
+    If `ref` is None, `note` says what cannot be previewed.
+    """
 
     key: Key
     verb: Verb
@@ -67,6 +70,8 @@ def field_changes(before: Object, after: Object, secrets: Collection[str]) -> tu
 
 
 def contains_secret(text: str, secrets: Collection[str]) -> bool:
+    # A very short secret, such as `1`, occurs by chance in many values. It counts only as a whole value, or
+    # most of the diff would be masked.
     found = (s == text or (len(s) >= _SHORTEST_SUBSTRING and s in text) for s in secrets if s)
     return bool(_CREDENTIAL.search(text)) or any(found)
 

@@ -31,7 +31,10 @@ class ActionEventType(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ActionEvent:
-    """A progress event. at: seconds since the run began. text: progress, wait reason or failure."""
+    """A progress event of one action of a plan.
+
+    `at` is in seconds since the run began. `text` is the progress, the reason for a wait, or the failure.
+    """
 
     at: float
     key: Key
@@ -60,7 +63,7 @@ class ActionTiming:
 
 @dataclass(frozen=True, slots=True)
 class RunOutcome:
-    """The actions of a run, by result.
+    """The result of applying a plan: which actions succeeded, failed or were skipped, and their timings.
 
     Attributes:
         cancelled: A signal or the run's timeout stopped it.

@@ -93,7 +93,7 @@ class ResourceStatus:
 
     @property
     def title(self) -> str:
-        """Its key, with the names of the Helm releases that it installs."""
+        """The row's title in `status`: the resource's key, and the names of any Helm releases it installs."""
         names = [release.name for release in self.recorded.releases] if self.recorded else []
         if self.desired is not None and isinstance(self.desired.resource, StepResource):
             releases = (leaf.helm_release() for leaf in self.desired.resource.step.leaves())
@@ -137,7 +137,9 @@ class LabStatus:
     def ok(self) -> bool:
         """Whether forge.yaml is valid, all resources are healthy, and no fault is overdue or has lapsed."""
         has_bad_fault = bool(self.overdue or self.lapsed)
-        if self.attached_to and not self.rows:  # the user has removed its containers
+        # An attachment has no rows once the user has removed its containers. Without this check, the empty
+        # list would count as healthy.
+        if self.attached_to and not self.rows:
             return False
         return self.config_error is None and not has_bad_fault and all(row.ok for row in self.rows)
 
@@ -195,6 +197,8 @@ def with_unfinished_run(
         or record.phase is not RecordPhase.CREATING
     ):
         return row
+    # A record that is older than the last command was left by an earlier command. So the last command's
+    # outcome says nothing about this step.
     if record.at < began_at or outcome not in ("running", "interrupted"):
         return replace(row, unfinished="failed")
     if outcome == "running" and is_locked:

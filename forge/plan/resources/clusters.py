@@ -57,7 +57,7 @@ class ClusterResource:
 
 @dataclass(frozen=True, slots=True)
 class PinnedFile:
-    """A manifest at a URL or absolute path. A URL always has a `sha256`."""
+    """The location of a manifest file: a URL with its `sha256` checksum, or an absolute path."""
 
     url: str | None = None
     path: str | None = None

@@ -44,7 +44,7 @@ class LiveRule:
 
 @dataclass(frozen=True, slots=True)
 class LiveSources:
-    """A build's inputs, divided for live updates.
+    """An image build's inputs, split into the files that a live update can copy and everything else.
 
     Attributes:
         files: The digest of each file that a rule maps.
@@ -147,7 +147,7 @@ class LoadResource:
 
 @dataclass(frozen=True, slots=True)
 class MirrorsResource:
-    """The lab's registries as a KIND cluster sees them.
+    """The containerd mirror settings that point a KIND cluster's nodes at the lab's registry and caches.
 
     Attributes:
         hosts: Registry -> its hosts.toml.

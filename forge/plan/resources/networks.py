@@ -37,7 +37,7 @@ class FlatMember:
 
 @dataclass(frozen=True, slots=True)
 class RoutesResource:
-    """A cluster's routes to its peers.
+    """The IP routes from one cluster to the pods and Services of the other clusters on its flat network.
 
     Attributes:
         subnet, zone: The lab's subnet and DNS zone.
