@@ -33,7 +33,9 @@ class _Record(BaseModel):
 
 
 class CodeSnapshots:
-    """The snapshots of one git repository, in a lab's cache.
+    """Stores the digests of a git repository's files at each service start, to find later edits.
+
+    The snapshots are kept in the lab's cache.
 
     Args:
         key: The lab's key for hashes. The plain digest of a file with a short secret could be guessed.

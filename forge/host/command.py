@@ -83,9 +83,10 @@ class RunningCommand:
                 os.killpg(leader, number)
 
     def lines(self, cancel: Cancel | None = None, timeout_s: float = math.inf) -> Iterator[tuple[str, bytes]]:
-        """Yield (`stdout` or `stderr`, line with its newline) until exit, cancellation or timeout.
+        """Yield the command's output as (stream, line) until it exits, is cancelled or times out.
 
-        A line of over 1 MiB comes in parts.
+        The stream is `stdout` or `stderr`, and the line keeps its newline. A line of over 1 MiB comes in
+        parts.
         """
         for batch in self.line_batches(cancel, timeout_s):
             for stream, lines in batch:
@@ -94,7 +95,10 @@ class RunningCommand:
     def line_batches(
         self, cancel: Cancel | None = None, timeout_s: float = math.inf
     ) -> Iterator[list[tuple[str, list[bytes]]]]:
-        """Yield output like `lines`, but in batches: each has the lines from one read of both pipes."""
+        """Yield the command's output in batches, until it exits, is cancelled or times out.
+
+        A batch holds the lines from one read of both pipes, as (`stdout` or `stderr`, lines).
+        """
         rest = {"stdout": b"", "stderr": b""}
         for chunks in self._chunks(cancel, time.monotonic() + timeout_s):
             batch = []

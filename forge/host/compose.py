@@ -31,9 +31,15 @@ from forge.threads import SharedCalls, in_background
 
 _TIMEOUT_S = 60.0
 _VARIABLES = "x-forge-variables"
-"""An extension that Forge adds to the project, so that Compose also reports the variables' values."""
+"""The top-level `x-` key that Forge adds to a Compose project to learn the values of its variables.
+
+Compose interpolates the key's content, and prints it with the rest of the project.
+"""
 _FILES = "x-forge-compose-file"
-"""An extension that Forge adds so that Compose reports COMPOSE_FILE, which .env may set too."""
+"""The top-level `x-` key that Forge adds to a Compose project to learn the value of COMPOSE_FILE.
+
+Reading the environment is not enough, because .env may set that variable too.
+"""
 _UNSET = re.compile(r'The \\?"(\w+)\\?" variable is not set')
 _LOG_LINE = re.compile(r'time="[^"]*" level=(warning|info)|WARN\[')
 _QUOTED_LINE = re.compile(
@@ -85,7 +91,7 @@ def read_ahead(request: ComposeRequest, folder: Path, environ: Mapping[str, str]
 def _prepare(
     request: ComposeRequest, folder: Path, environ: Mapping[str, str], on_read: Callable[[Path], None]
 ) -> tuple[Callable[[], tuple[str, str]], _Inputs, Path]:
-    """Return the call that runs Compose, what it will read, and the project's folder."""
+    """Return a function that runs `docker compose config`, its inputs, and the project's folder."""
     files = [Path(os.path.normpath(folder / name)) for name in request.files]
     env_files = [folder / name for name in request.env_files]
     inputs = _Inputs(on_read)
@@ -114,7 +120,12 @@ def _prepare(
 
 @dataclass(slots=True, repr=False)
 class _Inputs:
-    """The files and variables that Compose will read. is_complete: no path depends on a variable."""
+    """The files and variables that Compose will read for a project.
+
+    Attributes:
+        is_complete: Every input file is known, because all were parsed and no path depends on a variable.
+            Only then may Compose's output be cached.
+    """
 
     on_read: Callable[[Path], None]
     texts: dict[Path, str | None] = field(default_factory=dict)
@@ -187,11 +198,14 @@ def _config(
         done = run([*program, *flags])
         if done.returncode == 0:
             return done.stdout, done.stderr
-        if "types.SSHKey" in done.stderr:  # Compose cannot print the path of a build's SSH key as JSON
+        # Compose fails to print the path of a build's SSH key as JSON, so such a project is read as YAML.
+        if "types.SSHKey" in done.stderr:
             at = flags.index("--format") + 1
             done = run([*program, *flags[:at], "yaml", *flags[at + 1 :]])
             if done.returncode == 0:
                 return json.dumps(yaml.safe_load(done.stdout), default=str), done.stderr
+        # A failure means a broken Compose file only if this program is Compose 2 or later. `docker` without
+        # the plugin fails too, and then `docker-compose` is tried.
         version = run([*program, "version", "--short"])
         if version.returncode == 0 and not version.stdout.startswith("1."):
             done.check_returncode()

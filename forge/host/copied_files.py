@@ -1,6 +1,7 @@
-"""Record which live updates were copied into the containers of services.
+"""Record which files a live update has copied into a service's running container.
 
-Without the record, a service is replaced, and the copies count as files that the service wrote.
+Without this record, `up` would replace the container because its image is outdated, and would take the copied
+files for data that the service wrote.
 """
 
 from __future__ import annotations
@@ -13,6 +14,8 @@ from forge.plan.values import Observed
 
 
 class CopiedFiles:
+    """The record of the files that live updates copied into containers, in a lab's cache."""
+
     def __init__(self, state_dir: Path) -> None:
         self._file = state_dir / "cache/copied-files.json"
 

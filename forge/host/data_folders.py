@@ -35,7 +35,9 @@ def _has_data(path: Path, depth: int, *, is_any_file_data: bool) -> bool:
         if _SOURCE_FILE.fullmatch(path.name):
             return False
         return is_any_file_data or _DATABASE_FILE.fullmatch(path.name) is not None
-    except PermissionError:  # a container's database closes its folder to other users
+    # A database in a container runs as another user and makes its folder private, so an unreadable folder is
+    # a sign of data.
+    except PermissionError:
         return True
     except OSError:
         return False

@@ -48,7 +48,10 @@ class DigestCache:
         return digest
 
     def save(self) -> None:
-        """Store the digests that this command has used. A failure only costs time later."""
+        """Write the digests that this command has used to the cache file, dropping all others.
+
+        A failure to write is ignored, because it only makes the next command slower.
+        """
         if self._used and self._used != self._read():
             with suppress(OSError):
                 self._file.parent.mkdir(mode=0o700, exist_ok=True)

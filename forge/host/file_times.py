@@ -26,7 +26,7 @@ class MountedFiles:
     def changed_since(self, service: str, path: Path, instant: float) -> bool:
         """Whether the file, or anything in the folder, was written, added or removed after a Unix time."""
         entries = _entries(path)
-        # `cp -p` and `mv` keep an old mtime.
+        # The ctime is compared, because `cp -p` and `mv` give a new file an old mtime.
         newer = [entry for entry, status in entries.items() if status.st_ctime > instant]
         if not newer:
             return False

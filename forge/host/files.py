@@ -51,7 +51,7 @@ class LabFiles:
         self._boundary = boundary or folder
 
     def within(self, root: str) -> LabFiles:
-        """Return a view whose paths must stay inside *root*, the value of spec.root."""
+        """Return a LabFiles for the same lab whose paths must stay inside *root*, the value of spec.root."""
         return LabFiles(self._folder, self._state_dir, self._folder / root, self._on_read, self._digests)
 
     def unwatched(self) -> LabFiles:

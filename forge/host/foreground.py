@@ -95,7 +95,8 @@ def run_to_end(
     before = {}
     if threading.current_thread() is threading.main_thread():
         for number in _PASSED:
-            if signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
+            # A signal that Forge was started to ignore, as SIGHUP is under nohup, must stay ignored.
+            if signal.getsignal(number) is not signal.SIG_IGN:
                 before[number] = signal.signal(number, pass_on)
     try:
         with nullcontext() if is_in_foreground else watched_group() as group:

@@ -1,4 +1,4 @@
-"""The key material interface on disk: authorities, certificates and secrets."""
+"""Store a lab's certificate authorities, certificates and generated secrets on disk."""
 
 from __future__ import annotations
 
@@ -23,12 +23,15 @@ if TYPE_CHECKING:
 
 
 def open_material(state_dir: Path) -> KeyMaterial:
-    """Open an environment's key material without touching the disk. state_dir: absolute."""
+    """Return the store of a lab's authorities, certificates and secrets. Nothing is read or written yet.
+
+    *state_dir* must be absolute.
+    """
     return DiskMaterial(state_dir)
 
 
 def follow_move(state_dir: Path, old_root: Path, new_root: Path) -> None:
-    """Point the records of certificates at their files in a lab's new folder."""
+    """Update the paths in the certificates' index records after a lab's folder has been moved."""
 
     def moved(path: str) -> str:
         if not Path(path).is_relative_to(old_root):

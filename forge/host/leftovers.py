@@ -1,6 +1,7 @@
 """Count and remove the containers, networks and KIND nodes of any environment, for `ls` and `gc`.
 
-The volumes that images declare go with them. Named volumes stay, because only the state knew their `keep`.
+The volumes that images declare are removed too. Named volumes stay, because only the lab's state file knew
+which of them were marked `keep`.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ def count_by_owner(engine: Engine) -> Mapping[Owner, int]:
 
 
 def names(engine: Engine, owner: Owner) -> tuple[str, ...]:
-    """Name everything that `remove` would remove."""
+    """List the containers, volumes, clusters and networks that an environment has left on the engine."""
     found = [f"container {container.name}" for container in _containers(engine, owner)]
     found += [f"volume {name}" for name, one in _image_volumes(engine).items() if one == owner]
     found += [f"cluster {cluster[0].cluster}" for cluster, one in _clusters(engine) if one == owner]
@@ -39,7 +40,10 @@ def names(engine: Engine, owner: Owner) -> tuple[str, ...]:
 
 
 def remove(engine: Engine, owner: Owner) -> tuple[str, ...]:
-    """Remove everything that an environment owns and return the names. Raises OperationFailed."""
+    """Remove an environment's containers, clusters, networks and image volumes, and return their names.
+
+    Named volumes are kept. Raises OperationFailed.
+    """
     removed = names(engine, owner)
     try:
         for container in _containers(engine, owner):

@@ -33,7 +33,10 @@ class MountWatch:
 
 
 def changed_files(path: Path, since: float) -> list[Path]:
-    """List the files at or below a path that are seen to have changed after a Unix time."""
+    """List the files at or below *path* whose ctime is later than the Unix time *since*.
+
+    Unreadable folders are skipped, and so is the rest of a very large tree.
+    """
     return sorted(file for file, at in _Listing(path).changed_at.items() if at > since)
 
 

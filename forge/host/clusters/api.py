@@ -55,6 +55,8 @@ class ClusterApi:
         except (HTTPError, OSError, InvalidKubeconfig) as error:
             if "CERTIFICATE_VERIFY_FAILED" in str(error):
                 raise WrongCluster(f"{server} has a certificate from another CA") from error
+            # urllib3's NewConnectionError is a subclass of its timeout error, although it stands for a
+            # refused connection. A stopped API server must not be mistaken for a busy one.
             timed_out = isinstance(error, RequestTimeout) and not isinstance(error, NewConnectionError)
             raise ApiUnreachable(f"{server}: {connection_failure(error)}", timed_out=timed_out) from error
         if response.status == 401:

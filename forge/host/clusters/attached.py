@@ -53,7 +53,9 @@ def connect(state_dir: Path, engine: Engine, attachment: Attachment) -> bool:
         clusters.create(
             Key("cluster", name), wanted, attachment.owner, CLUSTER_FINGERPRINT, lambda _: None, Event()
         )
+    # The node containers run before the cluster is usable: kind may still be creating it, or its API server
+    # may be starting. Such a cluster counts as not running.
     except (kubeconfig.InvalidKubeconfig, ValueError, EngineError, ForgeError):
-        return False  # kind is still creating it, or its API server is starting
+        return False
     atomic.write(nodes_file, identity)
     return True

@@ -46,7 +46,10 @@ if TYPE_CHECKING:
 def open_clusters(
     runtime: str, state_dir: Path, identify: Identify | None = None, socket: str | None = None
 ) -> Clusters:
-    """Create the cluster adapter. *identify* overrides the lookup of an existing cluster's ID."""
+    """Return the adapter that creates, observes and removes the clusters of one state directory.
+
+    *identify* replaces the function that reads an existing cluster's ID from its API.
+    """
     return ClusterDrivers(runtime, state_dir, identify or _identify, socket)
 
 
@@ -76,7 +79,10 @@ def _node_addresses(access: ClusterAccess) -> tuple[str, ...]:
 
 
 class ClusterDrivers:
-    """The cluster adapter of one state directory. It contacts the container engine only for KIND clusters."""
+    """Manages the clusters of one state directory, by passing each operation to the cluster's driver.
+
+    It contacts the container engine only for clusters whose nodes are containers.
+    """
 
     def __init__(self, runtime: str, state_dir: Path, identify: Identify, socket: str | None = None) -> None:
         self._state_dir = state_dir.absolute()

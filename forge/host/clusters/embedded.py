@@ -45,10 +45,13 @@ PORT = 6443
 _GRACE_S = 10.0
 _PROBE_TIMEOUT_S = 2.0
 _RECENT_START_S = 15.0
-"""How many seconds after its start a daemon still gets _GRACE_S to respond."""
+"""The age in seconds up to which a daemon counts as starting, and gets _GRACE_S to open its API port."""
 
 _HUNG_GRACE_S = 2.0
-"""Grace period for an unresponsive daemon. SQLite tolerates a kill at any time."""
+"""Seconds that an unresponsive daemon gets to exit before it is killed.
+
+This can be short, because its SQLite store tolerates a kill at any time.
+"""
 
 _START_S = 60.0
 _MAX_RESTARTS = 3
@@ -195,7 +198,9 @@ class EmbeddedClusters:
             raise _did_not_start(target.key.name, "its state directory is missing", ())
         if _answers_after_silence(target, progress, cancel):
             return
-        if wanted.images:  # a restore without forge.yaml knows none, and keeps the last ones
+        # A restore that runs without forge.yaml knows no images, so it must keep the images.json of the last
+        # `up`.
+        if wanted.images:
             _write_images(target.folder, wanted)
         _admin_kubeconfig(target.folder).unlink(missing_ok=True)
         spec, scope = _spec(target.folder, wanted, metadata, self._supervisor), metadata.environment_id
@@ -245,7 +250,10 @@ def _wait_for_pods(api: ClusterApi, name: str, since: float, progress: Progress,
 
 
 def update_images(state_dir: Path, wanted: ClusterResource) -> None:
-    """Rewrite images.json, which the daemon reads before it starts a container."""
+    """Rewrite an embedded cluster's images.json, which maps each image to the command that replaces it.
+
+    The daemon reads the file before it starts a container.
+    """
     folder = ClusterDirectory(state_dir, wanted.name)
     if folder.read_metadata() is not None:
         _write_images(folder, wanted)
@@ -267,7 +275,7 @@ def _admin_kubeconfig(folder: ClusterDirectory) -> Path:
 
 
 def _process_name(name: str) -> str:
-    """Return the supervisor's name for the daemon. The dot avoids clashes with service names."""
+    """Return the process name of a cluster's daemon. The dot avoids clashes with service names."""
     return f"cluster.{name}"
 
 

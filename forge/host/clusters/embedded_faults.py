@@ -64,8 +64,9 @@ def publish(state_dir: Path, texts: Mapping[str, str], file: str, receipt: str) 
 def _await_applied(state_dir: Path, name: str, receipt: str, text: str) -> None:
     deadline = time.monotonic() + _APPLY_S
     while _read(state_dir, name, receipt) != text:
+        # A stopped daemon cannot confirm the change. It reads the file when it next starts.
         if (pid := daemon_pid(state_dir, name)) is None:
-            return  # it reads the file when it starts
+            return
         if time.monotonic() > deadline:
             raise OperationFailed(
                 "FG0789",

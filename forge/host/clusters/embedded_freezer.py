@@ -1,4 +1,7 @@
-"""Freeze an embedded cluster with SIGSTOP: its daemon, which would probe and restart pods, and its pods."""
+"""Freeze and resume an embedded cluster, by sending SIGSTOP and SIGCONT to its daemon and its pods.
+
+The daemon is stopped too, because it would otherwise probe the frozen pods and restart them.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +29,8 @@ def freeze(state_dir: Path, name: str) -> None:
     sessions.pause(daemon)
     folder = ClusterDirectory(state_dir, name)
     pods = partition.pod_processes(data_folder(state_dir, name))
+    # If the cluster is frozen twice, every pod is already paused the second time. Writing the list again
+    # would leave all of them paused after the thaw.
     if not (folder.path / _PAUSED_BEFORE).exists():
         paused = [pod.name for pod in pods if sessions.is_paused(pod)]
         folder.write_file(_PAUSED_BEFORE, json.dumps(paused).encode())

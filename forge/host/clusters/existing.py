@@ -2,7 +2,7 @@
 
 This driver changes nothing in the cluster. It stores a copy of the context and the cluster's ID, and rejects
 a context that later points to another cluster, where Forge would prune the wrong objects. Only a
-cluster whose kubeconfig a step writes may change, because the lab itself makes it anew.
+cluster whose kubeconfig a step writes may change, because the lab itself recreates that cluster.
 """
 
 from __future__ import annotations
@@ -84,7 +84,10 @@ class ExistingClusters:
         return identity
 
     def start(self, target: ClusterTarget, wanted: ClusterResource) -> None:
-        """Refresh the stored copy of the context. Raises like `create`."""
+        """Refresh Forge's copy of the cluster's kubeconfig context.
+
+        Raises FG0708 for an unusable context, and FG0709 if the context points to another cluster.
+        """
         metadata = target.metadata
         if metadata is None:
             raise _unusable_context(wanted.context or "", "Forge has no record of this cluster")
@@ -95,7 +98,7 @@ class ExistingClusters:
     def _copy_context(self, folder: ClusterDirectory, wanted: ClusterResource, known: str) -> str:
         """Verify and store the kubeconfig context, and return the cluster's ID.
 
-        It must equal *known*, unless that is empty. A failure keeps the previous copy.
+        Raises FG0709 if *known*, the expected ID, is set and differs. A failure keeps the previous copy.
         """
         context = wanted.context or ""
         try:
@@ -124,7 +127,7 @@ class ExistingClusters:
         )
 
     def remove(self, target: ClusterTarget) -> None:
-        """Delete Forge's local files only."""
+        """Delete Forge's local files about the cluster. The cluster itself is left alone."""
         target.folder.remove()
 
 

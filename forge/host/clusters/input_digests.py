@@ -30,7 +30,8 @@ class InputDigests:
         self._digests: dict[str, dict[str, str]]
         try:
             self._key = (self._folder.path / _KEY_FILE).read_bytes()
-            # Filed under the key's own id: digests made with another key would all look changed.
+            # The digests are stored under an ID derived from the key. If the key file was replaced, the
+            # lookup fails and they are discarded; otherwise every workload's inputs would look changed.
             stored = json.loads((self._folder.path / _DIGEST_FILE).read_bytes())[self.digest("")]
             self._digests = {uid: dict(inputs) for uid, inputs in dict(stored).items()}
         except (OSError, ValueError, TypeError, KeyError):

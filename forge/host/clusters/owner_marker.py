@@ -44,7 +44,9 @@ def write(api: ClusterApi, owner: Owner, fingerprint: str) -> str:
     for attempt in range(1, MIN_ATTEMPTS):
         try:
             return _write_once(api, owner, fingerprint)
-        except (ApiUnreachable, OperationFailed):  # a failure here would discard a new cluster
+        # The marker is the last step of a creation. Giving up on a transient API error would discard a
+        # cluster that is otherwise complete.
+        except (ApiUnreachable, OperationFailed):
             time.sleep(0.2 * attempt)
     return _write_once(api, owner, fingerprint)
 
@@ -66,7 +68,10 @@ def _write_once(api: ClusterApi, owner: Owner, fingerprint: str) -> str:
 
 
 def uid(api: ClusterApi) -> str:
-    """Return the uid of kube-system; empty until it exists. Raises ApiUnreachable, WrongCluster."""
+    """Return the cluster's ID, which is the uid of its kube-system namespace, or "" until that exists.
+
+    Raises ApiUnreachable, WrongCluster.
+    """
     found = _get(api, "/api/v1/namespaces/kube-system")
     return str(found["metadata"]["uid"]) if found else ""
 

@@ -75,7 +75,9 @@ def await_cluster(
     def report(lacking: str) -> None:
         nonlocal has_reported_silence
         is_silent = lacking.startswith(_NO_RESPONSE)
-        if not (is_silent and has_reported_silence):  # a booting node's connection errors alternate
+        # A booting node alternates between several connection errors. Only the first is reported, so that
+        # they do not flood the progress output.
+        if not (is_silent and has_reported_silence):
             progress(f"waiting for {lacking}")
         has_reported_silence = is_silent
 

@@ -45,7 +45,7 @@ class ClusterTarget:
         )
 
     def as_broken(self, owner: Owner | None, detail: str) -> Observed:
-        """Report the cluster as BROKEN, so that it is replaced."""
+        """Return an observation of the cluster as BROKEN, which makes `up` replace it."""
         return self.observation(owner, Phase.BROKEN, detail)
 
     def as_stopped(self, owner: Owner | None, detail: str) -> Observed:

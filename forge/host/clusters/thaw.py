@@ -37,7 +37,9 @@ def wait(
     def pending() -> str:
         nonlocal was_fine
         missing = _pending(api, since, is_pending if was_fine else None)
-        is_confirmed = was_fine  # it takes two looks, since a controller acts just after it renews its lease
+        # A controller acts just after it renews its lease, and may then still mark nodes unready. So the
+        # cluster has to look fine in two consecutive polls.
+        is_confirmed = was_fine
         was_fine = not missing
         return missing or ("" if is_confirmed else "its controllers")
 

@@ -60,7 +60,9 @@ def why_unsupported(folder: Path) -> str:
         with tempfile.TemporaryFile(dir=folder, buffering=0) as probe:
             probe.write(b"?")
             flags = next(_extents(probe.fileno())).flags
-        if flags & _DATA_INLINE:  # a small file's synced bytes move to a delayed block when it grows
+        # With inline_data, the synced bytes of a small file move to a delayed block when the file grows.
+        # Discarding that block would lose data that a real power loss keeps.
+        if flags & _DATA_INLINE:
             return f"{folder} is on ext4 with inline_data"
         if flags & _DELALLOC:
             return ""
@@ -75,7 +77,9 @@ def discard_unsynced(folder: Path) -> bool:
         for file in _regular_files(root, _mount_id(root)):
             status = os.fstat(file)
             links[status.st_ino] += 1
-            if links[status.st_ino] == status.st_nlink:  # otherwise it may also be a file of the user's
+            # A file is changed only once all of its hard links were found in this folder. With a link
+            # elsewhere, it may also be one of the user's own files.
+            if links[status.st_ino] == status.st_nlink:
                 has_lost_data |= _discard(file)
     return has_lost_data
 
@@ -98,7 +102,8 @@ def _discard(file: int) -> bool:
     descriptor = _reopen_for_writing(file)
     try:
         for extent in list(_extents(descriptor)):
-            if extent.flags & _UNWRITTEN:  # it stays preallocated
+            # A preallocated range is zeroed instead of punched out, so that it stays preallocated.
+            if extent.flags & _UNWRITTEN:
                 has_lost_data |= _has_cached_data(descriptor, extent)
                 _fallocate(descriptor, _ZERO_RANGE, extent)
             elif extent.flags & _DELALLOC:

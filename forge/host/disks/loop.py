@@ -81,7 +81,7 @@ def shut_down(folder: Path, image: Path) -> None:
 
 
 def is_usable(folder: Path) -> bool:
-    """Whether a file system is mounted there, and has not been shut down."""
+    """Return whether a file system is mounted at *folder* and has not been shut down."""
     try:
         os.getxattr(folder, "user.probe")  # unlike stat, it fails after a shutdown
     except OSError as error:
@@ -91,7 +91,10 @@ def is_usable(folder: Path) -> bool:
 
 
 def create(image: Path, size: int, folder: Path, mode: int) -> None:
-    """Make an empty file system whose root has *mode*. It is mounted at *folder* meanwhile."""
+    """Create the file *image* with an empty ext4 file system of *size* bytes, whose root has *mode*.
+
+    *folder* serves as a temporary mount point.
+    """
     draft = image.with_suffix(".tmp")
     if draft.exists():
         unmount(folder, draft)
@@ -138,7 +141,7 @@ def verify(folder: Path, image: Path) -> None:
 
 
 def attach(image: Path, link: Path) -> None:
-    """Give the image a loop device unless it has one, and point *link* to it."""
+    """Attach the disk image to a loop device unless it has one, and make *link* a symlink to the device."""
     devices = _devices(image) or _run("losetup", "--find", "--show", str(image)).split()
     if link.resolve() != Path(devices[0]):
         link.unlink(missing_ok=True)
@@ -165,7 +168,9 @@ def detach(image: Path, link: Path) -> None:
     devices = _devices(image)
     for device in devices:
         _await_unused(device)
-    link.unlink(missing_ok=True)  # first, because the next owner of the device may be anyone
+    # The link goes first. Once the device is free, any program may get it, and the link would lead to that
+    # program's disk.
+    link.unlink(missing_ok=True)
     for device in devices:
         _run("losetup", "--detach", device)
 
@@ -193,13 +198,18 @@ def _is_in_use(device: str) -> bool:
 
 
 def _devices(image: Path) -> list[str]:
-    if not image.exists():  # losetup would compare paths instead, and every helper uses the same one
+    # For a missing file, losetup compares paths instead of inodes. Every helper container uses the same path,
+    # so it would list the devices of other volumes.
+    if not image.exists():
         return []
     return _run("losetup", "--noheadings", "--output=NAME", "--associated", str(image)).split()
 
 
 def fill(folder: Path, image: Path) -> None:
-    """Allocate every free block to a ballast file. That takes no space in the image."""
+    """Fill the disk mounted at *folder*, by allocating all of its free blocks to a ballast file.
+
+    The blocks are never written, so the image file does not grow.
+    """
     with open_verified(folder, image) as root, _keeping_times(root):
         ballast = os.open(BALLAST, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o644, dir_fd=root)
     try:

@@ -20,16 +20,16 @@ from forge.plan.resources import ServiceResource
 from forge.probes.result import ProbeResult
 
 _ONE_OFF_OFFSETS = range(8 * 256, 16 * 256)
-"""The address offsets that one-off commands use: the upper half of the services' block.
+"""The offsets within a lab's subnet from which a one-off command gets its loopback address.
 
-Runs take no lock, so each picks an offset at random.
+They are the upper half of the services' block. Parallel runs take no lock, so each picks one at random.
 """
 
 
 def joining(
     command: ServiceCommand, supervisor: Path, service: str, *, supervisor_runs_it: bool
 ) -> ServiceCommand:
-    """Wrap a command so that it runs as part of *service*, through the lab's supervisor.
+    """Wrap a command so that the lab's supervisor treats it as part of *service*, with the same network.
 
     A command whose program is missing or not executable is returned unchanged, and the caller reports that.
     """

@@ -24,7 +24,10 @@ from forge.probes.result import ProbeResult
 def unclaimed_subnets_in_use(
     claims: Collection[subnet_claims.SubnetClaim], own_addresses: Collection[str | None]
 ) -> Mapping[str, str]:
-    """Find unclaimed /16 blocks that a lab of another registry has, or in which a program listens."""
+    """Return the loopback /16 subnets that are in use without being in *claims*, each with its user.
+
+    The user is a lab of another Unix user or state home, or a program that listens in the subnet.
+    """
     claimed = [IPv4Network(c.subnet) for c in claims]
     elsewhere = {*reserved_subnets(), *subnet_notices.posted_subnets()} - {c.subnet for c in claims}
     found = dict.fromkeys(sorted(elsewhere), "a lab of another user or state home")
@@ -39,7 +42,10 @@ def unclaimed_subnets_in_use(
 
 
 def find_port_holder(bind: str, port: int, state_dirs: Collection[str]) -> PortHolder | None:
-    """Find the holder of a port on any address of *bind*. Services of *state_dirs* are reported by name."""
+    """Return the process that holds a port on any address of *bind*, or None if the port is free.
+
+    If it belongs to a lab in *state_dirs*, the result identifies the service and its lab.
+    """
     for address in host_network.expand(bind):
         if address in (processes.HOST_ADDRESS, "::1") and borrowed_ports.is_borrowed(port):
             continue
@@ -88,9 +94,10 @@ def with_port_holder(
 
 
 def reject_foreign_answer(result: ProbeResult, service: Observed, address: str, port: int) -> ProbeResult:
-    """Fail a health check that another program answered, which would hide that the service cannot listen.
+    """Turn a passed health check into a failure if another program, and not the service, answered it.
 
-    A service on the host network may check any port of this machine, as it may on an engine.
+    The false pass would hide that the service cannot listen. A service on the host network is exempt: it may
+    check any port of this machine, as it may on an engine.
     """
     if not result.ok or service.pid is None or address == processes.HOST_ADDRESS:
         return result

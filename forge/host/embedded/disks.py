@@ -1,4 +1,7 @@
-"""Embedded named volumes: the folder `volumes/NAME`, on which a disk's `NAME.img` is mounted."""
+"""Named volumes on the embedded runtime, with their disk-full and power-loss faults.
+
+A volume is the folder `volumes/NAME`. If it has a size, the disk image `NAME.img` is mounted there.
+"""
 
 from __future__ import annotations
 

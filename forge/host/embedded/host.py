@@ -239,7 +239,10 @@ class EmbeddedHost:
         self._client.start_again(observed.key.name, _scope(observed))
 
     def written_files(self, observed: Observed, *, with_temporary: bool = False) -> Collection[str]:
-        """List the regular files in the service's directory, where mounts are symbolic links."""
+        """List the data files that a service wrote into its own directory, and not into one of its mounts.
+
+        Mounts are symbolic links in that directory, and are not followed.
+        """
         root = self._runtime / observed.key.name / "root"
         paths = []
         for folder, _, names in os.walk(root):
@@ -259,6 +262,7 @@ class EmbeddedHost:
             grace_s = self._grace_s(observed)
         if grace_s > 0:
             self._resume(observed)
+        # This call saves the service's listening ports, which cannot be read once it has stopped.
         self.last_listeners(observed.key)
         return self._stop(observed, grace_s)
 
@@ -276,7 +280,7 @@ class EmbeddedHost:
             sessions.pause(status)
 
     def _resume(self, observed: Observed) -> None:
-        """Let a paused service run, so that it can also handle SIGTERM."""
+        """Resume a service if it is paused, because a paused process cannot handle SIGTERM."""
         if observed.detail == PAUSED and (status := self._client.status(observed.key.name)) is not None:
             sessions.resume(status)
 
@@ -413,7 +417,8 @@ class EmbeddedHost:
         return [one for one in found if one.key.kind == ONE_OFF and _is_owner(one, owner)]
 
     def remove_one_off(self, observed: Observed) -> None:
-        if self._client.status(observed.key.name) is not None:  # else `down` has ended the supervisor too
+        # A `down` during the run may already have removed the one-off, and ended the supervisor with it.
+        if self._client.status(observed.key.name) is not None:
             self.remove_service(observed)
 
     def release(self) -> None:
@@ -453,11 +458,15 @@ class EmbeddedHost:
     def service_command(
         self, observed: Observed, command: Collection[str], settings: CommandSettings = AS_SERVICE
     ) -> ServiceCommand:
-        """Give a command the service's environment, mounts and network. Raises OperationFailed FG0510."""
+        """Return *command* prepared to run with a service's environment, mounts and network.
+
+        Raises OperationFailed FG0510 if the supervisor is not running.
+        """
         raw = self._resolve(observed, command)
         env = dict(raw["env"]) | {name: value.reveal() for name, value in settings.env.items()}
         cwd = str(raw["cwd"])
-        if settings.working_dir:  # like an argument, it may lie in a mount
+        # The working directory may be a path inside a mount, so it is translated like an argument.
+        if settings.working_dir:
             cwd = str(Path(cwd, *self._resolve(observed, [settings.working_dir])["argv"]))
         resolved = ServiceCommand(tuple(raw["argv"]), env, cwd)
         if not raw.get("filtered"):

@@ -23,7 +23,9 @@ def prepare(supervisor: SupervisorClient, service: Key, *, is_cut: bool) -> list
     survey = _survey(supervisor, service, is_cut=is_cut)
     lasting = _direct_connections(survey)
     deadline = time.monotonic() + _SHORT_CONNECTION_S
-    while lasting and time.monotonic() < deadline:  # a single request may just be under way
+    # An open connection may be a single request that is about to finish. Only a connection that stays open is
+    # a reason to refuse the fault.
+    while lasting and time.monotonic() < deadline:
         time.sleep(_POLL_S)
         lasting &= _direct_connections(_survey(supervisor, service, is_cut=is_cut))
     if lasting:

@@ -1,4 +1,7 @@
-"""Apply links on the embedded runtime, by telling the supervisor and each cluster's daemon about them."""
+"""Apply network links and faults (latency, loss, cuts) on the embedded runtime.
+
+The impairments are written to files that the supervisor and each cluster's daemon read.
+"""
 
 from __future__ import annotations
 

@@ -26,7 +26,9 @@ def find_listeners(supervisor: SupervisorClient, name: str) -> list[Listener] | 
 
     Returns None if the supervisor cannot see the service's sockets.
     """
-    listening = listening_addresses()  # first, so that the supervisor knows each of the lab's among them
+    # The kernel is read before the supervisor is asked. In the other order, a socket that the lab binds in
+    # between would be unknown to the supervisor's report, and would look like another program's.
+    listening = listening_addresses()
     report = supervisor.bindings(name)
     if report is None:
         return None
@@ -40,9 +42,10 @@ def find_listeners(supervisor: SupervisorClient, name: str) -> list[Listener] | 
 
 
 def expected_listeners(supervisor: SupervisorClient, name: str, port: int) -> list[Listener]:
-    """Return the listener that a service would have on a port, noting any outside program on it.
+    """Return the listener that a service would have on *port* if it listened, as a list of one.
 
-    The list is empty if the supervisor does not know the service's address or sockets.
+    The listener records any program outside the lab that holds the port on localhost. The list is empty if
+    the supervisor does not know the service's address or sockets.
     """
     listening = listening_addresses()
     report = supervisor.bindings(name)

@@ -1,4 +1,7 @@
-"""Save a service's writes beside a nested mount before its directory is deleted."""
+"""Save the files that an embedded service wrote into a mount that contains another mount.
+
+Such files are in the service's own directory, and would be lost when that is deleted.
+"""
 
 from __future__ import annotations
 

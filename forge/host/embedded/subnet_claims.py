@@ -54,7 +54,10 @@ class SubnetClaim:
 
 
 def registry_dir(environ: Mapping[str, str], state_dir: Path | None = None) -> Path:
-    """Return the registry directory. A lab with a claim keeps its registry if HOME changes (sudo, cron)."""
+    """Return the directory that holds this user's claims of loopback subnets.
+
+    A lab that already has a claim keeps using its directory, even if HOME changes, as under sudo or cron.
+    """
     markers = state_dir / "runtime" / ".networks" if state_dir is not None else None
     for marker in markers.iterdir() if markers is not None and markers.is_dir() else ():
         known = marker.read_text(encoding="utf-8")

@@ -13,10 +13,10 @@ from pathlib import Path
 _SHARED = Path("/var/tmp")  # noqa: S108 - links are only made and removed, never written through
 _NAME = re.compile(r"praxis-forge-(127\.(?:25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])\.0\.0)-.+")
 _MAX_HEEDED = 100
-"""The most notices that are respected, counting from the newest.
+"""How many of the newest subnet notices a new lab avoids. Older ones are ignored.
 
-It is under half of the available ranges, because a notice that links into a private folder cannot be shown to
-be stale.
+The limit is under half of the available subnets. A notice that links into another user's private folder
+cannot be shown to be stale, so without a limit such notices could block every subnet.
 """
 
 

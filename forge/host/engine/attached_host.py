@@ -92,11 +92,17 @@ class AttachedHost(ContainerHost):
         return super().probe(observed, wanted, check)
 
     def resume_service(self, observed: Observed) -> None:
-        """Unpause or start a container. Its restart policy was never changed."""
+        """Unpause or start a service's container.
+
+        There is no restart policy to restore, because Forge never changes that of an attached container.
+        """
         containers.resume(self._engine, observed)
 
     def restart(self, container: ContainerInfo) -> None:
-        """Restart a sidecar, which lost its network when the container that it shares one with ended."""
+        """Restart a container that shares another container's network namespace.
+
+        Such a sidecar loses its network when the other container ends.
+        """
         try:
             self._engine.run("container", "restart", container.id, timeout_s=container.stop_timeout_s + 60.0)
         except EngineError as error:

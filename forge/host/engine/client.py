@@ -38,7 +38,10 @@ if TYPE_CHECKING:
     from python_on_whales import DockerClient
 
 _RESTART_S = 10.0
-"""How long to wait for an engine that has responded before; a restart takes a few seconds."""
+"""Seconds for which a command is retried when an engine that has responded before is unreachable.
+
+A restart of the engine takes a few seconds.
+"""
 
 _POLL_S = 0.2
 _TIMEOUT_S = 120.0
@@ -127,13 +130,14 @@ class Engine:
         return [*map(str, self.client.docker_cmd), *args]
 
     def environ(self) -> dict[str, str]:
-        """The variables that point another program, such as kind, at this engine."""
+        """Return the environment variables that point another program, such as kind, at this engine."""
         return {"DOCKER_HOST": self._host} if self._host else {}
 
     def client_environ(self) -> dict[str, str]:
-        """The environment of the client, without the user's default platform.
+        """Return the environment for the docker or podman command: Forge's, without DOCKER_DEFAULT_PLATFORM.
 
-        The plan gives each of the lab's images its platform. Nodes and Forge's helpers need the engine's own.
+        The plan sets the platform of each of the lab's images. KIND nodes and Forge's helper containers need
+        the engine's native platform.
         """
         return {name: value for name, value in os.environ.items() if name != DEFAULT_PLATFORM_VARIABLE}
 
@@ -145,9 +149,10 @@ class Engine:
         timeout_s: float = _TIMEOUT_S,
         skip_missing: bool = False,
     ) -> str:
-        """Run a subcommand and return its stdout. *skip_missing* accepts that some objects are not found.
+        """Run a docker or podman subcommand, and return its stdout.
 
-        Raises EngineError, ToolMissing FG0301 or OperationFailed FG0302.
+        While the engine restarts, the command is retried. With *skip_missing*, a failure that only reports
+        missing objects counts as a success. Raises EngineError, ToolMissing FG0301 or OperationFailed FG0302.
         """
         self._require_supported_endpoint()
         deadline = time.monotonic() + (_RESTART_S if self._has_responded else 0.0)
@@ -262,7 +267,10 @@ class Engine:
         return [ContainerInfo.parse(raw) for raw in unique.values()]
 
     def container(self, reference: str) -> ContainerInfo | None:
-        """Inspect a container by its full id or exact name; engines also match id prefixes."""
+        """Inspect a container by its full id or exact name, and return None if there is none.
+
+        A match by id prefix, which the engines also accept, is ignored.
+        """
         return next((c for c in self._inspect_together(reference) if reference in (c.id, c.name)), None)
 
     def networks(self) -> list[NetworkInfo]:
@@ -280,7 +288,10 @@ class Engine:
         return {raw["Name"]: raw.get("Labels") or {} for raw in found if raw["Name"] in wanted}
 
     def volume(self, name: str) -> Mapping[str, str] | None:
-        """Return a volume's labels, or None if it is missing. Podman also matches name prefixes."""
+        """Return the labels of the volume with exactly this name, or None if it is missing.
+
+        A match by name prefix, which Podman also accepts, is ignored.
+        """
         found = self.inspect("volume", [name])
         return next((raw.get("Labels") or {} for raw in found if raw["Name"] == name), None)
 
@@ -332,7 +343,10 @@ class Engine:
         return None
 
     def inspect(self, kind: str, references: Sequence[str]) -> list[dict[str, Any]]:
-        """Return many objects as the engine prints them, in one call. Missing ones are skipped."""
+        """Return the parsed `inspect` output for containers, images, networks or volumes, in one call.
+
+        Missing objects are skipped.
+        """
         if not references:
             return []
         text = self.query(f"inspect {kind}s", kind, "inspect", "--", *references, skip_missing=True)
@@ -362,7 +376,8 @@ class Engine:
         return exits
 
     def _exit_events(self, container_ids: Sequence[str]) -> list[dict[str, Any]]:
-        now = time.time() + self._clock_lead_s  # the engine would wait for a time in its future
+        # `docker events --until` blocks until that time has come, so the time must be on the engine's clock.
+        now = time.time() + self._clock_lead_s
         bounds = ["--stream=false"] if self.is_podman else ["--since=0", f"--until={now:.6f}"]
         filters = [
             "--filter=event=die",
@@ -381,9 +396,12 @@ class Engine:
         stdin: IO[bytes] | None = None,
         cancel: Cancel | None = None,
     ) -> CommandOutput:
-        """Run a command in a container. After a timeout it may keep running: engines cannot stop it.
+        """Run a command in a container with `docker exec`, and return its exit code and output.
 
-        stdin: a file that is sent whole; several calls may share it.
+        After a timeout the command may keep running, because engines cannot stop it.
+
+        Args:
+            stdin: A file whose whole content is the command's input. Several calls may share it.
         """
         flags = () if stdin is None else ("--interactive",)
         full_argv = self.argv("exec", *flags, container, *argv)

@@ -1,4 +1,4 @@
-"""Put an engine's times on this machine's clock.
+"""Convert a container engine's timestamps to this machine's clock.
 
 The clock of Docker Desktop's virtual machine may lag after a sleep. A container that has just started would
 then seem to have stayed up for long, and each of its mounted files to have been edited since.

@@ -38,7 +38,9 @@ def execute(
         flags.append(f"--workdir={settings.working_dir}")
     lines, inherited = split_env(ServiceResource(service.key.name, service.id, "", env=settings.env))
     flags += [f"--env={name}" for name in inherited]
-    with tempfile.TemporaryFile() as env_file:  # it has no name, and stdin belongs to the command
+    # The variables may be secrets, so they go into a file without a name. They cannot be passed on stdin,
+    # which belongs to the user's command.
+    with tempfile.TemporaryFile() as env_file:
         if lines:
             env_file.write(lines)
             env_file.seek(0)
@@ -62,7 +64,9 @@ class _SignalSender:
         self._has_sent = False
 
     def send(self, number: int) -> None:
-        if not self._has_sent:  # `timeout`, `make` and CI runners repeat a signal unasked
+        # `timeout`, `make` and CI runners may deliver the same signal more than once, so only the first
+        # counts.
+        if not self._has_sent:
             self._has_sent = True
             threading.Thread(target=self._end_container, args=(number,), daemon=True).start()
 
@@ -74,7 +78,9 @@ class _SignalSender:
                 return
             grace_s = container.stop_timeout_s
             self._engine.run("container", "kill", f"--signal={signal.Signals(number).name}", container.id)
-        time.sleep(grace_s)  # as process 1, a program without a handler ignores the signal
+        # A program that runs as PID 1 ignores a signal for which it has no handler, so the container is
+        # killed after its grace period.
+        time.sleep(grace_s)
         with suppress(EngineError, ForgeError):
             self._engine.run("container", "kill", self._container_id)
 
@@ -96,7 +102,8 @@ def run_once(
         argv = engine.argv("container", "start", "--attach", "--interactive", container_id)
         ending = foreground.run_to_end(argv, deliver=_SignalSender(engine, container_id).send)
         container = engine.container(container_id)
-        if container is not None and container.is_up:  # Ctrl-C or a closed pipe has ended only the client
+        # Ctrl-C or a closed pipe can end the engine's client while the container keeps running.
+        if container is not None and container.is_up:
             ending = replace(ending, interrupted_by=ending.interrupted_by or signal.SIGTERM.value)
             containers.graceful_stop(engine, container_id, container.stop_timeout_s)
             container = engine.container(container_id)

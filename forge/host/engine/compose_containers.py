@@ -155,7 +155,7 @@ def read_settings(engine: Engine, container_ids: Collection[str]) -> tuple[list[
 def names_in_settings(
     engine: Engine, container_ids: Collection[str], names: Collection[str]
 ) -> dict[str, set[str]]:
-    """Return, by container id, which of *names* appear in the container's command or variables."""
+    """Return, by container id, which of *names* appear in the container's arguments or variable values."""
     mentioned = {}
     for container in engine.inspect("container", sorted(container_ids)):
         values = [line.partition("=")[2] for line in container["Config"].get("Env") or ()]

@@ -33,7 +33,7 @@ _KILLED = 137
 _UPDATE_S = 3.0
 _POLL_S = 0.1
 _INIT_PROGRAMS = ("/sbin/docker-init", "/usr/sbin/docker-init")
-"""Where Docker mounts the program of `--init`."""
+"""The paths at which Docker mounts its init program into a container that runs with `--init`."""
 
 
 def create(
@@ -47,7 +47,8 @@ def create(
 ) -> str:
     """Create and start a container, replacing a leftover of this environment; return its id."""
     service = with_exemptions(engine, service)
-    split_env(service)  # refuses a bad value before a leftover is removed
+    # This raises for an invalid variable, and must do so before the old container is removed.
+    split_env(service)
     if leftover := engine.container(service.container):
         if not belongs_to(leftover.labels, key, owner):
             raise errors.name_conflict(engine.runtime, "container", leftover.name, leftover.labels)
@@ -140,7 +141,7 @@ def _start_again(engine: Engine, observed: Observed, policy: str | None) -> None
 
 
 def written_files(engine: Engine, observed: Observed, *, with_temporary: bool = False) -> list[str]:
-    """List the files with data in a container's own layer."""
+    """List the data files that a container wrote to its writable layer, which is lost when it is removed."""
     container = engine.container(observed.id)
     if container is None:
         return []
@@ -237,7 +238,8 @@ def _terminate(engine: Engine, container: ContainerInfo, grace_s: float | None) 
     elif container.status == "paused":  # it would never see SIGTERM
         engine.run("container", "unpause", container.id)
     began = time.monotonic()
-    graceful_stop(engine, container.id, grace_s)  # after a kill too, or the engine may restart it
+    # `docker stop` is needed after a kill too. Otherwise the restart policy may start the container again.
+    graceful_stop(engine, container.id, grace_s)
     if container.is_up and 0 < grace_s <= time.monotonic() - began:
         ended = engine.container(container.id)
         if ended is not None and ended.state.exit_code == _KILLED:

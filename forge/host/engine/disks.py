@@ -80,13 +80,16 @@ class EngineDisks:
         return images
 
     def detach(self, name: str) -> None:
-        """Free the volume's loop device, if it is a disk."""
+        """Free the loop device of a volume that has a size. Other volumes are ignored."""
         device = self._device(name)
         if device and self._engine.volume(_store(name)) is not None:
             self._run(f"cannot detach volume {name}", name, "detach", device)
 
     def detach_kept(self, owner: Owner) -> None:
-        """Detach the lab's unused disks. One that it adopted is labelled with an earlier lab's id."""
+        """Free the loop devices of the lab's sized volumes that no container uses.
+
+        Volumes are matched by the lab's name, because an adopted volume is labelled with an earlier lab's id.
+        """
         for name, found in self._engine.volumes(labels.DEVICE).items():
             has_our_name = found.get(labels.ENVIRONMENT) == owner.environment
             if has_our_name and not self._engine.containers(("volume", name)):

@@ -1,4 +1,7 @@
-"""Find what the running containers of labs, and of the user's own Compose project, can write."""
+"""Find the host folders that running containers can write through their mounts.
+
+It covers the containers of all labs, and those of the user's own Compose project.
+"""
 
 from __future__ import annotations
 

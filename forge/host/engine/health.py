@@ -28,7 +28,7 @@ from forge.probes.result import ProbeResult
 _LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 - looked up, not bound
 _DISCARD_PORT = 9
 _CLIENT_START_S = 0.5
-"""Added to the timeout of a check that runs in the container, for starting the engine's client."""
+"""Seconds added to the timeout of a health check that runs in a container, for `docker exec` to start."""
 
 _NO_PROGRAM = (126, 127)
 
@@ -65,7 +65,8 @@ def probe(
 
     Args:
         known: The container, if it was inspected a moment ago.
-        has_host_fault: Whether the container of a name has a fault with this machine.
+        has_host_fault: Returns whether a network fault lies between this machine and the container with a
+            given name. The check then bypasses that fault.
     """
     try:
         check = with_image_check(engine, observed, check)
@@ -87,10 +88,9 @@ def probe(
 def with_image_check(engine: Engine, observed: Observed, check: HealthCheck) -> HealthCheck:
     """Return a check of type IMAGE as an exec check that runs the image's HEALTHCHECK command.
 
-    Any other check, or one whose image has no HEALTHCHECK, is returned unchanged.
-
-    Forge runs that at its own interval, because the engine's first result may take 30 s, and Podman's needs
-    systemd. The service gets as long to start as the engine would give it.
+    Any other check, or one whose image has no HEALTHCHECK, is returned unchanged. Forge runs the command at
+    its own interval, because Docker's first result may take 30 s, and Podman needs systemd to run it. The
+    service gets as long to start as the engine would give it.
     """
     container = engine.container(observed.id) if check.type is ProbeType.IMAGE else None
     if container is None:
@@ -114,7 +114,10 @@ def with_image_check(engine: Engine, observed: Observed, check: HealthCheck) -> 
 
 
 def port_to_publish(engine: Engine, service: ServiceResource) -> int | None:
-    """Return the health check's port if this machine can reach it only by publishing it."""
+    """Return the container port that must be published for a service's health check, or None.
+
+    That is needed if this machine cannot reach the container's address, as with Docker Desktop.
+    """
     check = service.health
     if (
         check is None
@@ -169,7 +172,10 @@ def _probe_port(
 
 
 def _is_on_bridge(address: str, gateway: str | None) -> bool:
-    """Whether packets to *address* would leave from the bridge's gateway. Sends nothing."""
+    """Return whether this machine is on the container's bridge, and so can reach *address* directly.
+
+    It is if packets to *address* would leave from the bridge's *gateway* address. No packet is sent.
+    """
     try:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
             udp.connect((address, _DISCARD_PORT))

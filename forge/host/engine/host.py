@@ -99,7 +99,8 @@ class ContainerHost:
         names = [name for key, name in wanted.items() if key.kind == "service"]
         named = [name for key, name in wanted.items() if key.kind == "volume"]
         images = {key: name for key, name in wanted.items() if key.kind == "image"}
-        # No pool, because Python waits for one at exit, even if nobody wants this observation any more.
+        # These are not run in a thread pool. Python waits for a pool's threads at exit, even if nobody needs
+        # this observation any more.
         stored = in_background(
             lambda: engine.volumes(f"{labels.ENVIRONMENT_ID}={owner.environment_id}", named)
         )
@@ -252,7 +253,8 @@ class ContainerHost:
 
     def listening_ports(self, observed: Observed) -> set[int] | None:
         _, container = self._inspected.get(observed.id, (0.0, None))
-        if container is not None and container.network_mode == "host":  # it would show every program's
+        # On the host network, the container's socket tables list the ports of every program on the machine.
+        if container is not None and container.network_mode == "host":
             return set()
         return listening_ports(self._engine, observed)
 

@@ -22,7 +22,10 @@ if tc qdisc add dev lo clsact; then at=ingress; else echo sch_ingress; at="paren
 tc filter add dev lo $at u32 match u32 0 0 flowid 1: || { echo cls_u32; exit 0; }
 tc filter add dev lo $at u32 match u32 0 0 action mirred egress mirror dev lo || echo act_mirred
 """
-"""A shell script that prints the missing modules. It must run in its own network namespace."""
+"""A shell script that prints the traffic-control kernel modules, such as sch_netem, that are missing.
+
+It changes the loopback device, so it must run in a network namespace of its own.
+"""
 
 
 def missing_modules(engine: Engine, images: Sequence[str]) -> frozenset[str] | None:

@@ -16,7 +16,10 @@ from forge.plan.values import Observed
 _TABLES = ("net/tcp", "net/tcp6")
 _LISTENING = "0A"
 _DOCKER_RESOLVER = "0B00007F:"
-"""127.0.0.11, where Docker itself listens in each container."""
+"""The address of Docker's DNS server in each container, 127.0.0.11, as /proc/net/tcp prints it.
+
+Its socket is not one of the service's.
+"""
 
 
 def listening_ports(engine: Engine, container: Observed) -> set[int] | None:

@@ -1,4 +1,7 @@
-"""The sources of Forge's helper images: this machine's programs, which need no registry, or else Alpine's."""
+"""Make Forge's helper images from this machine's own programs, or else from Alpine.
+
+Local programs are preferred, because they need no registry.
+"""
 
 from __future__ import annotations
 

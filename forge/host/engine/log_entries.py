@@ -31,7 +31,7 @@ time_of = itemgetter(0)
 
 @dataclass(slots=True)
 class LogParser:
-    """Reads the lines of one `logs` command.
+    """Parses the output of one `docker logs --timestamps` command into log entries.
 
     Attributes:
         started_ns: When the container's present run began.
@@ -51,7 +51,9 @@ class LogParser:
         second_ns = 0
         for line in lines:
             is_simple = line[:_FRACTION] == second and line.rfind(b"Z ") == _ZONE
-            if is_simple:  # most lines, which need neither a pattern nor the calendar
+            # Most lines fall in the same second as the line before and hold no second timestamp. They skip
+            # the regular expression and the date conversion, for speed.
+            if is_simple:
                 text = line[_TEXT:].removesuffix(b"\n").decode("utf-8", "replace")
                 entries.append((second_ns + int(line[_FRACTION:_ZONE]), stream, text))
                 continue
@@ -111,8 +113,8 @@ def _nanoseconds(timestamp: re.Match[bytes]) -> int:
 def in_time_order(batches: Iterable[list[LogEntry]]) -> Iterator[list[LogEntry]]:
     """Yield batches of stdout and stderr entries in time order, holding one batch back to do so.
 
-    The client writes in the order of time, but to two pipes. Whatever it wrote before a line of one batch
-    is in the next batch at the latest.
+    `docker logs` writes its lines in time order, but to two pipes. A line that it wrote before a line of one
+    batch arrives in the next batch at the latest.
     """
     held: list[LogEntry] = []
     for batch in batches:

@@ -72,7 +72,10 @@ def read(
     follow: bool = False,
     cancel: Cancel | None = None,
 ) -> Iterator[LogLine]:
-    """Return existing lines in time order; with *follow*, continue until removal or cancellation."""
+    """Yield a container's existing log lines in time order.
+
+    With *follow*, new lines are yielded too, until the container is removed or *cancel* is set.
+    """
     log = _ContainerLog(engine, observed, cancel or threading.Event())
     cursor = LogCursor(time.time_ns() if tail == 0 else int((since or 0) * 1e9))
     flags = () if tail is None else (f"--tail={tail}",)
@@ -132,7 +135,9 @@ class _ContainerLog:
         first = next(entries, None)
         if first is None:
             return
-        if time_of(first) > cursor.last_ns > 0:  # the last line delivered is stored no more
+        # The follower resumes before its last line, so that line should come again. If it does not, log
+        # rotation has deleted it, and possibly later lines too.
+        if time_of(first) > cursor.last_ns > 0:
             yield time_of(first), "stderr", LINES_LOST
         yield from cursor.advance(chain([first], entries))
 

@@ -22,7 +22,10 @@ _ALL_ADDRESSES = "0.0.0.0"  # noqa: S104 - the meaning of an empty HostIp
 _STOP_TIMEOUT_S = 10.0
 
 DISK_IMAGES = "/dev/praxis-forge"
-"""Where a service mounts the image files of its volumes with a size. It keeps no data there itself."""
+"""The folder in a service's container at which the disk images of its sized volumes are mounted.
+
+The mounts only keep `docker volume prune` from deleting the images. The service stores no data there.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,13 +39,20 @@ class PublishedPort:
 class ContainerInfo:
     """One `container inspect` result, without the environment, which holds secrets.
 
-    status: in Docker's terms. networks: by name. ports: TCP ports published now.
-    stopped_by_user: reported by Podman only. volumes: mount path -> volume name. image: the reference that it
-    was created from. manifest: (platform, digest) of the manifest that it runs, in the containerd store only.
-    mounts: the path of each volume and bind mount. health_check: its image's, as the engine reports it.
-    mount_sources: mount path -> path on the engine's machine. writable_sources: those that it can write.
-    image_volumes: the paths that its image declares with VOLUME. declared_ports: the TCP ports that it
-    publishes whenever it runs; an automatic host port is 0.
+    Attributes:
+        status: The container's status, in Docker's terms.
+        stopped_by_user: The container was stopped on request. Only Podman reports this.
+        networks: The attached networks, by name.
+        ports: The TCP ports that are published at present.
+        volumes: The volume name for each mount path.
+        image: The reference that the container was created from.
+        manifest: The (platform, digest) of the manifest that it runs, in the containerd store only.
+        mounts: The path of each volume and bind mount.
+        health_check: The image's health check, as the engine reports it.
+        mount_sources: The path on the engine's machine for each mount path.
+        writable_sources: The mount sources that the container can write.
+        image_volumes: The paths that its image declares with VOLUME.
+        declared_ports: The TCP ports that it publishes whenever it runs. An automatic host port is 0.
     """
 
     id: str

@@ -92,7 +92,7 @@ def missing_ipv6_error(engine: Engine, resource: object) -> UsageError | None:
 
 
 def used_subnets(engine: Engine) -> dict[str, str]:
-    """Map each CIDR in use to a description of its host route or engine network."""
+    """Map each CIDR that a host route or an engine network uses to a description of that user."""
     return _subnets_with(engine.networks())
 
 

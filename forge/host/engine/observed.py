@@ -86,7 +86,11 @@ def infer_podman_status(container: ContainerInfo, now: float) -> ContainerInfo:
 
 
 def is_marked_stopped(container: ContainerInfo) -> bool:
-    """Whether the container was stopped on purpose; see `containers.stopped_policy`."""
+    """Return whether the container was stopped on purpose, as opposed to having exited by itself.
+
+    Podman reports that. On Docker, Forge marks it by changing the restart policy
+    (`containers.stopped_policy`).
+    """
     policy = container.restart_policy
     return container.stopped_by_user or container.labels.get(RESTART_POLICY, policy) != policy
 

@@ -21,7 +21,7 @@ _IN_USE = ("port is already allocated", "address already in use", "ports are not
 
 
 def find_holders(engine: Engine, addresses: Collection[tuple[str, int]]) -> tuple[PortHolder, ...]:
-    """Return a holder for each (bind, port) pair that is in use, in order."""
+    """Return the container or process that holds each (bind address, port) pair. Free ports are left out."""
     running = engine.containers(("status", "running"), ("status", "paused")) if addresses else []
     return tuple(filter(None, (_holder(engine, running, bind, port) for bind, port in addresses)))
 

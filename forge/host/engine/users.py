@@ -11,7 +11,10 @@ from forge.plan.resources import ServiceResource
 
 
 def changed_user(service: ServiceResource) -> str | None:
-    """Return this user's `uid:gid` if Forge runs the service as that user unasked, or else None."""
+    """Return Forge's own `uid:gid` if the service's mounts make it run as that user, or else None.
+
+    The result is None too if the service sets `user` itself.
+    """
     if service.user is not None:
         return None
     is_changed = needs_host_user(service) if os.geteuid() else mounts_state(service)

@@ -1,12 +1,12 @@
-"""Labelled volumes: named ones, and one for each path that a service's image declares.
+"""Create, observe and remove a lab's volumes: named ones, and one for each VOLUME of a service's image.
 
-They outlive containers, so a run that is killed between removing and creating one loses nothing. Containers
-of earlier releases have anonymous volumes, which cannot be labelled afterwards. Before such a container is
-removed, an empty labelled volume is created that points to the anonymous one.
+They are labelled and outlive containers, so a run that is killed between removing and creating a container
+loses nothing. Containers of earlier releases have anonymous volumes, which cannot be labelled afterwards.
+Before such a container is removed, an empty labelled volume is created that points to the anonymous one.
 
 A volume that an image declares below one of the service's mounts would hide that part of the mount. Below a
-directory, the subdirectory is mounted instead. Below a named volume, it becomes a part of that volume, which
-is kept, reused and deleted with it.
+directory, the subdirectory is mounted instead. Below a named volume, it becomes a "part" of that volume,
+which is kept, reused and deleted with it.
 
 A Compose service may rely on the hiding, as with node_modules, so it gets a volume below a directory too.
 That volume is a part of the user's directory: Forge reuses it, and never deletes it.
@@ -73,7 +73,10 @@ def observe(
 
 
 def inside_named(found: Mapping[str, Labels], containers: Iterable[ContainerInfo]) -> set[str]:
-    """Return the volumes whose data belongs to the named volume or the folder that is mounted above."""
+    """Return the names of the volumes that are a part of a named volume or of a mounted folder.
+
+    Such a volume is mounted below the other mount, or accompanies it, and is not a lab resource of its own.
+    """
     names = {labels.get(DATA_IN, name) for name, labels in found.items() if PART_OF in labels}
     for container in containers:
         names.update(name for _, _, name in _shadowing(container))
@@ -111,13 +114,16 @@ def _ensure(engine: Engine, name: str, labels: Labels, data_in: str | None, what
 
 
 def _ensure_part(engine: Engine, whole: str, path: str, owner: Owner, data_in: str | None = None) -> str:
-    """Create the volume for a *path* inside a named one. It has no key, so it is no resource of its own."""
+    """Create the volume that is mounted at *path* inside the named volume *whole*, unless it exists.
+
+    Returns the name of the volume that has the data. A part has no resource key, so plans do not list it.
+    """
     name = _part_name(whole, path)
     return _ensure(engine, name, _part_labels(whole, owner), data_in, f"the part {path} of volume {whole}")
 
 
 def ensure_companion(engine: Engine, name: str, whole: str, owner: Owner) -> None:
-    """Create a volume that is kept and deleted with a named one."""
+    """Create the volume *name*, labelled so that it is kept and deleted with the named volume *whole*."""
     _ensure(engine, name, _part_labels(whole, owner), None, f"volume {name}")
 
 
@@ -235,7 +241,10 @@ def _nearest_above(target: str, others: Iterable[str]) -> str | None:
 
 
 def remove(engine: Engine, name: str) -> None:
-    """Remove a volume, if it exists, after its parts and the one that it points to."""
+    """Remove a volume if it exists, together with the volumes that belong to it.
+
+    Those are the volumes labelled as its parts, and the anonymous volume that holds its data, if it has one.
+    """
     for part in engine.volumes(f"{PART_OF}={name}"):
         remove(engine, part)
     for one in filter(None, ((engine.volume(name) or {}).get(DATA_IN), name)):

@@ -24,7 +24,9 @@ _LOG_BYTES = 1024 * 1024
 
 
 def main(folder: Path, listener: int, lock: int) -> None:
-    for descriptor in (listener, lock):  # a credential plugin must not keep them
+    # The kubeconfig may run a credential plugin. If that inherited these descriptors, it could hold the port
+    # and the lock after the forward has ended.
+    for descriptor in (listener, lock):
         os.set_inheritable(descriptor, False)  # noqa: FBT003 - positional-only
     handler = RotatingFileHandler(folder / LOG, maxBytes=_LOG_BYTES, backupCount=1)
     logging.basicConfig(format="%(asctime)s %(message)s", handlers=[handler])

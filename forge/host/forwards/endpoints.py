@@ -15,7 +15,10 @@ from forge.plan.resources import ServiceTarget
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """A ready pod. port: the number in the pod, also where the Service's targetPort is a name."""
+    """The address and port of one ready pod behind a Service.
+
+    `port` is the port number in the pod, even if the Service's targetPort is a name.
+    """
 
     namespace: str
     pod: str

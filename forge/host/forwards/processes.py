@@ -102,7 +102,8 @@ class ForwardProcesses:
         }
         folder = self._folder / wanted.name
         with self._changing(wanted.name):
-            # forge.yaml gives no port twice, so a forward that has this one was renamed or moved.
+            # forge.yaml cannot give one port to two forwards, so another forward that holds this port was
+            # renamed or moved, and is stopped too.
             for name in (wanted.name, *(n for n, other in self._records() if _overlaps(other, wanted))):
                 self.stop(name)
             with listen(wanted.bind, wanted.port) as listener:
@@ -138,7 +139,8 @@ class ForwardProcesses:
     def stop(self, name: str) -> None:
         path = self._folder / name / LOCK
         with self._changing(name), suppress(FileNotFoundError), path.open("rb") as lock:
-            path.unlink()  # ends it even if its PID was never written
+            # The process exits when its lock file is gone. That ends it even if its PID was never written.
+            path.unlink()
             if _is_held(lock) and (pid := int(lock.read() or 0)):
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
@@ -191,7 +193,8 @@ def _spawn(folder: Path, listener: socket.socket) -> subprocess.Popen[bytes]:
             start_new_session=True,
         )
         lock.write(b"%d" % process.pid)
-    threading.Thread(target=process.wait, daemon=True).start()  # `up --watch` would collect zombies
+    # A long-running `up --watch` would otherwise collect a zombie for each forward that ends.
+    threading.Thread(target=process.wait, daemon=True).start()
     return process
 
 

@@ -120,9 +120,9 @@ class ServiceRelay:
             thread.join()
 
     async def _ready_pods(self) -> list[Endpoint]:
-        """Look up the pods, or join the lookup that is under way.
+        """Return the Service's ready pods, sharing one API lookup among concurrent connections.
 
-        With a lookup for each connection, a slow API server would make a queue that retries keep growing.
+        With a lookup for each connection, a slow API server would build up a queue that retries keep growing.
         """
         now = time.monotonic()
         if self._lookup is None or self._lookup.done() or now - self._lookup_started_at > _SHARE_LOOKUP_S:
@@ -175,7 +175,9 @@ class ServiceRelay:
                 await _exchange(TcpStream(reader, writer), pod)
         except (ForgeError, OSError) as error:
             log.warning("%s", error)
-            with suppress(OSError):  # a reset, so that the client does not take a cut response for whole
+            # A linger time of zero makes the close a TCP reset, so that the client does not mistake a
+            # truncated response for a complete one.
+            with suppress(OSError):
                 linger = struct.pack("ii", 1, 0)
                 connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
         finally:
@@ -215,7 +217,9 @@ async def _exchange(client: Stream, pod: Stream) -> None:
 
     async def upload() -> None:
         while data := await client.read():
-            with suppress(OSError):  # the pod may have answered and closed; reading it tells
+            # A write fails if the pod has already answered and closed. Its answer must still reach the
+            # client, and reading from the pod reports any real error.
+            with suppress(OSError):
                 await pod.write(data)
         with suppress(OSError):
             pod.write_eof()

@@ -136,7 +136,8 @@ async def connect_through_api(session: ApiSession, endpoint: Endpoint) -> AsyncI
             failure = ApiFailure(error.status, f"the API server answered {error.status} to pods/portforward")
             action = f"reach Pod {endpoint.namespace}/{endpoint.pod}"
             raise errors.request_failed(session.cluster, action, failure) from None
-        except aiohttp.ClientResponseError as error:  # not quoted: it names the proxy's URL
+        # The error's text is left out, because it holds the proxy's URL, which may include a password.
+        except aiohttp.ClientResponseError as error:
             raise errors.unreachable(session.cluster, f"the proxy answered {error.status}") from None
         except (aiohttp.ClientError, OSError) as error:
             raise errors.unreachable(session.cluster, str(error) or "no response") from None

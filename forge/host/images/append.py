@@ -44,10 +44,10 @@ class AppendedImage:
     """An image made by adding one layer to another, without a build.
 
     Attributes:
-        archive: For `docker load` and `ctr images import`.
+        archive: The input for `docker load` and `ctr images import`.
         node_id: The id that nodes will list.
         diff_id, layer: The digest of the new layer's content, and its blob.
-        needs: The blobs that are left out.
+        needs: The digests of the base image's blobs, which the archive omits and its receiver must have.
     """
 
     archive: bytes
@@ -64,7 +64,7 @@ def append_layer(
     entries: Sequence[LayerEntry],
     now: float,
 ) -> AppendedImage:
-    """Make an image that has these entries as a further layer.
+    """Return a new image that consists of an existing one plus a layer with *entries*.
 
     Args:
         inspected: The image as `docker image inspect` prints it.

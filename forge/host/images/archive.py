@@ -21,7 +21,7 @@ _LAYER = "application/vnd.docker.image.rootfs.diff.tar"
 _BLOBS = "blobs/sha256/"
 
 _Files = dict[str, tarfile.TarInfo | bytes]
-"""An OCI archive: by path, a member of the saved archive or new content."""
+"""The files of an OCI archive by path. Each is a member of the `docker save` archive, or new bytes."""
 
 
 class Descriptor(TypedDict):

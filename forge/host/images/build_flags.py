@@ -17,7 +17,7 @@ _MAX_SECRET_BYTES = 500 * 1024
 
 @dataclass(slots=True)
 class BuildFlags:
-    """Additions to the builder's command.
+    """The extra arguments and variables of `docker build` for contexts, secrets and SSH keys.
 
     Attributes:
         env: The secrets that have no file. They must stay out of argv, which every local user can read.

@@ -50,7 +50,8 @@ class ImageBuilder:
         if history is None or update is None or self.has_new_parent(wanted):
             new_id = self._build_in_full(wanted, progress, cancel)
             versions: tuple[ImageVersion, ...] = (ImageVersion(new_id, new_id, EVERYTHING),)
-        elif not update.changed:  # an interrupted run got this far
+        # An interrupted run has already put these changes into the image.
+        elif not update.changed:
             return old_id
         else:
             try:
@@ -65,9 +66,10 @@ class ImageBuilder:
         return new_id
 
     def next_layer(self, wanted: ImageResource, owner: Owner) -> list[LayerEntry]:
-        """Return the layer of the pending live update. Raises NeedsBuild.
+        """Return the changed files that a live update would add to an image as a layer.
 
-        The files are read once, so containers that get a copy agree with the image despite a further save.
+        The result is cached, so containers that get a copy of the files agree with the image even if the user
+        saves a file again meanwhile. Raises NeedsBuild if only a full build can apply the changes.
         """
         reference = wanted.reference
         recipe = wanted.build

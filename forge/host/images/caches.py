@@ -1,4 +1,4 @@
-"""List and remove what all labs on an engine share: pull-through caches and cached node images."""
+"""List and remove the caches that all labs on an engine share: registry caches and KIND node images."""
 
 from __future__ import annotations
 
@@ -60,7 +60,10 @@ def stored_node_images(engine: Engine) -> list[StoredNodeImage]:
 
 
 def stored_caches(engine: Engine, hosts: Collection[str] = ()) -> list[StoredCache]:
-    """Return the caches of *hosts*, or all. Raises UsageError FG0408 for a host without one."""
+    """Return the pull-through caches of the registries *hosts*, or of all registries if none is given.
+
+    Raises UsageError FG0408 for a host without a cache.
+    """
     listed = engine.query("list volumes", "volume", "ls", "--quiet").split()
     found = [
         StoredCache(cached_host(name), name, tuple(c.name for c in engine.containers(("volume", name))))

@@ -19,7 +19,10 @@ _MISSING = ("Could not find the file", "No such container:path")
 
 
 def read(engine: Engine, image_id: str, trees: Collection[str], owner: Owner) -> dict[str, ImageFile]:
-    """Describe everything in some *trees* of an image, and the directories above them. Raises EngineError."""
+    """Return the mode, owner and digest of each file below the paths *trees* in an image, by path.
+
+    The directories above those paths are included. Raises EngineError.
+    """
     # With the labels of a service, `up` or `down` removes a container that a killed run has left.
     key = Key("service", f"image-reader-{secrets.token_hex(4)}")
     flags = [f"--label={name}={value}" for name, value in labels.resource_labels(key, owner, "").items()]

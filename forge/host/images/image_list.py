@@ -32,16 +32,19 @@ def settled(
     after: dict[str, str],
     cancel: Cancel,
 ) -> dict[str, str]:
-    """Return the node's images once they include the import. Raises OperationFailed FG0713.
+    """Wait until a node lists an image that was just imported, and return its image ids by reference.
 
-    *before* and *after* are the lists from just before and just after the import.
+    *before* and *after* are the node's lists from just before and just after the import. Raises
+    OperationFailed FG0713 on timeout.
     """
     name = qualify(reference)
     previous = before.get(name)
     deadline = Deadline(cancel, _CATCH_UP_S)
     while after.get(name) in (None, previous) and not cancel.is_set():
         is_same_image = name in after and after[name] in _stored_ids(engine, node, name)
-        if is_same_image:  # only its attestations or the engine's id for it are new
+        # The import may have changed only the image's attestations, or the engine's id for it. The node's id
+        # then stays the same, and waiting for a new one would time out.
+        if is_same_image:
             break
         if deadline.wait(_POLL_S) and not cancel.is_set():
             listed = "still lists the previous image" if name in after else "does not list it"

@@ -64,7 +64,10 @@ def inspect(engine: Engine, node: Node) -> NodeStore:
 def pull(
     engine: Engine, node: Node, snapshotter: str, source: str, reference: str, cancel: Cancel
 ) -> dict[str, str]:
-    """Pull *source* over HTTP, name it *reference* and return the node's images; empty if cancelled."""
+    """Pull the image *source* over HTTP into a KIND node, and tag it as *reference*.
+
+    Returns the node's image ids by reference, or an empty dict if cancelled.
+    """
     argv = ("sh", "-c", _PULL, "sh", snapshotter, source, qualify(reference))
     return _images_after(engine.exec(node.id, argv, math.inf, cancel=cancel), reference, node)
 
@@ -72,13 +75,16 @@ def pull(
 def import_archive(
     engine: Engine, node: Node, snapshotter: str, reference: str, archive: IO[bytes], cancel: Cancel
 ) -> dict[str, str]:
-    """Import a saved image and return the node's images; empty if cancelled."""
+    """Import a `docker save` archive into a KIND node's containerd.
+
+    Returns the node's image ids by reference, or an empty dict if cancelled.
+    """
     argv = ("sh", "-c", _THEN_LIST, "sh", *import_command(reference, snapshotter))
     return _images_after(engine.exec(node.id, argv, math.inf, stdin=archive, cancel=cancel), reference, node)
 
 
 def import_command(reference: str, snapshotter: str = _DEFAULT_SNAPSHOTTER) -> tuple[str, ...]:
-    """Return the command that reads a saved image from its input, and unpacks it."""
+    """Return the `ctr images import` command with which a node reads an image archive from stdin."""
     # An archive has no name for an image that was saved by digest, and often not even that digest.
     # `--digests` is left out: containerd 2.3 would add a name under which its CRI cannot find the image.
     naming = [f"--index-name={qualify(reference)}"] if "@" in reference else []
@@ -107,7 +113,7 @@ def parse_snapshotter(config: str) -> str:
 
 
 def common_id(listings: Collection[Mapping[str, str]], reference: str) -> str | None:
-    """Return the reference's image id if all nodes agree on it."""
+    """Return the image id that every node lists for *reference*, or None if they differ or one lacks it."""
     ids = {images.get(qualify(reference)) for images in listings}
     return ids.pop() if len(ids) == 1 else None
 

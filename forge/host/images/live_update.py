@@ -101,7 +101,10 @@ class LayerWriter:
         return layer_entries(list(chain.from_iterable(changes.values())), self._files, trees)
 
     def append(self, entries: Sequence[LayerEntry], blobs_of: LayerBlobs) -> tuple[str, AppendedImage]:
-        """Give the engine's image the layer from `entries`, and return its new id. Raises NeedsBuild."""
+        """Add a layer with *entries* to the image in the engine, and return its new id and its archive.
+
+        Raises NeedsBuild if the engine does not accept the layer.
+        """
         inspected = self._engine.image(self._reference)
         if inspected is None or inspected["Id"] != self._image_id:
             raise NeedsBuild("the engine no longer has the image")

@@ -4,8 +4,8 @@ An image is saved once per command, to an unnamed file that all clusters share a
 Each node then imports the layers that it lacks, all in parallel, and the result is verified. With a local
 registry, the image is pushed once instead and the nodes pull it.
 
-After a live update nothing is saved: the nodes get the same small archive as the engine. Nor is it
-for nodes that started from a cached node image with the engine's version of the image.
+After a live update nothing is saved: the nodes get the same small archive as the engine. An image is not
+saved either for nodes whose cached node image already has the engine's version of it.
 """
 
 from __future__ import annotations
@@ -109,7 +109,7 @@ class EngineImages:
         self._builder = ImageBuilder(engine, self._records, self._saved)
         self._archives: dict[tuple[str, str], SavedImage] = {}
         self._after_layer: dict[tuple[str, ...], dict[Node, NodeStore]] = {}
-        """By image and clusters, what the nodes held after the last live update."""
+        """The image store of each node after the last live update, by image reference and cluster names."""
         self._cached_nodes: set[str] = set()
         self._pushed: set[tuple[str, str]] = set()
         self._open_files = ExitStack()
@@ -322,7 +322,7 @@ class EngineImages:
 
     @contextmanager
     def _exclusive(self, reference: str, cancel: Cancel) -> Iterator[None]:
-        """Hold the lock under which one caller saves or pushes an image while the others wait."""
+        """Hold the lock that lets only one thread at a time save or push an image. Raises Interrupted."""
         while not self._lock.acquire(timeout=0.1):
             if cancel.is_set():
                 raise _interrupted(reference)

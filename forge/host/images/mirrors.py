@@ -1,7 +1,8 @@
 """Write containerd's hosts.toml files on a running KIND node.
 
 containerd reads them at every pull, so registries can come and go without recreating the cluster. Many node
-images do not name the directory, though. Then it is added to the configuration, and containerd is restarted,
+images do not set containerd's `config_path` to that directory, though. Then Forge adds the setting, and
+containerd is restarted,
 which leaves pods running.
 """
 
@@ -60,7 +61,10 @@ def configure(engine: Engine, node: Node, hosts: Mapping[str, str], progress: Pr
 
 
 def with_hosts_directory(config: str) -> tuple[str, str]:
-    """Return the directory of hosts.toml files, and a configuration that names it. Raises ValueError."""
+    """Return containerd's directory of hosts.toml files, and *config* edited to use it if it has none.
+
+    Raises ValueError if the configuration is invalid, or has registry settings that rule out hosts.toml.
+    """
     parsed = tomllib.loads(config)
     plugin = "io.containerd.cri.v1.images" if parsed.get("version", 2) > 2 else "io.containerd.grpc.v1.cri"
     registry = parsed.get("plugins", {}).get(plugin, {}).get("registry", {})

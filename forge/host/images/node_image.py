@@ -122,9 +122,9 @@ def _remove_if_unnamed(engine: Engine, image_id: str) -> None:
 
 @contextmanager
 def _builder(engine: Engine, base_id: str, config: Mapping[str, Any]) -> Iterator[str]:
-    """Run a temporary node-like container without a network, and yield its id.
+    """Run a temporary container from the node image, without a network, and yield its id.
 
-    It has no labels, since the image that is made from it would keep them.
+    It has no labels, since the image that is committed from it would keep them.
     """
     flags = ["--detach", "--rm", "--privileged", "--network=none", "--tmpfs=/run", "--tmpfs=/tmp"]
     flags.append("--mount=type=volume,destination=/store")  # layers cannot be unpacked onto overlayfs

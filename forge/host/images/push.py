@@ -18,7 +18,8 @@ def push_image(engine: Engine, reference: str, destination: str, progress: Progr
     """Push an image to a registry as *destination*. Raises OperationFailed FG0852, or Interrupted."""
     progress(f"pushing to {destination}")
     name = qualify(destination)
-    # Docker allows HTTP on loopback by itself.
+    # The lab's registry speaks plain HTTP on loopback. Docker allows that by default, but Podman needs this
+    # flag.
     flags = ["--tls-verify=false"] if engine.is_podman and _LOOPBACK.match(name) else []
     is_temporary = engine.image_id(name) is None
     try:
@@ -29,7 +30,8 @@ def push_image(engine: Engine, reference: str, destination: str, progress: Progr
         with command.start(engine.argv("push", "--quiet", *flags, "--", name)) as running:
             output = running.output(cancel)
     finally:
-        if is_temporary:  # the tag would keep this version of the image from being pruned
+        # A tag that was added only for the push would keep this version of the image from being pruned.
+        if is_temporary:
             with suppress(EngineError):
                 engine.run("rmi", "--", name)
     if output.code is None:

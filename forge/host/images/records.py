@@ -1,7 +1,8 @@
-"""What a lab remembers about its images, in its cache folder.
+"""Store the ids, layers, build inputs and live-update history of a lab's images in its cache folder.
 
 A missing or damaged file counts as empty. That costs a load, or a full build and a restart, but never leaves
-old code running. Only an image's parents are taken to be unchanged, as earlier releases recorded none.
+old code running. The exception is an image's parents, which count as unchanged without a record, because
+earlier releases recorded none.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ class ImageRecords:
         self._cache = cache
 
     def node_id(self, image_id: str) -> str:
-        """Return the id under which nodes list an image of the engine."""
+        """Return the id under which KIND nodes list the image that has *image_id* in the container engine."""
         return str(self._read(_NODE_IDS).get(image_id, image_id))
 
     def set_node_id(self, image_id: str, node_id: str) -> None:

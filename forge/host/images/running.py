@@ -103,7 +103,9 @@ class RunningContainers:
             self._engine.run(
                 "exec", "-i", "--user=0", container, *_UNTAR, "-C", "/", "-f", "-", stdin=archive
             )
-        except EngineError:  # the image has no tar
+        # An image may have no tar. `docker cp` needs none, but it replaces the files instead of overwriting
+        # them.
+        except EngineError:
             self._engine.run("container", "cp", "-", f"{container}:/", stdin=archive)
         for signal in signals:
             self._engine.run("container", "kill", f"--signal={signal}", container)

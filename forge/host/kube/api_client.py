@@ -30,7 +30,10 @@ _LOADER_LOCK = threading.Lock()
 
 
 class ContextApiClient(ApiClient):
-    """An ApiClient that never retries. Resolve an `exec` user first, with exec_plugin.py."""
+    """A Kubernetes ApiClient for one kubeconfig context, which never retries a request.
+
+    It runs no `exec` credential plugin, so the caller must first resolve one with exec_plugin.py.
+    """
 
     def __init__(self, context: KubeContext) -> None:
         """Build the client from a kubeconfig context. Raises InvalidKubeconfig."""
@@ -125,7 +128,11 @@ def _tls_context(configuration: Configuration) -> ssl.SSLContext:
 
 
 def _configure_proxy(configuration: Configuration, proxy: str | None) -> None:
-    """Use `proxy-url` always, and HTTPS_PROXY unless NO_PROXY matches or the server is on this host."""
+    """Set the client's proxy, by kubectl's rules.
+
+    *proxy*, the kubeconfig's `proxy-url`, is always used. Without it, HTTPS_PROXY is used, unless NO_PROXY
+    matches or the server is on this machine.
+    """
     server = urlsplit(configuration.host)
     if proxy:
         configuration.no_proxy = ""

@@ -125,4 +125,4 @@ def _builtin() -> tuple[ApiResource, ...]:
 
 
 BUILTIN = ResourceIndex(_builtin())
-"""Kinds that every cluster serves, which need no discovery."""
+"""The API resources that every Kubernetes cluster serves, so that looking them up needs no request."""

@@ -162,6 +162,8 @@ class ApplyOperation:
                 return self._session.call(action, send, self._budget, source=source) or {}
             except OperationFailed as error:
                 not_served = any(text in error.why for text in _NOT_SERVED)
+                # With several API servers, one may not yet serve a CRD that another has just established. Its
+                # custom resources are therefore retried for a few seconds.
                 if not (not_served and self._new_kinds and propagation.back_off(attempt)):
                     raise
 
@@ -214,7 +216,10 @@ def _kind_of(manifest: Object) -> tuple[str, str]:
 
 
 def patch_body(manifest: Object, namespace: str) -> dict[str, Any]:
-    """Set the namespace, and drop the server-written metadata that an exported object carries."""
+    """Return a manifest as the body of a server-side apply, with *namespace* set.
+
+    Server-written metadata such as uid and resourceVersion, which an exported object carries, is dropped.
+    """
     metadata = {k: v for k, v in manifest["metadata"].items() if k not in (*_SERVER_METADATA, "namespace")}
     return {**manifest, "metadata": {**metadata, **({"namespace": namespace} if namespace else {})}}
 

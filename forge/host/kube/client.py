@@ -71,7 +71,9 @@ class KubernetesClient:
             "GET", path, "read Namespace kube-system", budget, ignore=ignore, _request_timeout=5.0
         )
         if found is None:
-            self._session.request("GET", "/api", "use its API", budget, ignore=())  # refused if anonymous
+            # A 403 for kube-system may also mean that the user is anonymous. `/api` is open to every
+            # authenticated user, so this request raises an error only in that case.
+            self._session.request("GET", "/api", "use its API", budget, ignore=())
         if found is None or by_endpoint:
             return _ENDPOINT_ID + hashlib.sha256(self._session.endpoint).hexdigest()[:32]
         return str(found["metadata"]["uid"])
@@ -157,7 +159,9 @@ class KubernetesClient:
         if resource is None:
             return {}
         live: dict[tuple[str, str], ObjectRef] = {}
-        if len(refs) > 1:  # what the list lacks, or may not show, is read singly
+        # One list replaces many reads. An object that it lacks, as when its labels were removed or listing is
+        # forbidden, is read on its own below.
+        if len(refs) > 1:
             listed = self._session.list(
                 resource.path(namespace),
                 f"list {kind}",

@@ -26,9 +26,9 @@ from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
 from forge.threads import CallAbandoned, call_until
 
 TIMEOUT_S = 60.0
-"""How long a credential plugin may run without a terminal, in seconds.
+"""How many seconds a kubeconfig's credential plugin may run when there is no terminal.
 
-There, a plugin that waits for a login would never return.
+Without a terminal, a plugin that waits for the user to log in would never return.
 """
 _EXPIRY_MARGIN_S = 10.0
 _VERSIONS = ("client.authentication.k8s.io/v1", "client.authentication.k8s.io/v1beta1")

@@ -77,7 +77,10 @@ def read(path: Path, context: str | None = None) -> KubeContext:
 
 
 def extract(context: str, environ: Mapping[str, str]) -> KubeContext:
-    """Read a context from the user's files. A name's first definition wins. Raises InvalidKubeconfig."""
+    """Read a context from the user's kubeconfig files, those in KUBECONFIG or else ~/.kube/config.
+
+    As in kubectl, the first definition of a name wins. Raises InvalidKubeconfig.
+    """
     files = paths(environ)
     documents = [_load(path) for path in files if path.exists()]
     merged = {

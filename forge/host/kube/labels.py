@@ -22,9 +22,10 @@ def with_owner_labels(manifest: Object, owner: Owner) -> Object:
 
 
 def label_for_apply(manifest: Object, owner: Owner, live: Object | None) -> Object:
-    """Label a manifest that will be applied over *live*.
+    """Return a copy of a manifest with the ownership labels to apply, given the *live* object or None.
 
-    An object that this environment did not create keeps its ownership labels, or none, so it is never pruned.
+    A new object, or one that this environment owns, gets this environment's labels. Any other keeps the
+    ownership labels that it has, or none, so that it is never pruned.
     """
     if live is None or is_owned(live, owner):
         return with_owner_labels(manifest, owner)

@@ -24,7 +24,10 @@ _DEFAULT_OBJECTS: Final = frozenset(
 )
 """Objects that controllers create in every namespace."""
 _ACCOUNT_ANNOTATION: Final = "kubernetes.io/service-account.name"
-"""Marks a ServiceAccount's token Secret, which Kubernetes created automatically before 1.24."""
+"""The annotation that marks a Secret as a ServiceAccount's token.
+
+Kubernetes before 1.24 created such Secrets automatically.
+"""
 
 
 def list_user_objects(

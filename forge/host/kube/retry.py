@@ -17,15 +17,21 @@ WRITE_BUDGET_S = 120.0
 """How long failed writes are retried, in seconds. An admission webhook can take a minute to start."""
 _SCHEMA_ERRORS = ("typed patch object", "field not declared in schema", "failed to create manager")
 _ADMIN_REFUSED = 'User "kubernetes-admin" cannot'
-"""Part of a transient 403: a restarted API server refuses even the admin until it has read the roles."""
+"""Text that identifies a transient 403 from an API server that has just restarted.
+
+The server refuses even the admin until it has loaded the RBAC roles.
+"""
 _NO_DEFAULT_ACCOUNT = 'serviceaccount "default" not found'
-"""Part of a transient 403: a controller creates the default account a moment after its namespace."""
+"""Text that identifies a transient 403 for a pod in a namespace that was just created.
+
+A controller creates the default ServiceAccount a moment after the namespace.
+"""
 _FIRST_DELAY_S = 0.1
 _MAX_DELAY_S = 5.0
 MIN_ATTEMPTS = 4
-"""The fewest attempts for a request to a server that is up but overloaded.
+"""The minimum number of attempts for a request to an API server that is up but overloaded.
 
-There, one timeout can use up a whole retry budget.
+They are made even if the retry budget is spent, because a single timeout can use up all of it.
 """
 
 

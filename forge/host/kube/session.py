@@ -74,7 +74,9 @@ class ApiSession:
             if self._credential is not None and self._credential.is_expired:
                 self._connect()
             elif _file_version(self._path) != self._version:
-                with suppress(ForgeError):  # the cluster is being recreated
+                # While a cluster is being recreated, its kubeconfig is missing or unusable. The old client is
+                # kept until the new file can be loaded.
+                with suppress(ForgeError):
                     self._connect()
             return self._client
 
@@ -136,7 +138,10 @@ class ApiSession:
         ignore: Collection[int] = (404,),
         **options: Any,
     ) -> dict[str, Any] | None:
-        """Return a request's JSON response, or None for a status in *ignore*. options: DynamicClient's."""
+        """Send an API request with retries, and return its JSON response, or None for a status in *ignore*.
+
+        *options* are passed to DynamicClient.request.
+        """
 
         def send(client: DynamicClient) -> dict[str, Any]:
             headers = {"Accept": accept}
@@ -145,7 +150,7 @@ class ApiSession:
         return self.call(action, send, budget, ignore=ignore)
 
     def list(self, path: str, action: str, budget: RetryBudget | None = None, **options: Any) -> list[Any]:
-        """Return the items of all pages; none if the path is not served."""
+        """List an API collection, following all pages, and return its items. A 404 gives an empty list."""
         items: list[Any] = []
         token = None
         while True:

@@ -34,9 +34,9 @@ def pod_changes(session: ApiSession, namespace: str) -> Iterator[tuple[Object, b
 
 
 def job_changes(session: ApiSession, namespace: str, cancel: Cancel) -> Iterator[Object]:
-    """Yield the existing Jobs, and then each Job that changes.
+    """Yield the existing Jobs, and then each Job that changes, until *cancel* is set or the watch breaks.
 
-    Each request resumes at the version where the last one ended, so no change is missed.
+    Each watch request resumes at the version where the last one ended, so no change is missed.
     """
     path = f"/apis/batch/v1/namespaces/{namespace}/jobs" if namespace else "/apis/batch/v1/jobs"
     listed = session.request("GET", path, "list jobs", ignore=()) or {}
@@ -48,7 +48,8 @@ def job_changes(session: ApiSession, namespace: str, cancel: Cancel) -> Iterator
         for event in _events(session, path, query, "watch jobs"):
             query["resourceVersion"] = event["object"]["metadata"]["resourceVersion"]
             yield event["object"]
-        if time.monotonic() - began < _JOB_WATCH_S / 2:  # it broke, or the version has expired
+        # A watch that ends early has broken, or its resourceVersion has expired. Repeating it would spin.
+        if time.monotonic() - began < _JOB_WATCH_S / 2:
             return
 
 
@@ -88,7 +89,10 @@ def timed_log(session: ApiSession, query: LogQuery) -> Iterator[tuple[float, str
 def _lines(
     session: ApiSession, path: str, query: Mapping[str, str], action: str, idle_s: float
 ) -> Iterator[str]:
-    """Yield a response's lines until it ends or breaks. 400 and 404 mean that a container has no log."""
+    """Yield the lines of a streamed GET response until it ends or breaks.
+
+    Status 400 and 404 yield nothing, because the API answers so for a container that has no log.
+    """
 
     def send(client: DynamicClient) -> Any:
         return client.request(

@@ -1,4 +1,4 @@
-"""Connect to a context of the user's kubeconfig before the lab has an access file for it."""
+"""Connect to a context of the user's kubeconfig, before the lab has stored its own copy of it."""
 
 from __future__ import annotations
 

@@ -62,7 +62,7 @@ def _shared_interfaces(peer: ContainerInfo, own: ContainerInfo) -> Iterator[tc.I
 
 
 def _class_of_others(container: ContainerInfo, how: Impairment) -> tc.TrafficClass:
-    """Return a class for every address in the container's networks except the gateways.
+    """Return a `tc` traffic class for every address in the container's networks except the gateways.
 
     The gateways are left out because this machine's requests come from them.
     """

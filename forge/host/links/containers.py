@@ -1,4 +1,4 @@
-"""Apply links in KIND nodes and service containers.
+"""Apply network links and faults to KIND nodes and service containers, with `tc`.
 
 `runtime/.links.json` remembers each container's classes, and what `tc` printed after they were applied. Drift
 is any other output, so nothing parses it, and it may differ between versions of iproute2.
@@ -220,7 +220,10 @@ def classes_of(
     interfaces: Mapping[Key, Sequence[tc.Interface]],
     applied: Applied,
 ) -> tuple[tc.TrafficClass, ...]:
-    """Return the classes that a container should have, given the *interfaces* of the other containers."""
+    """Return the `tc` traffic classes that a container needs to impair its traffic as *wanted*.
+
+    *interfaces* has the addresses of the other containers.
+    """
     if HOST in wanted.ends:
         interfaces = {**interfaces, HOST: host_peer.interfaces(container)}
     return tc.classes(end, wanted.paths, interfaces, applied.classes)

@@ -18,10 +18,10 @@ _DISCARD_PORT = 9
 
 
 def interfaces(container: ContainerInfo) -> list[tc.Interface]:
-    """Return this machine's addresses as the source of a packet to the container.
+    """Return the source addresses that packets from this machine can have when they reach a container.
 
-    That is a network's gateway, unless the client has called a port that is published on another address of
-    this machine: the engine then keeps that address as the source.
+    Usually that is the gateway of one of its networks. But if a client calls a port that is published on
+    another address of this machine, the engine keeps that address as the source.
     """
     addresses = {gateway for _, gateway in _gateways(container)}
     has_ipv6 = any(":" in address for address in addresses)

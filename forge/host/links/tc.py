@@ -47,7 +47,7 @@ tc filter show {_REDIRECT} 2>/dev/null || :
 """A shell script that prints a container's `tc` rules. `stable` normalizes its output."""
 
 COUNTERS: Final = f"tc -s qdisc show dev {OUT}; tc -s qdisc show dev {IN} 2>/dev/null || :"
-"""A shell script that prints what each queue has sent and dropped, for `has_packets`."""
+"""A shell script that prints how many packets each `tc` queue of a container has sent and dropped."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,7 @@ def classes(
 
 
 def last_class(peer: Key, ranges: Sequence[str], how: Impairment) -> TrafficClass:
-    """Return a class for the packets to these address ranges that no class of a single peer has taken."""
+    """Return the catch-all `tc` class, which impairs the packets to *ranges* that match no other class."""
     ipv4 = tuple(f"ip dst {one}" for one in ranges if ":" not in one)
     ipv6 = tuple(f"ip6 dst {one}" for one in ranges if ":" in one)
     return TrafficClass(OUT, str(peer), ipv4, ipv6, _queue(how), _LAST_NUMBER)
@@ -228,7 +228,10 @@ def _health_checks(tc_class: TrafficClass, selector: str) -> str:
 
 
 def stable(shown: str) -> str:
-    """Remove from the output of SHOW what changes by itself, and the hook that others may add too."""
+    """Return the `tc` rules that SHOW printed, without the parts that can change while the rules do not.
+
+    Those are reference counts, packet counters, and the ingress qdisc, which other programs may add too.
+    """
     return re.sub(r"(refcnt|direct_packets_stat) \d+|qdisc \w+ ffff:.*\n?", "", shown).strip()
 
 

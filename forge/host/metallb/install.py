@@ -33,7 +33,7 @@ _AVAILABLE_S = 300.0
 """How long to wait for a workload, in seconds. It allows for pulling 60 MB over a slow link."""
 
 _KUBE_PROXY_S = 30.0
-"""How long to wait for kube-proxy, in seconds.
+"""How many seconds to wait for kube-proxy before MetalLB's pods are created.
 
 After that the pods start anyway, and restart until they reach the API server.
 """
@@ -46,10 +46,10 @@ The kubelet tries twice in that time.
 _PULL_FAILURES = ("ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull", "InvalidImageName")
 
 _PROXY_SYNC_S = 1.0
-"""How long to give kube-proxy to route to a new webhook, in seconds.
+"""Seconds to wait after MetalLB's webhook becomes ready, so that kube-proxy can route to its Service.
 
-Until the route exists, the node refuses calls, but only six at once. A further call gets no answer, and the
-API server waits 10 s for it.
+Until the route exists, the node refuses connections, but only six in a burst. A further one gets no answer,
+and the API server then waits 10 s for it.
 """
 
 _PODS_S = 5.0
@@ -99,7 +99,9 @@ class MetalLB:
         live = None if ref is None else kube.get(*ref.address)
         endpoints = kube.get("discovery.k8s.io/v1", "EndpointSlice", "default", "kubernetes")
         port = endpoints and startup.local_api_port(kube.find("nodes", None), endpoints)
-        if live is None or startup.has_startup_probe(live):  # these changes would restart running pods
+        # These changes speed up the first start. They are not added to an installation that lacks them,
+        # because that would restart its running pods.
+        if live is None or startup.has_startup_probe(live):
             objects = startup.with_cpu_requests(startup.with_startup_probes(objects))
             objects = startup.with_local_api(objects, port) if port else objects
 
@@ -131,7 +133,11 @@ class MetalLB:
             raise _interrupted(cluster)
 
     def _wait(self, cluster: str, ref: ObjectRef, kube: Kube, progress: Progress, cancel: Cancel) -> None:
-        """Wait for a workload. Its pods may crash until the node is ready, but must get their image."""
+        """Wait until a MetalLB Deployment or DaemonSet is available. Raises OperationFailed FG0716.
+
+        Crashes are tolerated, since its pods may crash until the node is ready. Image pulls that keep failing
+        end the wait early.
+        """
         progress(f"waiting for {ref.kind.lower()} {ref.name}")
         pods = ConditionCheck(kube, parse_condition("available"))
         began = time.monotonic()
@@ -213,7 +219,10 @@ def _supply_secrets(
 
 
 def objects_of(wanted: BalancerResource, namespace: str = NAMESPACE) -> list[Object]:
-    """Build the IPAddressPool and L2Advertisement, and without a manifest their namespace and CRDs."""
+    """Build MetalLB's IPAddressPool and L2Advertisement for a cluster.
+
+    For a cluster without a MetalLB manifest, such as an embedded one, their namespace and CRDs are included.
+    """
     return [
         *(metallb.definitions() if wanted.manifest is None else ()),
         {

@@ -1,4 +1,4 @@
-"""Find in MetalLB's manifest what delays its first start. No I/O.
+"""Inspect and patch MetalLB's manifest so that its pods start faster on a new cluster. No I/O.
 
 Parts are recognized by their role, since names differ between versions. Anything unfamiliar is left alone.
 """
@@ -82,15 +82,19 @@ def with_cpu_requests(objects: Sequence[Object]) -> list[Object]:
 
 
 def local_api_port(nodes: Collection[Object], api_endpoints: Object | None) -> int | None:
-    """Return the API server's port if it runs on the only node, and so beside every pod."""
+    """Return the API server's port if the cluster has a single node, or else None.
+
+    Only then can every pod reach the API server at its own node's address.
+    """
     port = next((one.get("port") for one in _entries(api_endpoints, "ports")), None)
     return port if len(nodes) == 1 else None
 
 
 def with_local_api(objects: Sequence[Object], port: int) -> list[Object]:
-    """Point the pods at their node's API server, so that they can start before kube-proxy.
+    """Return MetalLB's objects with its pods pointed at their own node's API server.
 
-    After a node restart nothing orders them: the speaker would hang for 30 s, exit, and back off.
+    The pods can then start before kube-proxy. After a node restart nothing makes them wait for it, and the
+    speaker would hang for 30 s, exit, and back off.
     """
     changed = deepcopy(list(objects))
     for component in _WORKLOADS:
@@ -136,7 +140,10 @@ def _entries(value: Any, *path: str) -> Iterator[Object]:
 
 
 def _at(value: Any, *path: str) -> Any:
-    """Return the value at a path of keys, or None. The API server reports malformed objects."""
+    """Return the value at a path of keys, or None if it is missing.
+
+    A malformed manifest raises no error here, because the API server reports it when it is applied.
+    """
     for key in path:
         value = value.get(key) if isinstance(value, dict) else None
     return value

@@ -136,7 +136,11 @@ class AuthorityStore:
         )
 
     def _write(self, wanted: AuthorityResource, fingerprint: str, authority: signing.Authority) -> str:
-        """Store the authority, key first: a certificate without a key would look like a lost key."""
+        """Write an authority's key, certificate and index record, and return the certificate's SHA-256.
+
+        The key is written first, because after a crash a certificate without a key would look like a lost
+        key.
+        """
         layout, certificate, name = self._layout, authority.certificate, wanted.name
         key_file, pem = self._key_path(name), b"".join(authority.chain)
         disk.make_folder(key_file.parent, 0o700)

@@ -57,10 +57,10 @@ class AddressProbe:
 
 
 def _host_connects(gateway: str, address: str, port: int) -> bool:
-    """Return whether this machine can connect to *address* from the network's gateway address.
+    """Return whether this machine can connect to *address* from the container network's gateway address.
 
-    Binding to that address fails if the engine is in a VM, remote or rootless, so nothing takes the default
-    route.
+    Binding to the gateway address fails if the engine is in a VM, remote or rootless. That is intended: the
+    connection would otherwise follow the default route to an unrelated host.
     """
     try:
         with socket.create_connection((address, port), 1.0, source_address=(gateway, 0)):

@@ -51,13 +51,19 @@ class NodeBoot:
             return False
 
     def wait(self, cluster: str, pending: Callable[[], str], progress: Progress, cancel: Cancel) -> str:
-        """Poll *pending* until it is empty or the boot time is over; return its last result."""
+        """Poll until *pending* returns "" or BOOT_S have passed since the last node started.
+
+        *pending* describes what the cluster still lacks. Returns its last result.
+        """
         return readiness.await_cluster(cluster, pending, self.seconds_left, progress, cancel, pause_s=1.0)
 
     def wait_for_api(
         self, cluster: str, pending: Callable[[], str], progress: Progress, cancel: Cancel
     ) -> str:
-        """Poll *pending* like `wait`, but allow at least SILENCE_S even if the nodes booted long ago."""
+        """Poll until *pending* reports with "" that the API answers, and return its last result.
+
+        It waits for the rest of the nodes' boot time, and for at least SILENCE_S if they booted long ago.
+        """
         timeout_s = max(self.seconds_left, readiness.SILENCE_S)
         return readiness.await_cluster(cluster, pending, timeout_s, progress, cancel, pause_s=1.0)
 

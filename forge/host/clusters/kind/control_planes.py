@@ -24,7 +24,8 @@ def open_to_pods(api: ClusterApi, cluster: str) -> None:
     It removes the taint and the label that keep workloads away. Raises OperationFailed FG0703.
     """
     why = ""
-    for _ in range(_ATTEMPTS):  # the kubelets write to the same objects
+    # The kubelets update the same Node objects, so a PUT can fail with a conflict and has to be repeated.
+    for _ in range(_ATTEMPTS):
         try:
             status, listed = api.get(_NODES)
             changed = opened(listed["items"]) if status == 200 else []

@@ -76,6 +76,8 @@ class KindClusters:
                 observation is not None and observation.owner == owner and observation.phase is Phase.RUNNING
             )
             boot = NodeBoot({node.name: node.started_at for node in its_nodes})
+            # After a node restart, the API serves the pod status from before it, so the cluster looks healthy
+            # too early. Reporting it as stopped makes `up` call `start`, which waits for the pods.
             if is_running and boot.is_new(target.folder):
                 seen[target.key] = target.as_stopped(owner, "its nodes have just restarted")
         return {key: observation for key, observation in seen.items() if observation is not None}
@@ -109,6 +111,8 @@ class KindClusters:
                 config = self._create_nodes(program, wanted, progress, cancel)
                 return self._finish(wanted, folder, metadata, config, progress, cancel)
         except (ForgeError, EngineError) as error:
+            # The nodes of a failed creation hold the logs that explain it. They are kept if the next `up` or
+            # `down` can recognize and remove them.
             if isinstance(error, OperationFailed | Unhealthy) and self._has_own_nodes(key, wanted, owner):
                 error.hint = _NODES_KEPT
                 error.changed = True
@@ -265,7 +269,8 @@ class KindClusters:
         api = ClusterApi(self._refresh_kubeconfig(target))
         boot = NodeBoot.inspect(self._engine, present)
 
-        def pending_leases() -> str:  # the API serves them well before it reports ready
+        # The API serves Leases well before it reports ready, so the stale ones are released before that wait.
+        def pending_leases() -> str:
             return "" if restart.release_stale_leases(api, boot.started) else "its API to answer"
 
         boot.wait(wanted.name, pending_leases, progress, cancel)
@@ -273,14 +278,16 @@ class KindClusters:
         restarted = boot.started != before.started or boot.is_new(target.folder)
         probe = AddressProbe(self._engine, present)
 
-        def pending() -> str:  # the controller manager exits once if the API was slow to get ready
+        # The controller manager exits once if the API was slow to become ready. That leaves another stale
+        # Lease, so each poll releases them again.
+        def pending() -> str:
             return (
                 pending_leases()
                 or restart.pending_pods(api, boot.started)
                 or boot.pending_workloads(api, probe)
             )
 
-        # A pod that stays broken must not fail the start: a later step may be its fix.
+        # A pod that stays broken must not fail the start, because a later step of this `up` may fix it.
         if restarted and (late := boot.wait(wanted.name, pending, progress, cancel)):
             progress(f"warning: gave up waiting for {late}")
         boot.record(target.folder)

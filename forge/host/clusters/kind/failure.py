@@ -22,11 +22,14 @@ _ENGINE_UNREACHABLE = re.compile(
     r"(cannot|failed to) connect to (the docker|podman)|error during connect",
     re.IGNORECASE,
 )
-"""Messages of the engine's CLI during a daemon restart, after which creation is retried."""
+"""Matches the errors that docker and podman print while their daemon is down or restarting.
+
+A cluster creation that fails with one of them is retried.
+"""
 
 
 def creation_error(cluster: str, ended: CommandResult, why: str = "") -> OperationFailed:
-    """Build an error from kind's whole output. *why* overrides the reason found there."""
+    """Build the error for a failed `kind create cluster`. *why* overrides the cause in kind's output."""
     lines = [line.removeprefix("Command Output:").strip() for line in ended.lines]
     sources = {index for index, line in enumerate(ended.lines) if _SOURCE_LINE.match(line)}
     frames = sources | {index - 1 for index in sources}  # the function's name comes first

@@ -25,11 +25,13 @@ _QUIET_S = 0.3
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """A node container.
+    """The container of one KIND node.
 
-    role: `control-plane`, `worker` or `external-load-balancer`. networks: IDs, or names before its first
-    start. port: the host port of its API server, if published. cached_images: the label of a cached node
-    image, if it runs from one.
+    Attributes:
+        role: `control-plane`, `worker` or `external-load-balancer`.
+        networks: The IDs of its container networks, or their names before its first start.
+        port: The host port of its API server, if published.
+        cached_images: The label of a cached node image, if it runs from one.
     """
 
     id: str
@@ -81,7 +83,7 @@ def _node(container: ContainerInfo) -> Node:
 
 
 def owners(engine: Engine) -> dict[str, Owner]:
-    """Map the ID of each Forge network, and its name if unique, to its environment."""
+    """Map each Forge network to the environment that owns it, by ID and, if unique, by name."""
     found = engine.networks()
     names = Counter(n.name for n in found)
     owned: dict[str, Owner] = {}

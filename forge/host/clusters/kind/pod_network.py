@@ -1,6 +1,6 @@
 """Set and remove the iptables rules of a network fault between pods, on kind's nodes.
 
-forge/plan/pod_traffic.py builds the rules, and explains where they lie.
+forge/plan/pod_traffic.py builds the rules, and explains in which chains they go.
 """
 
 from __future__ import annotations
@@ -96,7 +96,10 @@ class KindPodNetwork:
         return None if _RULES_LOST in counters else sum(map(int, _DROPPED.findall(counters)))
 
     def _run(self, node: str, script: str, *arguments: str) -> str:
-        """Run a script on a node. It comes through stdin, because many pods make it too long for argv."""
+        """Run a shell script on a node, and return its output. Raises OperationFailed FG0789.
+
+        The script is passed on stdin, because the rules for many pods make it too long for an argument.
+        """
         argv = ("exec", "--interactive", self._nodes[node].id, "sh", "-es", "--", *arguments)
         try:
             return self._engine.run(*argv, stdin=script.encode())

@@ -2,7 +2,7 @@
 
 Docker hands out addresses in the order that containers start, so the nodes of several clusters swap theirs.
 A node then rewrites its certificates, its pods dial another cluster's API until the old address expires, and
-several control planes never find each other. Podman is left to itself.
+several control planes never find each other. On Podman, the nodes are simply stopped and started.
 """
 
 from __future__ import annotations
@@ -40,6 +40,7 @@ def record_addresses(engine: Engine, present: Sequence[Node], folder: ClusterDir
 def stop(engine: Engine, present: Sequence[Node], folder: ClusterDirectory) -> None:
     if present and not engine.is_podman:
         record_addresses(engine, present, folder)
+        # Under kind's restart policy, a restart of the Docker daemon would bring a stopped node back.
         engine.run("container", "update", "--restart=no", *(node.id for node in present))
     nodes.stop(engine, present)
 

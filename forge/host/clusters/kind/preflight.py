@@ -47,7 +47,10 @@ def missing_node_images(
 
 
 def node_images(clusters: Iterable[tuple[str | None, Mapping[str, Any] | None]]) -> tuple[str, ...]:
-    """The node images of clusters, with kind's default if that is known."""
+    """Return the node images that clusters need, each cluster given as (nodeImage, kindConfig).
+
+    A node that sets no image needs kind's default, which is left out if it cannot be determined.
+    """
     named = dict.fromkeys(
         image or (node.get("image") if isinstance(node, Mapping) else None)
         for image, config in clusters

@@ -77,9 +77,13 @@ def ready_pods(pods: Sequence[Object]) -> list[Object]:
 def stale_leases(
     started: Mapping[str, float], leases: Sequence[Object], pods: Sequence[Object]
 ) -> Iterator[Object]:
-    """Yield the leases that were last renewed before their holder's node started, or its static pod exited.
+    """Yield the Leases whose holder has died, because its node restarted or its static pod exited.
 
-    A holder names itself by its host name and a suffix. One that is no node or pod may live elsewhere.
+    Such a Lease was last renewed before that event. A holder's identity is its host name plus a suffix. A
+    holder that matches no node or pod is skipped, because it may run outside the cluster.
+
+    Args:
+        started: The Unix time of each node's start, by node name.
     """
     boots = {pod["metadata"]["name"]: started.get(pod["spec"].get("nodeName"), 0.0) for pod in pods}
     boots |= started
@@ -117,9 +121,8 @@ def _running(pods: Sequence[Object]) -> Iterator[Object]:
 def _is_expected(pod: Object, node_started: float) -> bool:
     """Return whether a pod is expected to become ready again after its node has restarted.
 
-    A pod that was unready before the restart and is still stuck is not.
-
-    A pod is Pending again while its init containers run.
+    A pod that was unready before the restart and is still stuck is not expected back. Pending pods are
+    included, because a restarted pod is Pending again while its init containers run.
     """
     phase, ready = pod["status"].get("phase"), _ready(pod)
     if phase not in ("Running", "Pending") or "deletionTimestamp" in pod["metadata"]:

@@ -47,9 +47,9 @@ class _NodeRoutes:
 
 
 def set_routes(engine: Engine, names: Mapping[str, str], cluster: str, wanted: RoutesResource | None) -> None:
-    """Set a cluster's flat-network routes and rules on its running nodes, or remove them if None.
+    """Set a cluster's flat-network routes and firewall rules on its running nodes.
 
-    *names* maps each cluster to its name in kind.
+    If *wanted* is None, they are removed. *names* maps each cluster to its name in kind.
     """
     for node, target in _targets(engine, names, cluster, wanted).items():
         found = _read(engine, node)
@@ -58,7 +58,10 @@ def set_routes(engine: Engine, names: Mapping[str, str], cluster: str, wanted: R
 
 
 def find_drift(engine: Engine, names: Mapping[str, str], wanted: RoutesResource) -> str:
-    """Describe the first difference on a running node, or return an empty string."""
+    """Describe the first flat-network route or firewall rule on a running node that is not as wanted.
+
+    Returns an empty string if all of them match.
+    """
     for node, target in _targets(engine, names, wanted.own.name, wanted).items():
         found = _read(engine, node)
         for peer in wanted.peers:
@@ -91,9 +94,9 @@ def _targets(
 def next_hops(
     address: str, gateways: Mapping[str, str | None], wanted: RoutesResource
 ) -> dict[str, str | None]:
-    """Return the next hop to each of the peers' ranges, for the node with this address.
+    """Return the next hop to each pod and Service range of the other clusters, for the node at *address*.
 
-    *gateways* has the address of each cluster's gateway node.
+    *gateways* has the address of each cluster's gateway node, or None while that cluster is down.
     """
     own_gateway = gateways[wanted.own.name]
     hops = {}
