@@ -80,7 +80,7 @@ class LocalRegistry:
 
     @property
     def discovery(self) -> str:
-        """The value of `localRegistryHosting.v1` (KEP-1755)."""
+        """The value of `localRegistryHosting.v1` (KEP-1755), which tells tools the registry's address."""
         return f'host: "localhost:{self.port}"\nhostFromClusterNetwork: "{self.address}"\n'
 
 

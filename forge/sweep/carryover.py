@@ -36,7 +36,7 @@ class Layout:
     mentioned_names: Mapping[str, set[str]] = field(default_factory=dict)
 
     def stand_ins(self, name: str) -> set[str]:
-        """Return the services that might take over from this one."""
+        """Return the services that may be replicas or standbys of the named service, and could replace it."""
         if name == self.entrance or name not in self.ports:
             return set()
         others = self.ports.keys() - {name, self.entrance}
@@ -45,6 +45,7 @@ class Layout:
         }
 
     def _are_alike(self, first: str, second: str) -> bool:
+        """Guess whether two services run the same kind of program, from their ports, images and commands."""
         if self.network_owners.get(first, first) == self.network_owners.get(second, second):
             # Containers that share a network all show the same ports, so those say nothing about them.
             return self._program(first) == self._program(second)
@@ -54,7 +55,9 @@ class Layout:
         if ours is not None and theirs is not None:
             if ours & theirs:
                 return True
-            if bool(ours) != bool(theirs):  # a server and its worker
+            # A web server and its background worker often share an image. Only the server listens on a port,
+            # and neither can replace the other.
+            if bool(ours) != bool(theirs):
                 return False
         return self._program(first) == self._program(second)
 
@@ -92,9 +95,10 @@ class Layout:
 
 
 def round_to_wait_out(experiment: Experiment, earlier: Sequence[Row], layout: Layout) -> Experiment | None:
-    """Return the last *earlier* fault after which a proxy may still avoid this target's replica.
+    """Return the last earlier fault whose after-effects the sweep must wait out before this experiment.
 
-    The sweep waits for that effect to pass before this experiment. Returns None if there is no such fault.
+    After a fault on one replica, a proxy may keep avoiding that replica, so a fault on another would cause an
+    outage. Returns None if there is no such fault.
 
     The earlier fault's outcome does not matter, because a proxy also avoids a server on which requests have
     timed out. Declared dependencies do not matter either, because a replica fails with any service it uses.
@@ -117,8 +121,10 @@ def remembered_round(
     """Return the last *earlier* fault whose after-effects could make this fault an outage, or None."""
     if not survey.carried_data:
         return None
+    # An earlier fault on the same target has already caused an outage, so the target is known to be a single
+    # point of failure.
     if any(one.outcome is Outcome.DOWN and one.experiment.label == experiment.label for one in earlier):
-        return None  # it is known to be a single point of failure
+        return None
     for one in reversed(earlier):
         if one.requests and _may_have_caused(one, experiment, layout):
             return one.experiment
@@ -148,7 +154,8 @@ def _may_have_caused(earlier: Row, experiment: Experiment, layout: Layout) -> bo
     stand_ins = layout.stand_ins(name)
     if hit in stand_ins:
         return may_have_failed_over
-    return hit != name and hit in layout.with_dependencies(stand_ins)  # a replica fails with its database
+    # A fault on a replica's database makes that replica fail too, so a proxy may have begun to avoid it.
+    return hit != name and hit in layout.with_dependencies(stand_ins)
 
 
 def _is_same_program(earlier: Experiment, experiment: Experiment) -> bool:

@@ -51,6 +51,7 @@ def request_shape(
         header = _HEADER.fullmatch(line)
         if header is None:
             raise _unusable(f"header {number} is not valid", "write it on one line, as -H 'Name: value'")
+        # As in curl, `-H 'Name:'` removes a default header, and `-H 'Name;'` sends one with an empty value.
         if header[2] == "":
             removed.append(header[1].lower())
         else:

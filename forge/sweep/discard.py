@@ -33,10 +33,10 @@ def discard(
     cancel: Cancel,
     request: RunOptions,
 ) -> None:
-    """Delete these services with their volumes, and the pods of the *restarted* workloads.
+    """Reset a lab between sweep rounds: delete services with their volumes, and the pods of workloads.
 
-    *services* is the list from the start of the sweep. forge.yaml may have gained other services since,
-    and their volumes may hold the user's data.
+    *restarted* are the workloads whose pods are deleted. *services* is the list from the start of the sweep.
+    forge.yaml may have gained other services since, and their volumes may hold the user's data.
     """
     with locked_context(lab, _COMMAND, listener, cancel, 0.0, request) as context:
         state = context.state
@@ -68,7 +68,10 @@ def await_workloads(
     cancel: Cancel,
     request: RunOptions,
 ) -> None:
-    """Wait until the new pods are available, as the restore of a fault does. Raises Unhealthy FG0782."""
+    """Wait until the workloads whose pods a reset has deleted are available again.
+
+    Raises Unhealthy FG0782 if one is not available in time.
+    """
     with locked_context(
         lab, _COMMAND, listener, Deadline(cancel, request.timeout_s), 0.0, request
     ) as context:

@@ -1,4 +1,4 @@
-"""Account for the requests that a sweep sends outside its rows. No I/O.
+"""Count the requests that a sweep sends outside the rounds in its table, such as the baseline. No I/O.
 
 The traffic runs only during a *period*: a round, or a named interval such as the baseline. A request belongs
 to the last period that began before it, so the rows and the intervals add up to the history.
@@ -24,7 +24,7 @@ class Period:
 
 @dataclass(frozen=True, slots=True)
 class Interval:
-    """The request counts of a period that is not part of a row."""
+    """The number of requests and failures in a part of a sweep without a fault, such as the baseline."""
 
     name: str
     requests: int
@@ -32,7 +32,10 @@ class Interval:
 
 
 def count_intervals(periods: Sequence[Period], requests: Sequence[Request]) -> list[Interval]:
-    """Count the requests of each period that no row has counted. The periods are in order."""
+    """Count the requests and failures in each period of a sweep that no row of its table covers.
+
+    *periods* must be in chronological order.
+    """
     later_starts = [period.began for period in periods[1:]]
     groups: list[list[Request]] = [[] for _ in periods]
     for request in requests:

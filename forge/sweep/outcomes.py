@@ -76,7 +76,7 @@ class Row:
 
 
 def sweep_passes(rows: Sequence[Row]) -> bool:
-    """Whether every row passes. A sweep that skipped every fault proves nothing, and fails."""
+    """Whether a sweep succeeded: every row passes, and at least one fault was not skipped."""
     return all(row.passes for row in rows) and any(row.outcome is not Outcome.SKIPPED for row in rows)
 
 

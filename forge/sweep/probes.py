@@ -42,10 +42,12 @@ class Landing:
         self._pages: set[bytes] = set()
 
     def check(self, asked: httpx.URL, answered: httpx.URL) -> None:
+        """Raise RequestFailed if a request was redirected to another page than during the baseline."""
         if answered.raw_path == asked.raw_path:
             self._is_direct = self._is_direct or not self.paths
             return
-        page = re.sub(rb"\d+", b"0", answered.raw_path)  # a POST may lead to /orders/1, /orders/2, ...
+        # A POST may redirect to /orders/1, then /orders/2, and so on. Those count as the same page.
+        page = re.sub(rb"\d+", b"0", answered.raw_path)
         if not self.is_settled and not self._is_direct:
             self.paths.add(answered.path)
             self._pages.add(page)

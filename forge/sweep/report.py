@@ -28,7 +28,7 @@ _RESULT_WIDTH = max(map(len, _RESULTS.values()))
 
 
 class Table:
-    """Formats rows one at a time, as they arrive."""
+    """Formats the sweep's results table for the terminal, one row at a time as the rounds finish."""
 
     def __init__(self, experiments: Sequence[Experiment], style: Style) -> None:
         self._width = max((len(str(experiment)) for experiment in experiments), default=0)
@@ -77,7 +77,7 @@ def single_points_of_failure(rows: Sequence[Row]) -> list[str]:
 
 
 def reset_line(survey: LabSurvey) -> str:
-    """Say what happens to the lab between rounds, and why."""
+    """Return the sentence of a sweep's report that says how the lab is reset between rounds, or why not."""
     start = "The sweep injects and restores each fault, and"
     if survey.reset_method is ResetMethod.DISCARD:
         return f"{start} between rounds replaces the services, pods and volumes that it has made."

@@ -72,6 +72,11 @@ class LabSurvey:
 
 
 def survey_of(facts: LabFacts, *, may_restart: bool) -> LabSurvey:
+    """Decide whether a sweep recreates, restarts or leaves alone the lab's services between rounds.
+
+    It recreates them only if it made the whole lab and nothing else keeps data. Otherwise it restarts them if
+    *may_restart* (`--restart`) allows that.
+    """
     paths = ["the lab's folder" if one == LAB_FOLDER else f"the mounted path {one}" for one in facts.written]
     reasons = [f"it did not make {key}" for key in facts.older]
     reasons += [f"{path} was written" for path in paths]

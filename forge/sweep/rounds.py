@@ -96,7 +96,9 @@ class Rounds:
     ) -> tuple[Plan, RunOutcome]:
         lab = self.located
         state = lab.store.read()
-        if state is not None and state.suspension is not None:  # it would look stopped
+        # The frozen services of a suspended lab are observed as stopped. The lab is resumed first, so that
+        # the sweep sees which services were really running.
+        if state is not None and state.suspension is not None:
             name = state.owner.environment
             with lab.locked(
                 name, "praxis-forge fault sweep", listener.note, cancel.is_set, if_suspended=True
@@ -129,7 +131,10 @@ class Rounds:
         return find_edited_code(self.located, observe_services(self.located, is_quick=True).live, self._began)
 
     def newer_files(self) -> list[NewerFiles]:
-        """Return the mounted files that the services which ran before the sweep may not have read."""
+        """Return the mounted files that changed after their service started, and that it may not have read.
+
+        Only services that were running before the sweep are checked.
+        """
         live = observe_services(self.located, is_quick=True).live
         found: list[NewerFiles] = []
         for service in self.facts.services:
@@ -141,7 +146,7 @@ class Rounds:
         return found
 
     def has_nodes(self, cluster: str) -> bool:
-        """Return True if Forge can act on the nodes of one of the lab's existing clusters."""
+        """Return True if Forge can run commands on the nodes of this `existing` cluster."""
         state = self.located.state()
         with closing(Adapters(self.located, state.runtime, state.owner)) as adapters:
             return not adapters.clusters.why_no_nodes(cluster)
@@ -257,7 +262,9 @@ class Rounds:
             lines = LabLogs(self.located, request).stored()
             masker = Masker()
             masker.learn(all_secrets(self.located, skip_unreachable=True))
-        except ForgeError:  # the row is still right without them
+        # The log lines only explain a broken row. If they cannot be read, the row is still right without
+        # them.
+        except ForgeError:
             return []
         logs: dict[str, list[str]] = {name: [] for name in down}
         for line in lines:
@@ -272,7 +279,8 @@ class Rounds:
         """Keep a round's masked logs for the report, because the next reset deletes them."""
         lab = self.lab
         files = workload_logs(self.located, target)
-        with suppress(ForgeError):  # a report is needed most when the lab is broken
+        # Reading logs may fail when the lab is broken, which is when the report is needed most.
+        with suppress(ForgeError):
             lines = lab.logs(tail=_LOG_TAIL) if lab.spec().services else []
             by_service: dict[str, list[str]] = {}
             for line in lines:

@@ -82,7 +82,7 @@ class Timing:
 
 
 class _LabDoesNotWork(Exception):
-    """The lab fails before a round's fault, so nothing further can be judged."""
+    """Raised if the lab is broken before a round's fault, so that no further fault can be judged."""
 
 
 class Sweep:
@@ -206,9 +206,10 @@ class Sweep:
         return row
 
     def _await_cooldown(self, earlier: Experiment) -> str:
-        """Give a proxy the time to use a restored server again. Return why the lab does not work, or "".
+        """Wait until `--recovery` seconds after an earlier fault, so that a proxy uses that server again.
 
-        A second try after an outage would not do: by then, the fault may hit what has become the standby.
+        Returns why the lab does not work afterwards, or "". Repeating the next fault after an outage would be
+        no substitute: by then, that fault may hit what has become the standby.
         """
         left_s = self._ended_at[earlier] + self._timing.recovery_s - time.time()
         if left_s <= 0:
@@ -219,7 +220,7 @@ class Sweep:
         return self._await_working()
 
     def _prepare(self, interval: str, quiet_s: float) -> str:
-        """Get the lab ready for the next fault, by resetting it if allowed. Return its problem, or "".
+        """Reset the lab if that is allowed, and wait until it works. Return why it does not, or "".
 
         Args:
             interval: The name under which the requests are counted.
@@ -231,6 +232,8 @@ class Sweep:
         quiet_s = max(quiet_s, self._least_quiet_s)
         try:
             problem = self._reset(interval, quiet_s)
+            # The requests may have come too early, so that a proxy marked a starting server as failed. The
+            # lab gets one more reset with a longer quiet time, which all later resets keep.
             if problem and self._may_reset and quiet_s < self._timing.head_start_s:
                 self._least_quiet_s = self._timing.head_start_s
                 problem = self._reset(f"{interval}, after another restart", self._least_quiet_s)
@@ -257,6 +260,7 @@ class Sweep:
         return self._periods[-1]
 
     def _round(self, experiment: Experiment) -> Row:
+        """Inject one fault, hold it, restore it, wait for the lab to recover, and return the judged row."""
         period = self._begin_period(f"in the unfinished round of {experiment}")
         self._rounds.name_next_fault(str(experiment))
         settings = {"pod": experiment.pod} if experiment.pod else {}
@@ -273,8 +277,9 @@ class Sweep:
         try:
             with injection:
                 _hold(self._timing.hold_s)
+        # The fault has dropped no packet. `judge` sees that in the recording too, and reports it in the row.
         except NothingDropped:
-            pass  # the row is judged by the same evidence
+            pass
         except AssertionError as error:
             lapse = str(error)
         except (Unhealthy, OperationFailed) as error:
@@ -347,6 +352,8 @@ class Sweep:
         asked_at = time.time()
         for row in self._lab.status().rows:
             is_silent = row.health_detail.startswith(DOES_NOT_LISTEN)
+            # A service may publish a port on which it never listens, such as a worker's port for a debugger.
+            # If that was so before any fault, it is no damage from a fault.
             if is_silent and not self._has_met_a_fault:
                 self._with_unused_ports.add(row.key)
             is_as_before = is_silent and row.key in self._with_unused_ports
@@ -379,7 +386,8 @@ def require_an_answer(rounds: Rounds, probe: Probe, timeout_s: float) -> None:
             probe()
             probe()  # two answers show whether it always ends at one page
         except (RequestFailed, httpx.HTTPError, ForgeError) as error:
-            if str(error).startswith("status 5"):  # the URL is right, and a restart may fix the server
+            # A 5xx status shows that the URL is right, and the restart that follows may fix the server.
+            if str(error).startswith("status 5"):
                 return
             if time.monotonic() > deadline:
                 raise _no_baseline(rounds.lab.masker()(f"{type(error).__name__}: {error}"), rounds) from None

@@ -13,7 +13,7 @@ from forge.plan.faults import TargetType
 
 @dataclass(frozen=True, slots=True)
 class OptIn:
-    """Why a fault runs only on request.
+    """Marks a fault that a sweep runs only if an argument asks for it, and gives the reason.
 
     Attributes:
         has_row: The table lists it as skipped until then. A fault that a released lab's sweep never had gets
@@ -29,7 +29,7 @@ class OptIn:
 
 @dataclass(frozen=True, slots=True)
 class Experiment:
-    """One fault on one target.
+    """One fault on one target, which a sweep tries in a round and reports as a row of its table.
 
     Attributes:
         target: As `fault list` writes it.
@@ -71,9 +71,9 @@ class Experiment:
         return names
 
     def is_named_exactly(self, arguments: Sequence[str]) -> bool:
-        """Return True if an argument is this row's exact name.
+        """Return True if a command-line argument is exactly this experiment's `FAULT:TARGET`.
 
-        For one pod, its workload's name counts too.
+        For a fault on one pod, the name of the pod's workload counts too.
         """
         return str(self) in arguments or (bool(self.pod) and f"{self.fault}:{self.target}" in arguments)
 

@@ -28,8 +28,10 @@ def failure_of(lifetime: Lifetime, record: Recorded, live: Observed | None) -> s
     """
     if record.stopped or (live is not None and live.phase is Phase.STOPPED):
         return ""
+    # A one-off such as `createdb` succeeds once, and fails each time that it is repeated. Its work is done,
+    # so the lab is complete without it.
     if record.is_repeat and lifetime is not Lifetime.SERVER:
-        return ""  # `createdb` fails from its second run on
+        return ""
     is_server = lifetime is Lifetime.SERVER or (lifetime is not Lifetime.JOB and record.has_listened)
     if live is None:
         return "was removed" if is_server else ""
@@ -58,7 +60,7 @@ def failed_services_error(failures: Mapping[str, str], edits: Mapping[str, Seque
 
 
 def edited_code_error(edits: Mapping[str, Sequence[str]]) -> Unhealthy:
-    """Return the refusal for processes that run code from before an edit."""
+    """Return the error FG0945, which refuses a sweep because services still run code from before an edit."""
     service = min(edits)
     hint = (
         f"run {restart_command(edits)} and sweep again, or pass --ignore-edits to sweep the lab as it is. "

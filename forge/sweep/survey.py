@@ -39,6 +39,7 @@ def data_in_memory(service: Service, volumes: Sequence[NamedVolume]) -> str:
 
 
 def find_facts(prepared: PreparedPlan) -> LabFacts:
+    """Collect what decides whether a sweep may reset a lab: its existing data, services and jobs."""
     spec = prepared.desired_state.spec.spec
     observed = prepared.observed
     programs = {key: live for key, live in observed.items() if key.kind == "service" or key.traits.is_cluster}
@@ -49,7 +50,8 @@ def find_facts(prepared: PreparedPlan) -> LabFacts:
     for key, live in programs.items():
         if live.is_active and key.kind == "service":
             facts.running.add(key.name)
-        for path in live.tmpfs:  # an edit may have taken it out of the file
+        # The running container may still have a tmpfs that an edit has since removed from forge.yaml.
+        for path in live.tmpfs:
             if not is_scratch(path):
                 facts.tmpfs[key.name] = path
     if any(live.is_active for live in programs.values()):
@@ -135,7 +137,7 @@ def _older_data(prepared: PreparedPlan, facts: LabFacts) -> Iterator[str]:
 
 
 def admit(prepared: PreparedPlan, facts: LabFacts, lab: Lab) -> None:
-    """Check that a sweep may run this plan, and raise UsageError if not.
+    """Check that a sweep may apply this plan to bring the lab up, and raise UsageError if not.
 
     The code is FG0874 if the plan may destroy data, and FG0843 if a killed service could not start again.
     """
@@ -188,7 +190,8 @@ def newer_files(
     is_process = not service.image and service.name not in facts.jobs
     if may_restart and is_process and service.restart_on_change is None:
         mounts.setdefault(root, "")
-    if service.restart_on_change == ():  # it reloads itself
+    # `restartOnChange: []` says that the service reloads its files by itself.
+    if service.restart_on_change == ():
         return
     for path, target in mounts.items():
         names = []

@@ -85,7 +85,10 @@ def _with_kills_opt_in(experiments: Sequence[Experiment], opt_in: OptIn) -> list
 
 
 def foresee_experiments(lab: Lab) -> list[Experiment] | None:
-    """Return the possible faults without starting the lab, or None if the lab has clusters."""
+    """List the faults that a sweep could try, from forge.yaml alone and without starting the lab.
+
+    Returns None if the lab has clusters, whose workloads are known only once they run.
+    """
     spec = lab.spec()
     if spec.clusters:
         return None
@@ -157,9 +160,10 @@ def _of_workload(
 
 
 def _partitions_of_members(workload: Workload) -> Iterator[Experiment]:
-    """Yield a partition of each pod of a StatefulSet from its siblings.
+    """Yield one experiment for each pod of a StatefulSet, which cuts that pod off from its siblings.
 
-    A Deployment's pod that is cut off stays ready and keeps its share of requests, so it would always fail.
+    Deployments get none: a pod that is cut off stays ready and keeps its share of requests, so the experiment
+    would always fail.
     """
     if workload.target.kind == "StatefulSet" and replicas(workload.manifest) > 1:
         target = str(workload.target)
@@ -184,7 +188,7 @@ def _of_cluster(target: str, label: str, workloads: Sequence[Workload]) -> Itera
 
 
 def writable_folders(lab: Lab, experiments: Sequence[Experiment]) -> dict[str, list[str]]:
-    """Return the user's folders that the targets of these experiments can write, each with those targets."""
+    """Map each of the user's folders that a fault's target can write to the names of those targets."""
     targets = {experiment.target for experiment in experiments if not experiment.skip_reason}
     root = lab.config.parent
     spec = lab.spec()

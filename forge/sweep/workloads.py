@@ -132,7 +132,7 @@ def _not_restarted(lab: Lab, cluster: str, step: Recorded) -> Iterator[str]:
 
 
 def _data_volumes(workload: Object) -> list[Object]:
-    """The volumes that a container can write, other than scratch folders."""
+    """Return the volumes that a workload's containers mount for writing, other than scratch folders."""
     pod = workload["spec"]["template"]["spec"]
     written = set()
     for container in pod["containers"]:
