@@ -107,7 +107,10 @@ class SecretStore:
 
 
 def _has_settings(record: SecretRecord, wanted: SecretResource) -> bool:
-    """Whether the value was made with these settings, wherever the state directory was then."""
+    """Return whether a stored secret was generated with the settings in *wanted*.
+
+    Its path is ignored, because moving the state directory must not replace the secret.
+    """
     return record.fingerprint == fingerprint_of(replace(wanted, path=record.path))
 
 

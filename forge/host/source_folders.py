@@ -34,7 +34,10 @@ class SourceFolders:
         return sorted(path for path in candidates if changed_at(path) > started_at)
 
     def record(self, service: str, source: Path, started_at: float) -> None:
-        """Record the names of the files, once for each start of the service."""
+        """Record which files exist at or below *source*, so that deletions can be detected later.
+
+        This happens once for each start of the service.
+        """
         recorded_for, _ = self._recorded(service, source)
         if recorded_for != started_at:
             names = list(map(str, self._files(source)))
@@ -52,11 +55,16 @@ class SourceFolders:
 
 
 def source_paths(source: Path, state_dir: Path) -> list[Path]:
-    """List a path and the files and folders below it, without those that programs write."""
+    """List *source* and the source files and folders below it.
+
+    Left out are the files that git ignores, the state directory, and the caches, logs and databases that
+    programs write.
+    """
     if not source.is_dir():
         return [source] if source.exists() else []
     ignored = git_files.ignored_paths(source)
-    if source in ignored:  # the user has listed a build's output, such as dist/
+    # The user may list a build's output, such as dist/, which git ignores as a whole. Its files must count.
+    if source in ignored:
         ignored = set()
     ignored.add(state_dir)
 

@@ -85,6 +85,7 @@ class ContainerLinks:
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:
         members = self._members(wanted)
         known = {m.container.name: m.applied for m in members if m.applied.classes}
+        # A container that has restarted has lost its rules, so they are set again even if they are unchanged.
         changing = {
             m.container.name: m
             for m in members

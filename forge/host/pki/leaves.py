@@ -131,6 +131,7 @@ class CertificateStore:
                 left=_former_folders(before, wanted),
                 chain=_chain_hash(authority),
             )
+            # The record is written before the files, so that `down` still finds them if this run is killed.
             self._layout.leaves.write(wanted.name, record)
             disk.make_folder(Path(wanted.directory))
         self._publish(Path(wanted.directory), *files.values())
@@ -160,7 +161,10 @@ class CertificateStore:
         atomic.publish(folder, files)
 
     def read(self, name: str) -> tuple[bytes, bytes, bytes] | None:
-        """Return a consistent (tls.crt, tls.key, ca.crt), or None if a file is missing or modified."""
+        """Return the contents of a certificate's (tls.crt, tls.key, ca.crt), all from the same issue.
+
+        Returns None if the certificate is unknown, or if a file is missing or was modified.
+        """
         record = self._layout.leaves.read(name)
         if record is None:
             return None

@@ -31,7 +31,7 @@ Key = ec.EllipticCurvePrivateKey
 Subject = tuple[str, str | None]
 
 BACKDATED: Final = timedelta(minutes=5)
-"""Certificates become valid this long before they are issued, to allow for clock skew."""
+"""How long before its issue a certificate becomes valid, to allow for clock skew."""
 
 _USAGES: Final = {"server": ExtendedKeyUsageOID.SERVER_AUTH, "client": ExtendedKeyUsageOID.CLIENT_AUTH}
 

@@ -10,7 +10,10 @@ from pathlib import Path
 
 
 def cpu_wait_s(pid: int, proc: Path = Path("/proc")) -> float:
-    """Return a process's CPU wait in seconds plus the longest among its children, or 0 if unknown."""
+    """Return how many seconds a process has spent waiting for a free CPU, or 0 if that is unknown.
+
+    The longest wait among its child processes is added, recursively.
+    """
     try:
         own_ns = int((proc / f"{pid}/schedstat").read_text().split()[1])
         children = (proc / f"{pid}/task/{pid}/children").read_text().split()
@@ -20,7 +23,10 @@ def cpu_wait_s(pid: int, proc: Path = Path("/proc")) -> float:
 
 
 def is_in_container(pid: int, container_id: str) -> bool:
-    """Return whether a local PID is in the container. An engine in a VM reports the VM's PIDs."""
+    """Return whether the process *pid* of this machine belongs to the given container.
+
+    It may not, because an engine in a virtual machine reports that machine's PIDs.
+    """
     try:
         return container_id in Path(f"/proc/{pid}/cgroup").read_text()
     except OSError:

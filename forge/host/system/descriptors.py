@@ -15,5 +15,7 @@ def allow_descriptors(count: int) -> None:
     if hard != resource.RLIM_INFINITY:
         wanted = min(wanted, hard)
     if soft != resource.RLIM_INFINITY and soft < wanted:
-        with suppress(ValueError, OSError):  # macOS has a further limit; what then fails says so
+        # macOS may refuse a value below the hard limit. That is ignored, because an operation that later runs
+        # out of descriptors reports its own error.
+        with suppress(ValueError, OSError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))

@@ -19,7 +19,7 @@ from forge.plan.interfaces.host import PortHolder
 
 _PROC = Path("/proc")
 _REJECT = 0x0200
-"""RTF_REJECT: an unreachable route, which is not a network in use."""
+"""The kernel's route flag RTF_REJECT. It marks an unreachable route, whose subnet is not in use."""
 
 
 def host_routes() -> Mapping[str, str]:
@@ -47,7 +47,10 @@ def ipv4_routes(text: str) -> Mapping[str, str]:
 
 
 def ipv6_routes(text: str) -> Mapping[str, str]:
-    """Parse /proc/net/ipv6_route, also skipping link-local, multicast and unreachable routes."""
+    """Parse /proc/net/ipv6_route, and map each routed CIDR to a description.
+
+    Default, single-host, link-local, multicast and unreachable routes are skipped.
+    """
     routes = {}
     for fields in (line.split() for line in text.splitlines()):
         if len(fields) < 10 or int(fields[8], 16) & _REJECT:
@@ -103,6 +106,7 @@ def port_holder(bind: str, port: int) -> PortHolder | None:
     if error not in (errno.EADDRINUSE, errno.EACCES):
         return None
     holder = _describe_listener(bind, port)
+    # An ordinary user may not bind a port below 1024, even if it is free. That error alone shows no holder.
     if holder is None and error == errno.EACCES:
         return None
     return PortHolder(bind, port, holder or "another process")
@@ -133,7 +137,10 @@ def udp_port_in_use(bind: str, port: int) -> bool:
 
 
 def _describe_listener(bind: str, port: int) -> str | None:
-    """Return `process 4711 (nginx)`, `another process` if it is hidden, or None without a listener."""
+    """Describe the process that listens on bind:port, as in `process 4711 (nginx)`.
+
+    Returns `another process` if its name cannot be read, and None if no listener is found.
+    """
     pids = [
         pid for a, p, pid in _listeners() if p == port and _binds_overlap(ip_address(bind), ip_address(a))
     ]

@@ -1,4 +1,7 @@
-"""The probes of `forge.probes`, as blocking calls. They need asyncio and ssl, which are slow to import."""
+"""Run the TCP and HTTP health checks of `forge.probes` as blocking calls.
+
+They are imported on first use, because they need asyncio and ssl, which are slow to import.
+"""
 
 from __future__ import annotations
 

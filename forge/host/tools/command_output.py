@@ -13,7 +13,7 @@ from forge.plan.interfaces.tools import CommandResult
 from forge.spec.redaction.logs import LogRedactor
 
 KEPT_LINES = 40
-"""The length of the output tail, enough for a traceback."""
+"""How many of a command's last output lines are kept for an error message; enough for a traceback."""
 MAX_LINE = 2000
 MAX_OUTPUT = 64 * 1024 * 1024
 """The most bytes of stdout that are kept. The output of `kubectl kustomize` is needed in full."""
@@ -41,7 +41,8 @@ def follow(
             output += line
         if stream == "stdout" and hide_stdout:
             continue
-        # A later part of a long line may begin inside a secret.
+        # A very long line arrives in parts, and only the first is shown. A later part may begin in the middle
+        # of a secret, which the redactor would then not recognize.
         if is_line_start[stream] and (text := line.decode("utf-8", "replace").rstrip()):
             tail.append(redactor.text(text, patterns=False)[:MAX_LINE])
             progress(tail[-1])

@@ -239,6 +239,7 @@ class KindClusters:
     ) -> str:
         folder.write_file("kubeconfig", config.text())
         api = ClusterApi(config)
+        # Without a CNI, nodes stay NotReady until a later step installs one, so none is waited for.
         count = kind_cli.node_count(wanted) if kind_cli.has_default_cni(wanted) else 0
         readiness.wait(api, readiness.ReadinessGoal(wanted.name, count), progress, cancel)
         if kind_cli.node_count(wanted) > 1:
