@@ -88,7 +88,10 @@ def lp(part: bytes) -> bytes:
 
 
 def session_key(secret: AffinitySecret, tenant: str, session: bytes, kind: str, name: str) -> bytes:
-    """Compute the 32-byte affinity key. *tenant* must come from authentication."""
+    """Return the 32-byte keyed hash that identifies a tenant's session for one model or tool.
+
+    Routing hashes this key to a candidate. *tenant* must come from authentication.
+    """
     return secret.sign(
         _key_prefix(tenant) + len(session).to_bytes(8, "big") + session + _key_suffix(kind, name)
     )
@@ -107,14 +110,18 @@ def _key_suffix(kind: str, name: str) -> bytes:
 
 
 def tenant_tag(secret: AffinitySecret, tenant: str) -> bytes:
-    """Compute a 16-byte tenant pseudonym for tables that outlive a request."""
+    """Return a 16-byte keyed hash of a tenant's name, to store in place of the name.
+
+    It is used in tables that outlive a request, such as the session bindings' rate limiter.
+    """
     return secret.sign(lp(b"praxis-affinity-tenant-v1") + lp(tenant.encode()))[:16]
 
 
 def scores(key: bytes, frames: Iterable[bytes]) -> list[bytes]:
-    """Compute each candidate's 32-byte score. *frames* are their length-prefixed stable IDs.
+    """Return each candidate's 32-byte rendezvous hash score for the affinity *key*.
 
-    HMAC is inlined (RFC 2104, 2) to reuse the key's two hash states; the library call costs twice as much.
+    *frames* are the candidates' length-prefixed stable IDs. HMAC is inlined (RFC 2104, 2) to reuse the key's
+    two hash states; the library call costs twice as much.
     """
     block = key.ljust(_BLOCK, b"\0")
     inner, outer = sha256(block.translate(_INNER)), sha256(block.translate(_OUTER))
@@ -128,9 +135,9 @@ def scores(key: bytes, frames: Iterable[bytes]) -> list[bytes]:
 
 
 def rendezvous(key: bytes, candidates: Sequence[Candidate], frames: Sequence[bytes]) -> Candidate:
-    """Return the highest-scoring of one or more candidates, regardless of their order.
+    """Return the candidate to which rendezvous hashing maps *key*, regardless of the candidates' order.
 
-    frames: their length-prefixed stable IDs, in the same order.
+    There must be at least one. *frames* are their length-prefixed stable IDs, in the same order.
     """
     if len(candidates) == 1:
         return candidates[0]
@@ -146,10 +153,11 @@ def rendezvous(key: bytes, candidates: Sequence[Candidate], frames: Sequence[byt
 def weighted_rendezvous(
     key: bytes, candidates: Sequence[Candidate], frames: Sequence[bytes], weights: Sequence[int] = ()
 ) -> Candidate:
-    """Like `rendezvous`, with shares proportional to the weights: the highest ln(u) / weight wins.
+    """Return the candidate to which rendezvous hashing maps *key*, with shares proportional to the weights.
 
-    u is the score as a fraction of 1. So equal weights choose as `rendezvous` does, and changing a weight
-    moves keys only to or from that candidate. *weights* replace the candidates' own.
+    The highest ln(u) / weight wins, where u is the candidate's score as a fraction of 1. So equal weights
+    choose as `rendezvous` does, and changing a weight moves keys only to or from that candidate. *weights*
+    replace the candidates' own.
     """
     weights = weights or [candidate.weight for candidate in candidates]
     weighted = [

@@ -1,4 +1,4 @@
-"""Limit a request's failover attempts by count and time. Only attempts that sent nothing fail over."""
+"""Limit failover to another candidate: by count and time for each request, and across all requests."""
 
 from __future__ import annotations
 
@@ -26,11 +26,14 @@ class AttemptBudget:
     until: float = math.inf
 
     def failed(self, stable_id: str) -> AttemptBudget:
-        """Return the budget after one more failure."""
+        """Return a copy of the budget that records a failed attempt at the candidate *stable_id*."""
         return replace(self, tried=(*self.tried, stable_id))
 
     def renewed(self, forgiven: Collection[str], until: float) -> AttemptBudget:
-        """Return the budget after a wait in the queue. The *forgiven* candidates may be tried again."""
+        """Return the budget with a new deadline *until*, for a request that has waited in the queue.
+
+        The *forgiven* candidates no longer count as failed, and may be tried again.
+        """
         still_failed = tuple([each for each in self.tried if each not in forgiven])
         return replace(self, tried=still_failed, until=until)
 

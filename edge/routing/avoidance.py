@@ -42,7 +42,7 @@ class _Troubles:
 
 
 def is_own(candidate: Candidate, route: Route) -> bool:
-    """Return whether a request to *candidate* is known to cost no money.
+    """Return whether *candidate* is one of the operator's own servers, as opposed to a third party's API.
 
     A static candidate may be unmarked. It counts as our own if another one in its route is marked `external`.
     With least-request, an unmarked one always does: it is given `external: false` when the route is built.
@@ -106,7 +106,10 @@ def exclusions(
 def dead_ends(
     route: Route, query: RouteQuery, policy: SelectionPolicy, registry: HealthRegistry, now: float
 ) -> StableIds:
-    """Return the candidates to which a refused request must not move: forbidden, failing or down ones."""
+    """Return the stable IDs of the candidates that a request must not try after a server has refused it.
+
+    These are the failing and down ones, and the paid APIs to which the request may not fall back.
+    """
     forbidden = exclusions(route, query, policy, registry, now)[-1]
     return forbidden + _find_troubles(route, query, registry, now).unable
 
@@ -134,6 +137,8 @@ def _find_troubles(route: Route, query: RouteQuery, registry: HealthRegistry, no
         state = registry.avoided_as(candidate.cluster, now)
         server = registry.troubled.get(key)
         if server is not None and state is State.SERVING:
+            # A server can fail at one route, such as embeddings, and still answer chat. Its other routes keep
+            # their traffic.
             if server.refuses_another_route(query.path):
                 continue
             state = registry.avoided_as(key, now)
@@ -165,10 +170,10 @@ def _find_troubles(route: Route, query: RouteQuery, registry: HealthRegistry, no
 def _paid_in_place_of(
     avoided: StableIds, route: Route, policy: SelectionPolicy, unable: StableIds
 ) -> StableIds:
-    """Return the third parties that would get the request only because an own candidate is *avoided*.
+    """Return the paid APIs that would get the request only because one of our own servers is *avoided*.
 
-    These are the third parties that rank below an own candidate that is not *unable*. One that ranks above
-    all own candidates is the operator's first choice anyway.
+    These are the third parties that rank below an own server that is not *unable* (failing or down). One that
+    ranks above all own servers is the operator's first choice anyway.
     """
     if not avoided:
         return ()
@@ -186,9 +191,10 @@ def _paid_in_place_of(
 
 
 def _third_parties_to_skip(route: Route, query: RouteQuery, troubles: _Troubles) -> StableIds:
-    """Return the third parties to avoid: all if a server has declined the request, or else the busy ones.
+    """Return the third-party APIs that a request avoids while our own servers are busy.
 
-    Selection no longer sees a server that has declined, and so might wrongly move on to a paid API.
+    These are the busy ones, or all of them if a server has declined the request. Selection does not see a
+    server that has declined, and so might wrongly move on to a paid API.
     """
     third_parties = [each.stable_id for each in route.candidates if each.may_be_external]
     if query.declined:

@@ -1,9 +1,10 @@
-"""Session bindings, stored by affinity key and never by tenant or session ID.
+"""The table that binds each client session to the candidate that serves it (sticky sessions).
 
-Unlike hashing alone, a binding keeps a session on a candidate that admits only existing work, and keeps it
-there when a better candidate recovers. Bindings are bounded by an idle TTL, a table size and a per-tenant
-creation rate. Over a limit, the session is routed by hash without a binding. Live bindings are never evicted,
-or one tenant could break another's sessions.
+It is keyed by affinity key, and never stores a tenant or session ID. Unlike hashing alone, a binding keeps a
+session on a candidate that admits only existing work, and keeps it there when a better candidate recovers.
+Bindings are bounded by an idle TTL, a table size and a per-tenant creation rate. Over a limit, the session is
+routed by hash without a binding. Live bindings are never evicted, or one tenant could break another's
+sessions.
 
 The table survives reloads, so limits are passed with each call. Times are monotonic seconds.
 """
@@ -44,7 +45,10 @@ class BindingLimits:
 
 @dataclass(slots=True)
 class Binding:
-    """One session's binding: its affinity key, its candidate, and when it was last used and last shared."""
+    """The link from one session, identified by its affinity key, to the candidate that serves it.
+
+    `used_at` is when a request last used it, and `shared_at` when it was last shared with other edges.
+    """
 
     key: bytes
     stable_id: str
@@ -54,7 +58,7 @@ class Binding:
 
 @dataclass(slots=True)
 class SessionBindings:
-    """The binding table, least recently used first."""
+    """The table of which candidate serves each session, ordered with the least recently used first."""
 
     _rows: OrderedDict[bytes, Binding] = field(default_factory=OrderedDict)
     _rate_limiter: BindingRateLimiter = field(default_factory=BindingRateLimiter)

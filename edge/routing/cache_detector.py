@@ -28,7 +28,10 @@ class PrefixCacheDetector:
         self.has_reports = False
 
     def add_report(self, saved_share: float) -> None:
-        """Record the share of the expected cache hit that the server reported as cached."""
+        """Update the score from the cached tokens that the server reported in a response's usage.
+
+        *saved_share* is the reported number divided by the number that the gateway expected to be cached.
+        """
         self.has_reports = True
         if saved_share < _MISS_SHARE:
             self._add_miss()
@@ -36,7 +39,11 @@ class PrefixCacheDetector:
             self.score = _BEST_SCORE
 
     def add_timing(self, saved_share: float) -> None:
-        """Record the share of the expected cache hit that the time to the first event suggests."""
+        """Update the score from how soon a stream's first event came, if the server reports no hits.
+
+        *saved_share* is the number of tokens that the wait suggests were cached, divided by the expected
+        number.
+        """
         if saved_share < _MISS_SHARE:
             self._add_miss()
         elif saved_share >= _TIMED_HIT_SHARE:

@@ -1,4 +1,4 @@
-"""Model coverage of a snapshot, for `/v1/models`, readiness and `/status`.
+"""Report which models and tools have a usable candidate, for `/v1/models`, readiness and `/status`.
 
 A route is open if a request without a session would find a candidate. Candidates that serve only bound
 sessions do not count.
@@ -44,7 +44,7 @@ def routable(
 def coverage(
     snapshot: Snapshot | None, required: Collection[Capability], policy: SelectionPolicy = ANYWHERE
 ) -> Coverage:
-    """Count all routes, open routes and missing *required* capabilities."""
+    """Count a snapshot's routes, those that take new requests, and the *required* ones that do not."""
     if snapshot is None:
         return Coverage(routes=0, open=0, missing=len(required))
     usable = {key for key, route in snapshot.routes.items() if is_open(route, policy)}
@@ -58,7 +58,9 @@ def coverage_by_model(snapshot: Snapshot, policy: SelectionPolicy = ANYWHERE) ->
     They are in overlay order. If that page cannot hold them all, those that lack a cluster come first.
     """
     routes = list(snapshot.routes.values())
-    if len(routes) > MAX_CANDIDATES:  # the operator looks for those that lack a cluster
+    # The status page holds only so many routes. Those that lack a configured cluster are kept first, because
+    # the operator looks for them there.
+    if len(routes) > MAX_CANDIDATES:
         routes = sorted(routes, key=lambda route: not route.unconfigured)[:MAX_CANDIDATES]
     return tuple(
         Covered(

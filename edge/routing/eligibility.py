@@ -41,9 +41,13 @@ class Choices:
 
 
 def choices(candidates: Candidates, *, tiered: bool, grouped: bool = True) -> Choices:
-    """Apply the snapshot-only filters. Without tiers, only the top-ranked candidate gets new work.
+    """Precompute which of a route's *candidates* get new requests, bound sessions and overflow.
 
-    grouped: also compute the groups, which only least-request reads.
+    The result depends only on the snapshot, not on a request. Without tiers, only the top-ranked candidate
+    gets new work.
+
+    Args:
+        grouped: Also compute the groups of equal candidates, which only least-request selection reads.
     """
     new = fresh_first(open_to_new(candidates))
     equals = best_tier(new) if tiered else new[:1]
@@ -85,7 +89,10 @@ def _by_tier(candidates: Candidates, tiered: bool) -> dict[object, Candidates]:
 
 
 def _own_groups(new: Candidates, overflow: Candidates, tiered: bool) -> Groups:
-    """Like `_groups`, but without outside providers, unless Grid prefers them regardless of load."""
+    """Group the candidates in the order in which load spills to them, leaving out external providers.
+
+    External providers stay if the route has no own server, or if Grid ranks them first regardless of load.
+    """
     own = tuple(each for each in new if not each.may_be_external)
     own_overflow = tuple(each for each in overflow if not each.may_be_external)
     if not own and not own_overflow:
@@ -119,7 +126,7 @@ def open_to_new(candidates: Candidates) -> Candidates:
 
 
 def fresh_first(candidates: Candidates) -> Candidates:
-    """Keep the fresh candidates, or all if none is fresh."""
+    """Drop the candidates that Grid has marked as stale, unless all of them are stale."""
     return tuple(candidate for candidate in candidates if candidate.fresh) or candidates
 
 

@@ -70,7 +70,9 @@ def status_result(status: int, text: bytes, request_body: bytes | bytearray = b"
         return Result.UNAUTHORIZED
     if status == 504:
         return Result.SILENCE
-    if status == 501:  # llama.cpp's answer at a route that its model does not have
+    # llama.cpp answers 501 at a route that its model does not support. That is the request's mistake, and
+    # must not count as a server error.
+    if status == 501:
         return Result.REFUSED
     if status >= 500:
         return Result.ERROR
@@ -89,7 +91,10 @@ def _bad_request_result(status: int, text: bytes, request_body: bytes | bytearra
 
 
 def says_model_is_gone(text: bytes, request_body: bytes | bytearray) -> bool:
-    """Return whether an error begins by saying that the model is missing, as llama.cpp's 400 does."""
+    """Return whether an error message begins with "model not found" or "model is not loaded".
+
+    llama.cpp answers so with status 400. Words that only echo *request_body* do not count.
+    """
     return not blames_a_field(text) and _says(_MODEL_IS_GONE, text, request_body)
 
 
@@ -99,7 +104,7 @@ def says_prompt_is_too_long(text: bytes, request_body: bytes | bytearray) -> boo
 
 
 def blames_a_field(text: bytes) -> bool:
-    """Return whether an error names a parameter of the request, other than its model."""
+    """Return whether an error's `param` field blames a request parameter other than `model`."""
     return _BLAMES_A_FIELD.search(text) is not None
 
 

@@ -164,7 +164,8 @@ class ServerHealth:
     def holds_requests(self) -> bool:
         """Whether the server gets no requests until the gateway's probe has tested it.
 
-        That is so while it is suspect, unless clients' own mistakes could explain the suspicion.
+        That is so while it is suspect, unless the only evidence is clients that left, refused requests or an
+        open circuit, all of which clients can cause at a healthy server.
         """
         if self.suspicion is None:
             return False
@@ -178,11 +179,17 @@ class ServerHealth:
         return self._routes.setdefault(path if path in self.good_paths else b"", RouteRecord())
 
     def refuses_another_route(self, path: bytes) -> bool:
-        """Whether the server fails only on other routes that used to work, so that *path* may still work."""
+        """Return whether the server's known failure is limited to request paths other than *path*.
+
+        An example is a server that refuses embeddings, which it has served before, but may still answer chat.
+        """
         return bool(self.refusals) and path not in self.refusals and self.good_paths.issuperset(self.refusals)
 
     def is_known_to_refuse(self, result: Result, wording: bytes, tenant: str | None) -> bool:
-        """Whether a refusal only repeats the server's known failure, so that the request may move on."""
+        """Return whether a refusal only repeats a failure that is already known of this server.
+
+        The request may then be sent to another server, instead of the client getting the error.
+        """
         if result is Result.REFUSED:
             return wording in self.refusals.values()
         return self._failure is not None or tenant in self._witnesses
@@ -200,7 +207,11 @@ class ServerHealth:
         return failure
 
     def observe(self, report: AttemptReport, now: float) -> None:
-        """Update the state for a client's request that got no good answer. Answers go to `progress`."""
+        """Update the server's health after a client's request got no good answer.
+
+        Depending on the result, the server becomes suspect, busy, failing or down. Good answers go to
+        `progress`.
+        """
         result = report.result
         self.is_circuit_open = result is Result.CIRCUIT_OPEN
         self._count_refusal(report, now)
@@ -222,13 +233,16 @@ class ServerHealth:
             self._observe_error(report, now)
         elif result is Result.CIRCUIT_OPEN:
             self._observe_open_circuit(report, now)
-        elif self.progress_at <= report.sent_at:  # otherwise only this request was slow
+        # If the server has answered others since this request was sent, only this request was slow. A long
+        # prompt must not make a healthy server suspect.
+        elif self.progress_at <= report.sent_at:
             self._observe_no_answer(report, now)
 
     def progress(self, sent_at: float, now: float, *, is_complete: bool, path: bytes = b"") -> None:
-        """Update the state for a good answer, or its start.
+        """Update the server's health after it has begun or completed a good answer to a client.
 
-        A request from before a failure does not undo it.
+        A complete answer returns a failing or down server to SERVING, unless its request was sent before the
+        failure.
         """
         self.progress_at = now
         self.is_circuit_open = False
@@ -247,7 +261,9 @@ class ServerHealth:
         if self.state is State.SERVING:
             return
         if self.state is not State.BUSY:
-            if is_newer and is_complete:  # an error may yet follow a good start
+            # Only a complete answer ends a failure, because a stream that starts well may still end in an
+            # error.
+            if is_newer and is_complete:
                 self.restore("answered")
             return
         if is_newer or (is_complete and not self._asked_for_time):
@@ -258,7 +274,10 @@ class ServerHealth:
             self.restore("answered")
 
     def clear(self, cause: str) -> None:
-        """End a suspicion or a failure, because the gateway's own probe did not confirm it."""
+        """End the suspicion against the server, and return it to SERVING if it is FAILING.
+
+        This follows a probe that did not confirm the failure, or Grid listing the server again.
+        """
         self._end_suspicion()
         if self.state is State.FAILING:
             self.restore(cause)
@@ -273,9 +292,10 @@ class ServerHealth:
             self.clear("passed a probe")
 
     def refuses_everybody(self, report: AttemptReport, now: float) -> None:
-        """Mark the server as failing at a path where it seems to refuse every request.
+        """Mark the server as failing at a request path where it seems to refuse every request.
 
-        Only the tenants that it has just refused are kept away, so that others still try it.
+        Only the tenants whose requests it has just refused avoid it, for a few seconds. Others still try it,
+        because the server may only need something that those requests lacked.
         """
         self._avoid(State.FAILING, report, now, 0.0)
         if report.wording not in self.refusals.values():
@@ -301,7 +321,7 @@ class ServerHealth:
             self._note_refusal(failure)
 
     def probe_denied(self, evidence: AttemptReport | None, now: float) -> None:
-        """Fall back to the rules without a probe, because a spending cap has no room for one.
+        """Judge a suspect server without a probe, because the probe's cost would exceed a spending cap.
 
         Args:
             evidence: The last failure of a client's request.
@@ -372,7 +392,8 @@ class ServerHealth:
 
     def _count_refusal(self, report: AttemptReport, now: float) -> None:
         result = report.result
-        if result is Result.ABANDONED or result is Result.SILENCE:  # that request was running
+        # The server accepted this request and was working on it, so it has not been refusing everything.
+        if result is Result.ABANDONED or result is Result.SILENCE:
             self._run.reset()
         elif result not in (Result.REFUSED, Result.UNREACHABLE, Result.CIRCUIT_OPEN):
             self._run.add(now)
@@ -415,9 +436,10 @@ class ServerHealth:
         self.refuses_probes = True
 
     def _observe_refused_account(self, report: AttemptReport, now: float) -> None:
-        """Handle a 401 or a lack of credit. If a probe or another tenant can confirm it, wait for that.
+        """Handle a 401 or an "out of credit" error: mark the server as suspect, or at once as failing.
 
-        One client's header can cause a 401, and its output limit a 402.
+        It is only suspect if a probe or another tenant can confirm the error, because one client's header can
+        cause a 401, and its output limit a 402.
         """
         if report.can_probe or not report.is_only_tenant:
             self._suspect(report, now, _AFTER_SILENCE_S)
@@ -425,6 +447,7 @@ class ServerHealth:
             self._avoid(State.FAILING, report, now, _AFTER_SILENCE_S)
 
     def _observe_unavailable(self, report: AttemptReport, now: float) -> None:
+        """Handle an unexplained 503: the server is busy if it works for others, and else suspect."""
         works_for_others = report.has_other_requests or self.progress_at > report.sent_at
         if works_for_others and self.state is not State.FAILING:
             self._avoid(State.BUSY, report, now, BRIEFLY_S)
@@ -449,6 +472,10 @@ class ServerHealth:
         self._probed_at = now
 
     def _observe_error(self, report: AttemptReport, now: float) -> None:
+        """Count a server error.
+
+        After several in a row on one route, the server becomes suspect or failing.
+        """
         route = self.route(report.path)
         route.errors += 1
         route.add_witness(report.tenant, b"")
@@ -488,7 +515,10 @@ class ServerHealth:
             self.suspicion = report.result
 
     def _avoid(self, state: State, report: AttemptReport, now: float, default_s: float) -> None:
-        if not report.wording:  # this failure is the whole server's
+        """Put the server into *state*, and avoid it for its Retry-After time or else *default_s* seconds."""
+        # A failure without a wording, such as a lost connection, affects the whole server. Keeping the
+        # refusals of single routes would let requests for its other routes through.
+        if not report.wording:
             self.refusals.clear()
         if state is State.FAILING:
             self._failure = report.cause

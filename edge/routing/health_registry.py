@@ -43,14 +43,17 @@ class HealthRegistry:
             self.tenants.add(tenant)
 
     def has_earlier_request(self, cluster: str, request: object) -> bool:
-        """Return whether another of `open_requests` went to *cluster* before *request* did."""
+        """Return whether a request that went to *cluster* before *request* is still open."""
         for other, its_cluster in self.open_requests.items():
             if its_cluster == cluster:
                 return other is not request
         return False
 
     def publish(self, key: str, server: ServerHealth) -> None:
-        """Make the server's state count for routing, and report it if it has changed."""
+        """Add a server to `troubled` or remove it, so that routing sees its present health.
+
+        `on_change` is called if the server's state differs from the last published one.
+        """
         before = self._published.pop(key, State.SERVING)
         if server.is_troubled:
             self.troubled[key] = server

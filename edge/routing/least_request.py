@@ -98,8 +98,8 @@ def _with_idle_overflow(available: list[Candidate], view: LoadView) -> list[Cand
     """Keep the candidates that are open to new work, and closed ones that are clearly less busy.
 
     Grid closes a provider while its load is high, and reopens it long after that load has gone. Its equals
-    carry its share until then. Without an open candidate none stays: the closed ones have a group of their
-    own, after all open groups.
+    would carry its share until then. If no candidate is open, the result is empty, because the closed ones
+    have a group of their own after all open groups.
     """
     open_ = [candidate for candidate in available if candidate.admission is Admission.NEW_AND_EXISTING]
     if not open_:

@@ -92,9 +92,10 @@ class Backend:
         return canary is not None and now - canary.sent_at > slow_after_s
 
     def current_canary(self, now: float) -> ActiveAttempt | None:
-        """Return the canary stream if it is still waiting and has not expired.
+        """Return the stream that tests whether this backend has a queue, or None if there is none at present.
 
-        The canary's prompt may be long as well, so it expires, and each further canary lasts longer.
+        That "canary" is a stream that was sent while an earlier one was late, and still waits for its first
+        event. Its prompt may be long as well, so it expires, and each further canary lasts longer.
         """
         canary = self.canary
         if canary is None or canary not in self.unanswered:
@@ -104,7 +105,7 @@ class Backend:
 
 
 class Load:
-    """The load of one filter's backends, by key.
+    """Tracks the open requests and queued prompt tokens at each backend that a routing filter sends to.
 
     `on_room` is called with the duration of each ended request.
     """
@@ -247,7 +248,10 @@ class ActiveAttempt:
             self._load.on_room(now - self.sent_at)
 
     def back_off(self, now: float) -> None:
-        """End an attempt without offering its slot at once, because the backend is full or may be dying."""
+        """End an attempt at a backend that is full or may be dying, and treat that backend as full for 50 ms.
+
+        Unlike `end`, this does not offer the freed slot to a queued request.
+        """
         self._leave(now, now + _FULL_S)
 
     def _leave(self, now: float, full_until: float) -> None:

@@ -18,7 +18,7 @@ _NO_PROMPT: Final = PromptEstimate(0)
 
 @dataclass(slots=True)
 class LoadView:
-    """The load as one request sees it.
+    """The current load of the backends, as least-request selection sees it for one request.
 
     hops: the clusters that are provider gateways. Each has several backends, told apart by candidate.
     refused: the stable IDs that a provider gateway has just refused to this request.
@@ -46,16 +46,22 @@ class LoadView:
         return without_cache({each.key: each.profile.cache for each in backends})
 
     def is_full(self, candidate: Candidate) -> bool:
+        """Return whether the candidate is at its declared concurrency limit, or awaits a probe."""
         if candidate.stable_id in self.suspects:
             return True
         return self._reached(candidate, self.backend(candidate), candidate.max_concurrency)
 
     def has_room(self, candidate: Candidate, slow_after_s: float) -> bool:
+        """Return whether the candidate is below its concurrency limits and has no late stream."""
         backend = self.backend(candidate)
         return self._is_below_limits(candidate, backend) and not backend.is_backed_up(self.now, slow_after_s)
 
     def may_have_room(self, candidate: Candidate, slow_after_s: float) -> bool:
-        """Return whether the candidate has room, counting a queue only if a second stream is late too."""
+        """Return whether the candidate is below its concurrency limits and has no proven queue.
+
+        This is more lenient than `has_room`: one late stream may just have a long prompt, so a queue counts
+        only if a second stream is late too.
+        """
         backend = self.backend(candidate)
         return self._is_below_limits(candidate, backend) and not backend.has_proven_queue(
             self.now, slow_after_s
@@ -72,7 +78,10 @@ class LoadView:
         return self.now - backend.answered_at < slow_after_s
 
     def pressure(self, candidate: Candidate) -> float:
-        """Return the candidate's open requests per unit of weight, plus the load that only Grid sees."""
+        """Return how busy a candidate is: its open requests per unit of weight.
+
+        The number is scaled up if Grid reports further load there, such as that of other gateways.
+        """
         in_flight = self.load.in_flight(self.backend(candidate))
         return ((in_flight + 1) * FULL_PERCENT / candidate.load_percent - 1) / candidate.weight
 

@@ -38,7 +38,10 @@ class ReloadOutcome(StrEnum):
 
 @dataclass(slots=True, eq=False, weakref_slot=True)
 class OverlayView:
-    """One configuration's current snapshot; None before the first overlay. A request reads it once."""
+    """The current routing snapshot for one gateway configuration, replaced whenever an overlay is accepted.
+
+    `snapshot` is None before the first overlay. A request reads it once.
+    """
 
     clusters: Container[str]
     snapshot: Snapshot | None = None
@@ -97,10 +100,10 @@ class OverlayStore:
         return offered_at is not None and now - offered_at < remember_s
 
     def offer(self, content: bytes | None, now: float, modified_at: float | None = None) -> ReloadOutcome:
-        """Accept *content* if it is valid. None means a missing file; times are Unix seconds.
+        """Parse the overlay file's *content*, and make it the current overlay if it is valid.
 
-        Repeated content is neither parsed nor counted again. Restoring the accepted content does not reset
-        its age.
+        Otherwise the last good overlay stays. None means a missing file; times are Unix seconds. Repeated
+        content is neither parsed nor counted again. Restoring the accepted content does not reset its age.
         """
         seen = _MISSING if content is None else sha256(content).digest()
         if seen in (self._seen, self._good):

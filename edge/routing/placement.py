@@ -34,7 +34,7 @@ class PlacementRules:
     tags: dict[str, bytes] = field(default_factory=dict, repr=False, compare=False)
 
     def tag(self, tenant: str) -> bytes:
-        """Return the tenant's pseudonym for tables that outlive a request."""
+        """Return a cached keyed hash of the tenant's name, to store in tables that outlive a request."""
         tag = self.tags.get(tenant)
         if tag is None:
             if len(self.tags) >= _MAX_TAGS:
@@ -65,7 +65,10 @@ class Session:
 
 @dataclass(slots=True)
 class Placement:
-    """A decision with its binding outcome. `key`, if set, is the only session data that may be stored."""
+    """The candidate chosen for a request, and what happened to its session binding.
+
+    `key` is the session's affinity key, if it has one. It is the only session data that may be stored.
+    """
 
     decision: Decision
     outcome: BindingOutcome

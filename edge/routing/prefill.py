@@ -59,7 +59,7 @@ class PrefillQueue:
             self.remove(oldest, done_at)
 
     def progress(self, now: float) -> float:
-        """Return how many of `tokens` the server has probably prefilled already."""
+        """Return how many of the queued prompt tokens the server has probably prefilled already."""
         if not self._waiting:
             return 0.0
         most = next(iter(self._waiting)).tokens * (1 - _OVERDUE_SHARE)

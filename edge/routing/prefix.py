@@ -39,7 +39,11 @@ class Prompt:
 
 
 def read_prompt(secret: AffinitySecret, scope: str, model: str, body: bytes | bytearray) -> Prompt | None:
-    """Return the blocks of *body*'s prompt, or None if it has none. Different scopes share no key."""
+    """Cut the prompt in a request *body* into hashed blocks, for prefix-cache routing.
+
+    Returns None if the body has no prompt. The hashes depend on *scope* and *model*, so equal text in
+    different scopes does not match.
+    """
     parts = prompt_parts(body)
     if not parts:
         return None

@@ -51,11 +51,12 @@ class Reuse:
 class _Recent:
     """Statistics of the prompts in one batch of recent attempts.
 
-    They are counted by model in `requests` and by block in `uses`, and `blocks` has those sent to each
-    backend.
-
-    conversations: by block, the uses that did not continue an earlier prompt.
-    latest_turns: the size of each conversation's latest prompt, by its last block.
+    Attributes:
+        requests: The number of prompts for each model.
+        uses: The number of prompts that had each block.
+        blocks: The blocks that were sent to each backend.
+        conversations: For each block, the uses that did not continue an earlier prompt.
+        latest_turns: The size of each conversation's latest prompt, by its last block.
     """
 
     __slots__ = ("blocks", "conversations", "latest_turns", "length", "requests", "uses")
@@ -114,7 +115,10 @@ class PrefixIndex:
         return held
 
     def popular_blocks(self, prompt: Prompt, model: str, servers: int) -> int:
-        """Return how many leading blocks are too common in *model*'s requests for a single server."""
+        """Return how many of the prompt's leading blocks are so widely shared that several servers need them.
+
+        An example is a system prompt that most requests for *model* begin with.
+        """
         least = max(float(_MIN_POPULAR_REQUESTS), _POPULAR_SHARE * self._requests(model) / servers)
         blocks = 0
         for key in prompt.keys:
@@ -135,9 +139,9 @@ class PrefixIndex:
         return self._recent.uses.get(key, 0) + self._older.uses.get(key, 0)
 
     def reuse(self, prompt: Prompt) -> Reuse:
-        """Return the repeat statistics for prompts of about this size.
+        """Return the statistics of how often prompts of about this size repeat an earlier prompt.
 
-        Documents may repeat while chats do not.
+        They are kept by size, because long documents may repeat while short chats do not.
         """
         size_class = prompt.size.bit_length() // 2
         found = self._reuse.get(size_class)

@@ -1,4 +1,4 @@
-"""One request's prompt as routing sees it: its size, where it is cached, and its home.
+"""Estimate a request's prompt for routing: its size, which servers have it cached, and its home server.
 
 The home is the server to which every edge hashes the prompt's shortest prefix that is not popular. Edges that
 prefer it find each other's cached prompts without talking.

@@ -16,7 +16,7 @@ _LEAD: Final = 2
 
 
 class FlowKey(NamedTuple):
-    """The identity of one flow of queued requests.
+    """The key of one flow in the request queue: one tenant's requests for one model.
 
     Attributes:
         bound: The stable ID that its sessions wait for, or "" for any candidate.
@@ -37,9 +37,9 @@ class Waiter(Protocol):
     def is_gone(self) -> bool: ...
 
     def claim(self, now: float) -> bool:
-        """Try to take a slot at a candidate.
+        """Try to take a slot at a candidate, and return whether the request can stop waiting.
 
-        Return True on success or if none can serve, and False to wait.
+        That is so if it got a slot, or if no candidate can serve it any more.
         """
 
     def leave(self, now: float, *, claimed: bool) -> None:
@@ -47,7 +47,10 @@ class Waiter(Protocol):
 
 
 class FairQueue:
-    """A queue in which flows take turns. Within a flow, the oldest request goes first."""
+    """A queue of waiting requests in which the flows, each one tenant's requests for a model, take turns.
+
+    Within a flow, the oldest request goes first.
+    """
 
     def __init__(self) -> None:
         self.length = 0
@@ -106,7 +109,11 @@ class FairQueue:
         self.length += 1
 
     def serve(self, now: float) -> None:
-        """Release the requests that are gone or late, then those for which there is room, flow by flow."""
+        """Resume the queued requests that can leave the queue.
+
+        Those that have timed out or lost their client are refused. Then the flows take turns to claim free
+        slots.
+        """
         leaving = [
             (flow, waiter, False)
             for flow, waiters in self._flows.items()
@@ -125,7 +132,9 @@ class FairQueue:
                 if flow in self._flows:
                     self._flows[flow] = self._flows.pop(flow)
                     turns.append(flow)
-        for _, waiter, claimed in leaving:  # last, because a request that continues can come back
+        # Requests are resumed last. A resumed request can re-enter the queue at once, which would change the
+        # flows during the loops above.
+        for _, waiter, claimed in leaving:
             waiter.leave(now, claimed=claimed)
 
     @staticmethod

@@ -62,7 +62,10 @@ class RecentOutcomes:
             self._refusals.pop(ANY_MODEL, None)
 
     def note_invalid_request(self, key: str, cause: str, now: float) -> None:
-        """Note a refusal that is the caller's own fault, however often it is repeated."""
+        """Record that a server refused a request as invalid, as with a 400.
+
+        It never counts as a failure of the server, however often it is repeated.
+        """
         latest = self._entry(key)
         if latest.failures == 0:
             latest.at = now
@@ -77,9 +80,9 @@ class RecentOutcomes:
         latest.path_misses = 0
 
     def note_path_miss(self, key: str) -> None:
-        """Count a "no such path" error at the path where a server last answered.
+        """Count a 404 or 405 from a server at the request path where it last answered.
 
-        After several, its refusals count as failures.
+        After several of these, the server's refusals count as its own failures instead of clients' mistakes.
         """
         self._entry(key).path_misses += 1
 

@@ -18,7 +18,7 @@ _COMPARED_BYTES: Final = 512
 
 
 class RefusalRun:
-    """A count of refusals in a row. It starts again after a long pause."""
+    """Counts the requests that a server has refused in a row. The count restarts after a long pause."""
 
     def __init__(self) -> None:
         self._count = 0
@@ -40,7 +40,11 @@ class RefusalRun:
 
 
 def wording(status: int, text: bytes) -> bytes:
-    """Normalize an error for comparison, by removing IDs, times, and the path that a 404 may quote."""
+    """Reduce an error response to its status and words, so that two refusals can be compared.
+
+    Words with digits, such as IDs and times, are dropped. Of a 404 only the status is kept, because its text
+    may quote the request's path.
+    """
     words = [] if status == 404 else _WORD.findall(text[:_COMPARED_BYTES])
     return b" ".join([b"%d" % status, *[word for word in words if not _DIGIT.search(word)]])
 

@@ -1,9 +1,11 @@
-"""Responses API IDs that carry their own route, so that edges share no state.
+"""Encrypt the provider into the IDs of the Responses API, so that any edge can route a follow-up request.
 
-    ID = "resp_g1_" base64url(AES-SIV(provider tag, provider's ID, " ", model; associated data: the tenant))
+Edges thus need no shared state.
 
-An item's ID keeps its own kind, as in "msg_g1_", and has "item" as further associated data.
-AES-SIV (RFC 5297) is deterministic, so a response has the same ID in every event and at every edge.
+`ID = "resp_g1_" base64url(AES-SIV(provider tag, provider's ID, " ", model; associated data: the tenant))`
+
+An item's ID keeps its own kind, as in "msg_g1_", and has "item" as further associated data. AES-SIV (RFC
+5297) is deterministic, so a response has the same ID in every event and at every edge.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ from grid.contract.overlay import Candidate
 PREFIX: Final = "resp_g1_"
 ITEM_MARK: Final = "_g1_"
 ITEM_ID_FIELDS: Final = ("id", "approval_request_id")
-"""The fields of an item that hold an item's ID."""
+"""The JSON fields of a Responses API item whose values are item IDs."""
 _KIND: Final = re.compile(r"[a-z]{1,16}(?=_)").match
 is_item_id: Final = re.compile(r"[a-z]{1,16}" + ITEM_MARK).match
 _TAG_BYTES: Final = 8
@@ -48,7 +50,10 @@ class StoredResponse:
 
 
 def provider_tag(candidate: Candidate) -> bytes:
-    """Return the tag of a candidate's provider. It ignores the model, as a conversation may change that."""
+    """Return the short hash that identifies a candidate's provider inside a response ID.
+
+    It ignores the model, because a conversation may change its model.
+    """
     return cluster_tag(candidate.site, candidate.cluster_names[0])
 
 
@@ -58,7 +63,10 @@ def cluster_tag(site: str, cluster: str) -> bytes:
 
 
 class ResponseIdCodec:
-    """Encrypt IDs with the first secret, and decrypt them with any."""
+    """Converts between providers' Responses API IDs and the encrypted IDs that clients see.
+
+    It encrypts with the first secret, and decrypts with any of them.
+    """
 
     def __init__(self, secrets: Iterable[AffinitySecret]) -> None:
         self._ciphers = [AESSIV(secret.sign(lp(b"praxis-response-id-v1"))) for secret in secrets]

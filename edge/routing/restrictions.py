@@ -66,7 +66,10 @@ class Restrictions:
     _derived: dict[int, Snapshot] = field(default_factory=dict)
 
     def snapshot_for(self, snapshot: Snapshot, tenant: str | None, model: str | None) -> Snapshot:
-        """Return the snapshot for a request; *snapshot* itself if no restriction can apply to it."""
+        """Return the routing snapshot for a request, with the logical models and only the allowed candidates.
+
+        Returns *snapshot* itself if the tenant has no restrictions and *model* is not a logical model.
+        """
         allowed = self.tenants.get(tenant or "", self.default)
         if allowed is None and model is not None and model not in self.logical_models:
             return snapshot

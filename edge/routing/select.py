@@ -138,7 +138,9 @@ def select(
         preferred = choices(ramped(left, draw), tiered=route.tiered, grouped=asked.load is not None)
     if asked.load is not None and open_.groups:
         groups = preferred.groups if policy.spills_outside else preferred.own_groups
-        if preferred is not open_:  # a ramp holds back no request for which the others lack room
+        # A failback ramp only limits a recovered candidate's share. If the other candidates have no room, the
+        # request still goes there instead of waiting.
+        if preferred is not open_:
             groups += open_.groups if policy.spills_outside else open_.own_groups
         reason = _AFFINITY if key else Reason.PREFIX if asked.prefix else _SPREAD
         return least_request(groups, asked.load, key or asked.prefix, reason)
@@ -161,7 +163,7 @@ def _keeps_session(bound: Candidate, open_: Choices, policy: SelectionPolicy) ->
 
 
 def has_own(route: Route, without: Collection[str], policy: SelectionPolicy) -> bool:
-    """Return whether least-request has a candidate inside the grid, other than the stable IDs *without*."""
+    """Return whether least-request selection has one of our own servers left, outside *without*."""
     left = choices(untried(resident(route.candidates, policy.sites), without), tiered=route.tiered)
     return any(not each.may_be_external for group in left.own_groups for each in group)
 

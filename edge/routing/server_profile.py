@@ -43,7 +43,7 @@ class Prefill:
 
 
 class ServerProfile:
-    """What one worker has learned of a backend.
+    """One worker's estimates of a backend: its tokens per byte, prefill speed and prefix cache.
 
     token_s: the seconds that a prompt token takes.
     reports_cache: the server has reported a hit, so its usage is all the evidence that is needed.
@@ -69,7 +69,10 @@ class ServerProfile:
         return now - self._foreign_hit_at < _FOREIGN_HIT_VALID_S
 
     def fill(self, now: float) -> float:
-        """Return the tokens that this worker has recently added to the server's cache."""
+        """Return how many prompt tokens this worker has recently added to the server's prefix cache.
+
+        Older additions count for less: their weight decays exponentially.
+        """
         age_s = max(0.0, now - self._filled_at)
         return self._fill * math.exp(-age_s / _FILL_MEMORY_S)
 
@@ -96,7 +99,10 @@ class ServerProfile:
         self.cache.add_timing(saved / expected)
 
     def learn(self, prefill: Prefill, prompt_tokens: int, cached_tokens: int | None, now: float) -> None:
-        """Correct the estimates by a request that has ended. Counts that were not reported are 0 and None."""
+        """Update the backend's tokens per byte, prefill speed and cache evidence from a finished request.
+
+        If the server reported no usage, *prompt_tokens* is 0 and *cached_tokens* is None.
+        """
         total = float(prompt_tokens) if prompt_tokens else prefill.size * self.tokens_per_byte
         if total < _MIN_SAMPLE_TOKENS:
             return

@@ -19,7 +19,7 @@ from edge.routing.eligibility import Candidates, Choices, choices
 from grid.contract.overlay import FULL_PERCENT, TIER_ORDER, Candidate, Overlay
 
 Capability = tuple[str, str]
-"""(kind, name), exactly as the overlay spells them."""
+"""The key of a route: its kind, such as a model or a tool, and its name, as the overlay spells them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,9 +105,10 @@ def _route(
 def _with_known_cluster(
     candidate: Candidate, clusters: Container[str], sites: Mapping[str, str]
 ) -> Candidate:
-    """Send a paid API's requests through its former cluster, if this gateway's file only defines that one.
+    """Return the candidate, switched to its former cluster name if this gateway's config uses that name.
 
-    The file may list its clusters by hand, or override the address that the topology gives the site.
+    This concerns paid APIs. The config may list its clusters by hand, or override the address that the
+    topology gives the site.
     """
     former = candidate.former_cluster
     if not former or former not in clusters:

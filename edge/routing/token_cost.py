@@ -111,10 +111,11 @@ def _is_only_sender(backends: list[Backend], now: float) -> bool:
 
 
 def _with_cache_room(home: int, candidates: Sequence[Candidate], backends: list[Backend], now: float) -> int:
-    """Return the index *home*, or the emptiest cache's if that server has had too much text lately.
+    """Return the index of the server that should cache a new prompt: *home*, unless its cache is crowded.
 
-    The home is the server that the prompt hashes to, and hashing is uneven. Most prompts keep their home, so
-    that a second edge is soon noticed.
+    The home is the server that the prompt hashes to, and hashing is uneven. If the home has lately had more
+    than its share of text, the server that had the least is returned. Most prompts keep their home, so that a
+    second edge is soon noticed.
     """
     fills = [backends[at].profile.fill(now) / each.weight for at, each in enumerate(candidates)]
     mean_fill = sum(fills) / len(fills)
