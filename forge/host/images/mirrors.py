@@ -1,9 +1,8 @@
 """Write containerd's hosts.toml files on a running KIND node.
 
 containerd reads them at every pull, so registries can come and go without recreating the cluster. Many node
-images do not set containerd's `config_path` to that directory, though. Then Forge adds the setting, and
-containerd is restarted,
-which leaves pods running.
+images do not set containerd's `config_path` to their directory, though. Forge then adds the setting and
+restarts containerd, which leaves pods running.
 """
 
 from __future__ import annotations
