@@ -156,7 +156,7 @@ def _service(name: str, registry: Registry, script: str, env: dict[str, str], **
     check = {"type": "http", "port": _PORT, "path": "/v2/", "interval": "250ms", "startPeriod": "90s"}
     common = {"image": registry.image, "network": "environment", "restart": "unless-stopped"}
     service = Service.model_validate({"name": LOCAL, "healthCheck": check, **common, **fields})
-    # Version 3 of the registry exports OpenTelemetry traces by default, and a lab has no collector for them.
+    # Version 3 of the registry exports OpenTelemetry traces by default, even if no collector is running.
     env = {"OTEL_TRACES_EXPORTER": "none", **env}
     return service.model_copy(update={"name": name, "entrypoint": ("sh", "-c", script), "env": env})
 

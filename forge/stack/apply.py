@@ -1,4 +1,4 @@
-"""Bases of the step types that apply Kubernetes objects."""
+"""Base classes and helpers for the step types that apply Kubernetes objects."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from forge.stack.task import RunnableStep, StepResult, StepTask
 
 
 class ApplyStep(DriftCheckedStep, RunnableStep):
-    """A step that applies its `documents`."""
+    """The base class of steps that server-side apply Kubernetes objects, which `documents` returns."""
 
     @abstractmethod
     def documents(self, sources: StepSources) -> tuple[ManifestDocument, ...]: ...
@@ -132,12 +132,17 @@ def mentions_metallb(path: str, files: Files | None) -> bool:
     """Whether the manifests at *path* mention MetalLB. Also True if they cannot be read yet."""
     try:
         return files is None or any(b"metallb" in files.read(name) for name in list_manifests(path, files))
+    # The path may be a template, or an earlier step may write the file. Its content is then unknown, so the
+    # step must wait for MetalLB to be safe.
     except ForgeError:
-        return True  # the path is a template, or an earlier step writes the file
+        return True
 
 
 def apply_documents(task: StepTask, documents: Sequence[ManifestDocument]) -> StepResult:
-    """Apply the documents, annotated with this step's key."""
+    """Server-side apply a step's manifests, and return references to the applied objects.
+
+    Each object is annotated with the step's key.
+    """
     namespaces = task.view.namespaces
     defaulted = {ref.identity for d in documents if (ref := namespaces.ref(ObjectRef.of(d.object))).defaulted}
 
@@ -166,7 +171,7 @@ def apply_documents(task: StepTask, documents: Sequence[ManifestDocument]) -> St
 
 
 def _track(task: StepTask, ref: ObjectRef, manifest: Object) -> ObjectRef:
-    """Add the fields that others may change to the reference that the apply returned."""
+    """Return an applied object's reference, extended by the fields that may change without being drift."""
     ignored = task.step.ignored_fields(ObjectRef.of(manifest))
     if (ignored or may_have_placeholders(manifest)) and (live := task.kube.get(*ref.address)):
         tracked = tracked_ref(manifest, live, ignored, by_helm=False)

@@ -1,4 +1,4 @@
-"""What the steps of one cluster declare, computed on demand and cached."""
+"""`ClusterView`: a cached index of the objects and Helm releases that one cluster's steps declare."""
 
 from __future__ import annotations
 
@@ -53,7 +53,10 @@ class ClusterView:
 
     @cached_property
     def inventory(self) -> StepInventory:
-        """What all steps declare, without the contents of charts."""
+        """The objects, releases and outputs that all of the cluster's steps declare.
+
+        The objects inside Helm charts are not included.
+        """
         return self.inventory_of(self.steps)
 
     @cached_property
@@ -75,7 +78,7 @@ class ClusterView:
         ]
 
     def to_apply(self, step: StepType, manifest: Object) -> Object:
-        """Return the manifest without the fields that it leaves to other writers."""
+        """Return the manifest to apply, without ignored or placeholder fields that another writer has set."""
         ref = ObjectRef.of(manifest)
         ignored = step.ignored_fields(ref)
         if (ignored or may_have_placeholders(manifest)) and (live := self.kube.get(*ref.address)):
@@ -85,7 +88,7 @@ class ClusterView:
         return manifest
 
     def leaves_its_chart(self, ref: ObjectRef, live: Object) -> bool:
-        """Whether one of the lab's releases holds the object, and its chart no longer has it."""
+        """Whether a live object belongs to one of the lab's Helm releases, whose chart has dropped it."""
         holder = release_of(live)
         return holder is not None and holder in self.namespaces.releases and self.has_left(ref, holder)
 
@@ -114,7 +117,10 @@ class ClusterView:
         return identities(ObjectRef.of(one) for release in releases for one in self.chart(release) or ())
 
     def has_left(self, ref: ObjectRef, release: HelmRelease) -> bool:
-        """Whether the release's chart has been rendered and does not contain the object."""
+        """Whether a Helm release's chart is known not to contain the object.
+
+        Returns False if the chart cannot be rendered.
+        """
         return self.chart(release) is not None and ref.identity not in self.charted([release])
 
     def inventory_before(self, step: StepResource) -> StepInventory:
@@ -132,7 +138,10 @@ class ClusterView:
         return self.namespaces.ref(ref).namespace if ref else namespace or self.namespaces.current
 
     def find(self, resource: str, namespace: str | None, selector: str = "") -> tuple[Object, ...]:
-        """Look up objects to read. Without a namespace, also try those that were the default earlier."""
+        """Return the live objects that match a kubectl-style name, such as `deploy/web`, and a selector.
+
+        Without a namespace, it also tries the namespaces that were the default when earlier steps ran.
+        """
         if namespace or len(self.namespaces.in_use) == 1:
             return self.kube.find(resource, namespace, selector=selector)
         candidates = dict.fromkeys((self.namespace_for(resource, None), *self.namespaces.in_use))
@@ -141,7 +150,10 @@ class ClusterView:
         )
 
     def resolve(self, resource: str, namespace: str | None) -> list[ObjectRef]:
-        """Return the object that `deploy/web` means, if its kind exists. A bare kind has an empty name."""
+        """Turn a kubectl-style name such as `deploy/web` into a list with one object reference.
+
+        The list is empty if the cluster has no such kind. For a bare kind, the reference's name is empty.
+        """
         ref = self.kube.resolve(resource, self.namespace_for(resource, namespace))
         return [ref] if ref else []
 
@@ -171,7 +183,7 @@ class ClusterView:
 
 
 def _known_refs(resource: StepResource, ask: Callable[[StepType], list[ObjectRef]]) -> list[ObjectRef]:
-    """Collect the objects that *ask* returns for each part of a step that can be rendered."""
+    """Call *ask* on each inner step of a resource that can be rendered, and return all the references."""
     found: list[ObjectRef] = []
     for rendered in rendered_so_far(resource):
         with suppress(ForgeError):

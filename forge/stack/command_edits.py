@@ -24,7 +24,7 @@ from forge.stack.inventory import Identity
 
 
 def awaited_steps(step: Key, desired: Mapping[Key, Desired]) -> dict[str, list[Key]]:
-    """Return the steps that end before *step* begins, by cluster and in order."""
+    """Return the steps that *step* depends on, directly or indirectly, by cluster and in order."""
     awaited: set[Key] = set()
     pending = [step]
     while pending:
@@ -40,7 +40,10 @@ def awaited_steps(step: Key, desired: Mapping[Key, Desired]) -> dict[str, list[K
 
 
 def last_edits(records: Iterable[Recorded]) -> dict[tuple[str, Identity], CommandEdit]:
-    """Return the newest edit of each object, by the step that applied it and its identity."""
+    """Return the latest change that an `exec` step's command made to each Kubernetes object.
+
+    The keys are the step that applied the object, and the object's identity.
+    """
     found = {}
     for record in sorted(records, key=lambda record: record.at):
         for edit in record.edits:
@@ -51,7 +54,10 @@ def last_edits(records: Iterable[Recorded]) -> dict[tuple[str, Identity], Comman
 def is_as_edited(
     edit: CommandEdit, applied: ObjectRef, now: ObjectRef | None, kube: Kube, key: bytes
 ) -> bool:
-    """Whether an object is as a command left it. Without the lab's *key*, values are not compared."""
+    """Whether a Kubernetes object is still in the state in which an `exec` step's command left it.
+
+    Without the lab's *key*, field values are not compared.
+    """
     if now is None or not edit.ref.uid:
         return now is None and not edit.ref.uid
     # The end of a fault records the present managers as the applied ones.
@@ -63,7 +69,7 @@ def is_as_edited(
 def awaiting_edits(
     planned: Iterable[Recorded], now: Mapping[Key, Recorded], steps: Collection[Key]
 ) -> set[str]:
-    """Return the UIDs of the objects that a command of this run may have yet to change again.
+    """Return the UIDs of objects that an `exec` step edited earlier, and may yet edit again in this run.
 
     Args:
         planned: The records of the run's steps, as the run found them.
@@ -92,7 +98,9 @@ class _Before:
 
 
 class EditWatch:
-    """Records which objects one command changes. An object that had drifted before still counts as drifted.
+    """Records which Kubernetes objects one `exec` step's command changes, so that this is not drift.
+
+    An object that had drifted before the command still counts as drifted.
 
     Args:
         step: The command's step.
@@ -124,9 +132,9 @@ class EditWatch:
                 self._before[identity] = _Before(applied_by, ref, seen, edit)
 
     def edits(self, own_objects: Iterable[ObjectRef]) -> tuple[CommandEdit, ...]:
-        """Return the command's changes to objects.
+        """Return the changes that the command has made to Kubernetes objects since this watch was created.
 
-        *own_objects* are those that its for-each step also applied.
+        *own_objects* are further objects to check: those that the command's own for-each step has applied.
         """
         watched = self._before | {ref.identity: _Before(str(self._step), ref, ref) for ref in own_objects}
         now = observe_objects(self._kube, [one.applied for one in watched.values()])

@@ -1,4 +1,4 @@
-"""What the steps that run a command share: kubeconfig contexts, masking and errors."""
+"""Helpers for the steps that run a command: kubeconfig contexts, captured values and errors."""
 
 from __future__ import annotations
 
@@ -20,6 +20,8 @@ def contexts_of(own: str, contexts: Mapping[str, str], lab: LabAdapters) -> Mapp
     for cluster, context in contexts.items():
         try:
             found[context] = lab.clusters.access(cluster)
+        # Clusters come up in parallel, so another cluster may not be up yet. The command then runs without
+        # that cluster's context.
         except OperationFailed:
             if cluster == own:
                 raise

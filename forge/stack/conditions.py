@@ -109,7 +109,10 @@ def _unquote(text: str) -> str:
 def evaluate_condition(
     condition: WaitCondition, objects: Sequence[Object], pods: Iterable[Object] = ()
 ) -> WaitResult:
-    """Return the worst result among the objects. `pods` are those of the workload's current revision."""
+    """Decide whether the objects meet a `wait` step's condition: MET, WAITING or FAILED.
+
+    The worst result among the objects counts. `pods` are those of the workload's current revision.
+    """
     if condition.type == "deleted":
         left = ", ".join(map(_title, objects[:3]))
         return WaitResult(WaitState.WAITING, f"{left} still exists") if objects else WaitResult(WaitState.MET)
@@ -145,6 +148,8 @@ def _check_object(condition: WaitCondition, obj: Object) -> WaitResult:
     verdict = _check_status(condition, obj)
     if verdict.state is WaitState.MET and condition.is_workload and (reason := rollout.pending(obj)):
         verdict = WaitResult(WaitState.WAITING, f"{_title(obj)}: {reason}")
+    # If a quota or an admission rule refuses the workload's pods, there is no pod to explain the wait. The
+    # cause is only in the workload's ReplicaFailure condition.
     refusal = find_condition(obj, "replicafailure")
     if verdict.state is not WaitState.MET and refusal is not None and refusal.status == "True":
         return WaitResult(verdict.state, f"{_title(obj)}: {refusal.reason}: {refusal.message}")
@@ -211,7 +216,10 @@ def _failure_reason(condition: WaitCondition, obj: Object) -> str:
 
 
 def _check_pod(pod: Object) -> WaitResult:
-    """Check one pod for a `wait` step. A blocked pod fails it, as no later step can provide what it lacks."""
+    """Decide whether one pod is ready, still starting or has failed, for a `wait` step.
+
+    A pod that lacks something, such as a Secret, fails the wait, because no later step can run to provide it.
+    """
     name, status = pod["metadata"]["name"], _mapping(pod.get("status"))
     if pod["metadata"].get("deletionTimestamp"):
         return WaitResult(WaitState.MET)
@@ -243,8 +251,10 @@ def current_pods(
     """
     kind = workload.get("kind")
     meta = _mapping(workload.get("metadata"))
+    # Until the controller has seen the latest spec, the workload still names the previous revision, whose
+    # pods must not be judged.
     if is_status_stale(workload):
-        return ()  # the revision that it names is still the previous one
+        return ()
     label, wanted = "", ""
     if kind == "Deployment":
         revision = _mapping(meta.get("annotations")).get(_REVISION)

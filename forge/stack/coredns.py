@@ -1,4 +1,7 @@
-"""Read and write a cluster's Corefile. A forwarded zone may outlive the step that added it."""
+"""Read and write CoreDNS's Corefile in a cluster, and wait for CoreDNS to load it.
+
+A zone is removed here, and not by its step, because the step may be gone from forge.yaml by then.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,9 @@ def remove_zone(zone: str, kube: Kube, context: ApplyContext) -> None:
         before = read_corefile(kube) or ""
         if (after := without_zone(before, zone)) != before:
             write_corefile(after, kube, context.tools.now())
-            with suppress(Unhealthy):  # the zone is gone, so it is not the cause
+            # The zone has already been removed, so it cannot be the reason why CoreDNS fails. That failure
+            # must not block the step's removal.
+            with suppress(Unhealthy):
                 await_coredns(kube, context.cancel, context.progress)
 
 
@@ -49,7 +54,10 @@ def read_corefile(kube: Kube) -> str | None:
 
 
 def write_corefile(corefile: str, kube: Kube, time_s: float) -> None:
-    """Save the Corefile and roll CoreDNS. The old pod serves meanwhile."""
+    """Save the Corefile, and start a rolling restart of CoreDNS without waiting for it.
+
+    The old pod serves meanwhile.
+    """
     kube.patch("v1", "ConfigMap", "kube-system", "coredns", {"data": {_KEY: corefile}})
     if kube.get(*_DEPLOYMENT.address) is None:
         return

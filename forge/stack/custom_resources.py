@@ -51,7 +51,7 @@ def is_custom(api_version: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class AwaitedState:
-    """What the last `wait` step asks of a resource.
+    """The condition that the last `wait` step on a custom resource waited for, used to judge readiness.
 
     Attributes:
         is_lasting: The condition must still hold, because no later step is known to end it.
@@ -67,6 +67,7 @@ class AwaitedState:
 
 
 def judge_resource(resource: Object, awaited: AwaitedState | None = None) -> Verdict:
+    """Decide whether a custom resource is ready, from its status and the last `wait` step on it."""
     own = _by_conventions(resource)
     if awaited is None or own.cause is not Cause.NONE:
         return own
@@ -131,7 +132,10 @@ def says_ready(resource: Object) -> bool:
 
 
 def run_phase(resource: Object) -> str:
-    """Return a workflow's phase. Argo states it, and Tekton has a `Succeeded` condition instead."""
+    """Return the phase of an Argo or Tekton run, such as `Running`, `Succeeded` or `Failed`.
+
+    Argo has `status.phase`. For Tekton, the phase is derived from the `Succeeded` condition.
+    """
     if condition := find_condition(resource, "succeeded"):
         return {"True": "Succeeded", "Unknown": "Running"}.get(condition.status, "Failed")
     return str(status_of(resource).get("phase", ""))

@@ -38,7 +38,7 @@ def names_jobs(resource: str) -> bool:
 
 
 def deleted_job_program(kube: Kube, history: JobHistory, ref: ObjectRef, step: Key) -> Program:
-    """Describe a deleted Job for `readiness.judge`, from its last known status."""
+    """Return the input for `readiness.judge` of a Job that its TTL has deleted, from its last status."""
     job = finished_job(kube, history, ref)
     if job is not None:
         return job_program(job, ())
@@ -87,6 +87,8 @@ def _final_event(kube: Kube, ref: ObjectRef, uid: str) -> Object | None:
     try:
         events = kube.select("events", ref.namespace, fields=fields)
     except OperationFailed as error:
+        # On a shared cluster, the user may lack the right to list Events. The Job's outcome is then unknown,
+        # which is no error.
         if error.code != FORBIDDEN:
             raise
         return None

@@ -42,14 +42,14 @@ class _Edges:
 
 
 def reruns(step: Step) -> bool:
-    """Whether the step runs again whenever an earlier one of its stack does."""
+    """Whether this type of step runs again whenever an earlier step of its stack runs."""
     if isinstance(step, ForEachStep):
         return any(inner.ONLY_WAITS for inner in step.leaves())
     return step.RERUNS
 
 
 def _self_contained(steps: Sequence[tuple[Key, StepResource]], files: Files | None) -> set[Key]:
-    """Return the steps that need not run again after earlier ones, unless one of those is a command."""
+    """Return the steps that an earlier step's run does not make run again, unless it runs a command."""
     found = set()
     for key, resource in steps:
         if not isinstance(resource.step, ForEachStep) and resource.step.is_self_contained(files):
@@ -115,8 +115,10 @@ def _add_cluster_edges(key: Key, desired: Mapping[Key, Desired], edges: _Edges) 
     edges.needs.add(Need(cluster))
     edges.follows.add(cluster)
     mirrors = Key("mirrors", cluster.name)
+    # Setting the mirrors restarts containerd, which would break a load in progress. The nodes also pull
+    # MetalLB's images through the mirrors.
     if key.kind in ("balancer", "load") and mirrors in desired:
-        edges.needs.add(Need(mirrors))  # it restarts containerd, and the nodes pull MetalLB's images by it
+        edges.needs.add(Need(mirrors))
     if key.kind == "balancer":
         for other in desired:
             if other.kind == "load" and other.cluster == cluster.name and "metallb" in desired[other].name:
@@ -144,7 +146,9 @@ def _add_step_edges(
                 Need(k) for k in desired if k.kind in _BEFORE_STACKS and k.cluster == step.cluster
             }
             edges.needs -= set(map(Need, late_keys(desired)))
-            home = Need(Key("cluster", cluster.name))  # replies need the routes of its peers too
+            # On a flat network, the replies to this cluster's pods need the routes on its peers too. So the
+            # first step waits for every set of routes that involves this cluster.
+            home = Need(Key("cluster", cluster.name))
             edges.needs |= {Need(k) for k, d in desired.items() if k.kind == "routes" and home in d.needs}
         paths = _paths(texts(step.step.model_dump(by_alias=True)), _static_scope(cluster, step.stack))
         _add_template_edges((*paths, *step.sources), producers, desired, edges)
@@ -160,7 +164,10 @@ def _add_step_edges(
 def _add_rerun_edges(
     own: Sequence[tuple[Key, StepResource]], self_contained: Collection[Key], found: Mapping[Key, _Edges]
 ) -> None:
-    """Make each step that reruns follow the earlier steps of its stack, or only their commands."""
+    """Make each step that reruns follow the earlier steps of its stack, so that it runs again after them.
+
+    A self-contained step follows only the earlier steps that run a command.
+    """
     since_rerun: dict[str, list[Key]] = {}  # by stack; the steps before these are followed transitively
     commands: dict[str, list[Key]] = {}
     for key, step in own:

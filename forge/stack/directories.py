@@ -51,7 +51,9 @@ def _walk(path: str, files: Files, skip: Callable[[str], bool], depth: int) -> I
     if depth > MAX_DEPTH:
         raise _too_large(path, f"it is nested more than {MAX_DEPTH} directories deep")
     for name in names:
-        if name.startswith(".") and is_editor_file(name):  # helm would render one that is not hidden
+        # Only hidden editor files are left out. Helm would render one that is not hidden, so that file is a
+        # real input of the step.
+        if name.startswith(".") and is_editor_file(name):
             continue
         child = posixpath.join(path, name)
         yield from () if skip(child) else _walk(child, files, skip, depth + 1)

@@ -1,4 +1,7 @@
-"""Observe the objects that steps recorded, whether Forge or helm applied them."""
+"""Read the live state of the objects that steps applied, with the hashes that reveal drift.
+
+This covers objects that Forge applied and those that helm applied.
+"""
 
 from __future__ import annotations
 
@@ -61,10 +64,10 @@ def tracked_ref(manifest: Object, live: Object, ignored: tuple[str, ...], *, by_
 
 
 def _current(ref: ObjectRef, live: Object) -> ObjectRef:
-    """Return the reference with a hash of the fields that Forge or helm manages. Another writer changes it.
+    """Return *ref* with the live object's UID and a hash of the fields that Forge or helm manages.
 
-    For a release's own Secret, the status is hashed instead. A manual upgrade or rollback makes it
-    `superseded`.
+    The hash changes when another writer takes over one of those fields. For a release's own Secret, the
+    status is hashed instead. A manual upgrade or rollback makes it `superseded`.
     """
     if is_foreign_ref(ref):
         return foreign_ref(live)

@@ -43,7 +43,7 @@ def expand_resource(resource: StepResource) -> Iterator[RenderedStep]:
 
 
 def rendered_so_far(resource: StepResource) -> Iterator[RenderedStep]:
-    """Yield the step's parts up to the first that cannot be rendered yet."""
+    """Yield a step, or the inner steps of a for-each, rendered. Stop at the first that cannot be rendered."""
     with suppress(ForgeError):
         yield from expand_resource(resource)
 

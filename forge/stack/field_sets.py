@@ -20,7 +20,7 @@ MISSING: Final = object()
 
 
 def owned_fields(live: Object, by: Callable[[Object], bool] = lambda _: True) -> set[FieldPath]:
-    """Return the fields of the `managedFields` entries that *by* accepts."""
+    """Return the paths of the fields listed in those of an object's `managedFields` that *by* accepts."""
     entries = filter(by, live["metadata"].get("managedFields") or ())
     return paths_in(entry.get("fieldsV1") or {} for entry in entries)
 
@@ -51,7 +51,10 @@ def pointer_to(obj: Object, path: FieldPath) -> str:
 
 
 def remove_field(obj: Object, path: FieldPath) -> None:
-    """Delete a named field, unless it is missing or identifies its list item."""
+    """Delete the field at *path* from a Kubernetes object, in place.
+
+    Does nothing if the field is missing, is a list item, or is a key that identifies its list item.
+    """
     name, parent = path[-1][2:], value_at(obj, path[:-1])
     is_key = len(path) > 1 and path[-2].startswith("k:") and name in json.loads(path[-2][2:])
     if path[-1].startswith("f:") and isinstance(parent, dict) and not is_key:

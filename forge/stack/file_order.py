@@ -1,4 +1,7 @@
-"""Add the dependencies that come from `after`, and from files that pass between steps or name a cluster."""
+"""Order steps by their `after` settings, and by the files that one step writes and another reads.
+
+A cluster whose kubeconfig a step writes also waits for that step.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +73,7 @@ class StepDependencies:
         return {key: _extended(one, needs[key], follows[key], hosts[key]) for key, one in desired.items()}
 
     def _affected(self, link: Link) -> Iterator[tuple[Key, list[Key]]]:
-        """For an `after` link, yield each waiting step with the awaited steps that make it rerun."""
+        """For an `after` link, yield each step of the waiting stack with the steps that make it rerun."""
         awaited = self._stack(link.source)
         commands = [k for k in awaited if any(one.RUNS_COMMAND for one in self._steps[k].step.leaves())]
         for key in self._stack(link.step):

@@ -30,5 +30,6 @@ def is_users(path: str, records: Mapping[Key, Recorded], files: Files) -> bool:
 def has_content(path: str, data: bytes, files: Files) -> bool:
     try:
         return files.exists(path) and files.read(path) == data
-    except ForgeError:  # unreadable; a write reports its own error
+    # The file is unreadable. The write that follows reports its own error.
+    except ForgeError:
         return False

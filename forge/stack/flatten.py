@@ -57,7 +57,7 @@ def step_key(cluster: str, stack: str, index: int, step: Step) -> Key:
 
 
 def keys_before(key: Key, steps: Iterable[StepResource]) -> list[Key]:
-    """Return the keys that precede *key*. *steps* are all those of its cluster, in order."""
+    """Return the keys of the steps that run before *key* in its cluster, whose steps are *steps*."""
     times: Counter[tuple[str, int]] = Counter()
     keys = []
     for step in steps:

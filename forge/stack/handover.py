@@ -51,7 +51,10 @@ def helm_marks(release: HelmRelease) -> dict[str, dict[str, str]]:
 
 
 def to_helm(live: Object, release: HelmRelease) -> Object:
-    """Return the patch that hands an object to helm. Forge's labels stay, in case helm never adopts it."""
+    """Return the merge patch that makes a Helm release the owner of a live object.
+
+    Forge's labels stay, in case helm never adopts the object.
+    """
     return {"metadata": {**helm_marks(release), **_managed_by(live, HELM_MANAGER)}}
 
 
@@ -60,6 +63,7 @@ def without_forge_marks(owner: Owner) -> Object:
 
 
 def to_forge(live: Object, owner: Owner, key: str) -> Object:
+    """Return the merge patch that moves a live object from its Helm release to the step *key*."""
     labels = {**owner_labels(owner), _MANAGED_BY: None}
     annotations = {APPLIED_BY: key, _NAME: None, _NAMESPACE: None}
     return {"metadata": {"labels": labels, "annotations": annotations, **_managed_by(live, FIELD_MANAGER)}}

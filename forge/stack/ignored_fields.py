@@ -1,6 +1,7 @@
-"""The fields that Forge leaves to other writers: those that a step ignores or a controller fills in.
+"""Find the fields of an object that Forge leaves to other writers, and does not count as drift.
 
-Controllers fill placeholders: an empty string or list, a `caBundle`, or the rules of an aggregated role.
+These are the fields in a step's `ignoreDifferences`, and placeholders that a controller fills in: an empty
+string or list, a `caBundle`, or the rules of an aggregated role.
 """
 
 from __future__ import annotations
@@ -62,7 +63,10 @@ def _selects(rule: IgnoredFields, ref: ObjectRef) -> bool:
 
 
 def may_have_placeholders(value: object) -> bool:
-    """Whether a manifest may have placeholder fields. If not, its live object need not be read."""
+    """Whether a manifest has a field that a controller may fill in, such as `caBundle` or an empty list.
+
+    If it has none, its live object need not be read.
+    """
     if isinstance(value, list):
         return any(map(may_have_placeholders, value))
     return isinstance(value, dict) and any(
@@ -73,7 +77,7 @@ def may_have_placeholders(value: object) -> bool:
 
 
 def placeholders(manifest: Object, live: Object) -> tuple[str, ...]:
-    """Return the JSON Pointers of the manifest's placeholders."""
+    """Return the JSON Pointers of the manifest's fields that a controller may fill in, such as `caBundle`."""
     paths = (
         path
         for path in owned_fields(live, lambda entry: entry.get("subresource") != "status")
@@ -88,7 +92,11 @@ def _is_placeholder(parent: Object, name: str) -> bool:
 
 
 def watched_fields(live: Object, ref: ObjectRef, manager: str) -> list[FieldPath]:
-    """Return the fields whose loss is drift. A placeholder that a controller has filled is not lost."""
+    """Return the paths of the fields that *manager* owns in a live object, for the drift hash.
+
+    Ignored fields are left out. A placeholder that a controller has filled in still counts, so that this is
+    not drift.
+    """
     paths = owned_fields(live, lambda entry: is_written_by(entry, manager))
     paths |= {p for p in owned_fields(live, _is_controller) if pointer_to(live, p) in ref.placeholders}
     return sorted(path for path in paths if not is_ignored(pointer_to(live, path), ref.ignored))
@@ -97,9 +105,10 @@ def watched_fields(live: Object, ref: ObjectRef, manager: str) -> list[FieldPath
 def without_ceded_fields(
     manifest: Object, live: Object, ignored: Collection[str], manager: str, *, cede_all: bool = False
 ) -> Object:
-    """Leave out the ignored fields and the placeholders that another writer has taken over.
+    """Return a copy of the manifest without the fields that an apply must leave to another writer.
 
-    With `cede_all`, a controller keeps any field that it has taken.
+    Those are the ignored fields and the placeholders that another writer has taken over. With `cede_all`, a
+    controller keeps any field that it has taken.
     """
     everything, filled = owned_fields(live), placeholders(manifest, live)
     parents = {path[:length] for path in everything for length in range(len(path))}

@@ -27,7 +27,9 @@ _ID_PREFIX: Final = "sha256:"
 def pod_patches(
     workload: Object, pods: Sequence[Object], image_ids: Mapping[str, str]
 ) -> dict[str, Object] | None:
-    """Return a merge patch for each pod by name, or None if the workload needs a rollout instead.
+    """Return the merge patches, by pod name, that restart a workload's containers with new image ids.
+
+    Returns None if the workload needs a rollout instead.
 
     Args:
         pods: The pods of the workload's current revision.
@@ -47,9 +49,10 @@ def pod_patches(
 
 
 def reloadable_containers(workload: Object, pods: Sequence[Object], image: str) -> set[Container] | None:
-    """Return the workload's containers of an image, or None unless a copy of files would update them all.
+    """Return a workload's running containers of an image, into which a live update can copy files.
 
-    A container that names the image by id would lose the copy at its next restart.
+    Returns None if a copy would not update them all. A container that names the image by id would lose the
+    copy at its next restart.
     """
     staying = _updatable_pods(workload, pods, [image])
     if staying is None:
@@ -94,12 +97,16 @@ def _running(pod: Object) -> dict[str, Container]:
 
 
 def _updatable_pods(workload: Object, pods: Sequence[Object], images: Collection[str]) -> list[Object] | None:
-    """Return the workload's pods that are not being deleted, or None if these images need a rollout."""
+    """Return a workload's pods that can be updated in place, or None if these images need a rollout.
+
+    Pods that are being deleted are left out.
+    """
     if workload["spec"].get("paused"):
         return None
     for container in workload["spec"]["template"]["spec"].get("initContainers") or ():
+        # An init container runs only in a new pod, so a new image for it needs a rollout.
         if short_reference(container["image"]) in images:
-            return None  # it runs only in a new pod
+            return None
     staying = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
     if len(staying) != _pod_count(workload):
         return None  # a rollout is under way, or the selector matches other pods too
@@ -134,9 +141,10 @@ def _pod_patch(template: Object, pod: Object, image_ids: Mapping[str, str]) -> O
 
 
 def _can_run_by_id(container: Object, declared_image: str) -> bool:
-    """Whether the container's image may be set to an id.
+    """Whether a container's `image` can be replaced by an image id, for an in-place restart.
 
-    An id cannot be pulled, or rewritten by a webhook.
+    It cannot with `imagePullPolicy: Always`, because an id cannot be pulled, or if a webhook has rewritten
+    the image's name.
     """
     if container.get("imagePullPolicy") == "Always":
         return False

@@ -39,7 +39,7 @@ class StepInput(ABC):
         """Yield the names and hashes that go into the step's fingerprint. Raises ForgeError."""
 
     def released_hashes(self, scope: Scope, files: Files) -> Iterator[tuple[str, str]]:
-        """Yield the hashes as Forge 0.1 and 0.2 computed them."""
+        """Yield the input's names and hashes as Forge 0.1 and 0.2 computed them, for old fingerprints."""
         return self.hashes(scope, files)
 
 
@@ -61,7 +61,7 @@ class Template(StepInput):
 
 
 class Manifests(StepInput):
-    """A manifest, or a directory of them."""
+    """A step's input that is a manifest file, or a directory of manifests."""
 
     def hashes(self, scope: Scope, files: Files) -> Iterator[tuple[str, str]]:
         return ((name, digest(files.read(name))) for name in list_manifests(self.name, files))

@@ -48,7 +48,10 @@ class StepInventory:
 
 
 def identities(refs: Iterable[ObjectRef]) -> frozenset[Identity]:
-    """List each ref with and without its namespace, since only the cluster knows the scope of a kind."""
+    """Return the identity of each object twice: with and without its namespace.
+
+    Only the cluster knows whether a kind is namespaced, so a lookup must find either form.
+    """
     return frozenset(one.identity for ref in refs for one in (ref, replace(ref, namespace="")))
 
 
@@ -68,7 +71,9 @@ def build_inventory(
                     releases.add(namespaces.release(release))
                 outputs.update(step.outputs().values(), filter(None, [step.effect(resource)]))
                 found.extend(map(namespaces.ref, step.objects(rendered.sources(resource, lab, cancel))))
-        except ForgeError:  # reported when that step runs
+        # A step may need a capture or a file that does not exist yet. A real error is reported when that step
+        # runs.
+        except ForgeError:
             unknown.append(resource.step)
     return StepInventory(
         identities(found), tuple(unknown), frozenset(releases), frozenset(outputs), tuple(found)

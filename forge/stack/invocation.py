@@ -66,7 +66,9 @@ class Invocation:
         else:
             try:
                 contexts = dict(contexts_of(self.cluster, self.contexts, lab))
-            except OperationFailed:  # an undo may outlive its cluster, and must not reach another instead
+            # An undo command may run after its cluster is gone. Without a KUBECONFIG, kubectl would use the
+            # user's own current context, and act on another cluster.
+            except OperationFailed:
                 env["KUBECONFIG"] = "/dev/null"
         return lab.tools.run(
             argv,

@@ -27,6 +27,7 @@ def has_finished(job: Object) -> bool:
 
 
 def job_program(job: Object, pods: Iterable[Object]) -> Program:
+    """Convert a Job and its pods into input for `readiness.judge`. Only a completed Job is ready."""
     result = outcome(job)
     if result.state is WaitState.MET:
         return Program()

@@ -1,4 +1,4 @@
-"""Stack steps as a resource kind.
+"""The `step` resource kind: plan, apply and remove the steps of a cluster's stacks.
 
 A step's fingerprint (forge/stack/fingerprint.py) is empty until every value it reads exists; `resolve` then
 computes it. A changed step is run again in place, never replaced.
@@ -148,6 +148,7 @@ def _target(resource: StepResource) -> str:
 
 
 def apply(change: Change, desired: Desired, observed: Observed | None, context: ApplyContext) -> ApplyResult:
+    """Run one step, prune what it created earlier and has stopped declaring, and return its result."""
     resource = _resource_of(desired)
     view = _view(resource, context)
     identity = view.kube.identity()
@@ -194,7 +195,9 @@ def _watch_edits(desired: Desired, view: ClusterView, context: ApplyContext) -> 
     earlier[resource.cluster] = keys_before(desired.key, view.steps)
     watches = {}
     for cluster, steps in earlier.items():
-        with suppress(OperationFailed):  # the command may be what makes an object readable
+        # The objects may be unreadable until the command has run, so a failed read must not prevent it. Its
+        # edits in that cluster are then not recorded.
+        with suppress(OperationFailed):
             kube = view.kube if cluster == resource.cluster else context.kube(cluster)
             watches[cluster] = EditWatch(kube, desired.key, steps, context.records(), resource.key)
     return watches

@@ -1,4 +1,4 @@
-"""Order the certificates whose names come from templates.
+"""Decide when to issue the certificates whose names contain templates, such as a captured address.
 
 Other certificates precede every stack. One that includes a captured address has to wait for the capture. In
 each cluster, it is issued before the first step that the capture does not depend on.
@@ -26,7 +26,11 @@ def late_keys(desired: Mapping[Key, Desired]) -> list[Key]:
 
 
 def with_late_certificates(desired: Mapping[Key, Desired], steps: Sequence[Key]) -> dict[Key, Desired]:
-    """Make the earliest possible steps wait for these certificates. Raises UsageError FG0823 for a cycle."""
+    """Make each cluster's earliest possible step wait for the certificates with templated names.
+
+    That is the first step on which the certificate does not itself depend. Raises UsageError FG0823 for a
+    cycle.
+    """
     ordered = dict(desired)
     for key in late_keys(desired):
         before = _needed_by(key, ordered)

@@ -18,10 +18,10 @@ from forge.stack.template import Scope, TemplateFailed, scope
 
 
 def lint_steps(spec: Environment, files: Files, among: Collection[Key] | None = None) -> Iterator[str]:
-    """Yield warnings for the given steps, or all. Raises OperationFailed FG0734 or FG0748.
+    """Check the local files of the steps in *among*, or of all steps, and yield warnings.
 
-    An invalid manifest is only a warning if an earlier step could still rewrite it. Files that are missing
-    or need runtime values are checked when their step runs.
+    An invalid manifest raises OperationFailed FG0734 or FG0748. It is only a warning if an earlier step could
+    still rewrite it. Files that are missing or need runtime values are checked when their step runs.
     """
     files, clusters = files.within(spec.spec.root), {cluster.name: cluster for cluster in spec.spec.clusters}
     rewritable = False

@@ -27,7 +27,10 @@ from forge.stack.recreate import is_recreatable
 
 
 def dropped_objects(record: Recorded, view: ClusterView | None, kube: Kube, owner: Owner) -> Iterator[Loss]:
-    """Yield the step's objects with data that no step declares any more. *view* is None without steps."""
+    """Yield a loss for each object with data that a step applied earlier, and that no step declares now.
+
+    *view* is None if the cluster has no steps left.
+    """
     for ref in delete.with_data(_deletable(record), kube):
         if view is not None and _is_declared(record, ref, view):
             continue
@@ -110,7 +113,8 @@ def overwritten_files(
         for path in paths:
             if not is_users(path, records, sources.files.unwatched()):
                 continue
-            with suppress(ForgeError):  # it cannot be rendered yet, and so may differ
+            # If the file's new content cannot be rendered yet, it may differ, so it counts as a loss.
+            with suppress(ForgeError):
                 if rendered.step.keeps_its_file(sources):
                     continue
             yield Loss(losses.file_name(path), f"overwrites the file {path}, which this lab did not write")

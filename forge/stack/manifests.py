@@ -129,11 +129,13 @@ def _number(place: str) -> str:
 
 def _values(text: str, file: str) -> Iterator[tuple[int, Any]]:
     """Yield (line, value or problem) for each document, stopping at the first syntax error."""
+    # Text that starts with `{` may be several concatenated JSON documents, which is not valid YAML. It may
+    # also be YAML in flow style, so a JSON error falls through to the YAML parser.
     if text.lstrip()[:1] == "{":
         try:
             documents = list(_json_stream(text))
         except (ValueError, RecursionError):
-            pass  # not JSON, so parse it as YAML
+            pass
         else:
             yield from documents
             return
@@ -180,6 +182,7 @@ def _expand_lists(value: object, place: str) -> Iterator[tuple[Any, str]]:
     if not isinstance(items, list):
         yield None, place
         return
+    # In a typed list such as a PodList, the items may omit their own apiVersion and kind.
     own = {} if kind == "List" else {"apiVersion": value.get("apiVersion"), "kind": kind[: -len("List")]}
     for number, item in enumerate(items, 1):
         whole = {**own, **item} if isinstance(item, dict) else item

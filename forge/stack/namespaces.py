@@ -10,7 +10,10 @@ from forge.plan.values import Recorded
 
 
 class DefaultNamespaces:
-    """Fills in missing namespaces: the recorded one, or for a new object the kubeconfig context's."""
+    """Chooses the namespace of objects and Helm releases whose step specifies none.
+
+    An existing one keeps the namespace in its record. A new one gets that of the kubeconfig context.
+    """
 
     def __init__(self, current: str = "default", records: Iterable[Recorded] = ()) -> None:
         self.current = current
@@ -40,5 +43,5 @@ class DefaultNamespaces:
         return HelmRelease(namespace, release.name, defaulted=not release.namespace)
 
     def recorded(self, release: HelmRelease) -> HelmRelease:
-        """Fill in the namespace that an older Forge left to helm."""
+        """Return a recorded Helm release, with the context's namespace if an older Forge recorded none."""
         return replace(release, namespace=release.namespace or self.current)

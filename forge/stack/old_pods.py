@@ -1,4 +1,4 @@
-"""Decide about the pods that a workload's controller does not replace by itself."""
+"""Explain why a rollout keeps a workload's old pods, and find the broken pods that block one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Recognize what belongs to another lab on the same cluster, such as a `--name` copy."""
+"""Find out whether a Kubernetes object or Helm release belongs to another lab on the same cluster.
+
+A copy of a lab that was started with `--name` is such a lab.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,10 @@ def revisions(release: HelmRelease, kube: Kube) -> list[Object]:
 
 
 def lab_of_release(release: HelmRelease, kube: Kube) -> Owner | None:
-    """Return the lab that has labelled the release, if its records can be read."""
+    """Return the lab whose labels are on a Helm release's Secrets, or None.
+
+    The result is also None if reading the Secrets is forbidden.
+    """
     try:
         return next(filter(None, map(lab_of, revisions(release, kube))), None)
     except OperationFailed as error:
@@ -55,6 +61,7 @@ def others_in(namespace: str, kube: Kube, owner: Owner) -> tuple[ObjectRef, ...]
 
 
 def taken(step: str, what: object, lab: Owner, hint: str = "") -> NotOurs:
+    """Return the error FG0765 for a step that would change an object or release of another lab."""
     return NotOurs(
         "FG0765",
         f"{step}: {what} belongs to another lab",

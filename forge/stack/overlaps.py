@@ -74,7 +74,7 @@ class StepOverlaps:
                     yield other
 
     def _linked_by_edits(self, key: Key, *, is_edited: bool) -> Iterator[Key]:
-        """Yield the steps that must run with this one because one's command edits the other's objects.
+        """Yield the steps that must run with step *key*, because an `exec` command edits a step's objects.
 
         A command runs again after the step whose objects it edits. That step runs again before the command,
         so that the command never sees its own earlier result. An unchanged command with `unless` needs no
@@ -115,7 +115,7 @@ class StepOverlaps:
         return self._position[key] > self._position[than]
 
     def _is_identical(self, item: Hashable, *keys: Key) -> bool:
-        """Whether both steps apply the same manifest, as is common for a Namespace."""
+        """Whether two steps apply the same manifest for the object *item*, as is common for a Namespace."""
         for key in (key for key in keys if key not in self._manifests):
             self._manifests[key] = {}
             with suppress(ForgeError):

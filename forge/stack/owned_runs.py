@@ -1,4 +1,4 @@
-"""Judge the Jobs of an operator, and its pods that run to completion.
+"""Decide whether a Job or run-once pod that an operator created counts for the lab's readiness.
 
 Such a run may be part of bringing its owner up, as a migration is. It may also be the owner's daily work, as
 a queue's worker or a backup is, or an attempt that was retried. Only the owner can tell which, so a run
@@ -32,7 +32,9 @@ def created_at(run: Object) -> str:
 
 
 def judge_run(run: Object, verdict: Verdict, owners: Sequence[Object], last_success: str = "") -> Verdict:
-    """Return how the verdict on an operator's Job or run-once pod counts for the lab's readiness.
+    """Return the verdict on an operator's Job or run-once pod, softened if it should not fail the lab.
+
+    A failure does not count if an owner is ready or has a schedule, or if a later run has succeeded.
 
     Args:
         owners: The custom resources that own it, the nearest first.
@@ -41,7 +43,9 @@ def judge_run(run: Object, verdict: Verdict, owners: Sequence[Object], last_succ
     if verdict.cause is Cause.NONE or not owners:
         return verdict
     is_failed_pod = run["kind"] == "Pod" and verdict.cause is Cause.ENDED
-    if is_failed_pod and run_phase(owners[0]) == "Succeeded":  # it was one attempt, as a Job's pod is
+    # A workflow retries a failed pod, as a Job does. If the workflow has succeeded, this pod was only one
+    # attempt.
+    if is_failed_pod and run_phase(owners[0]) == "Succeeded":
         return Verdict()
     for owner in owners:
         if says_ready(owner) and judge_resource(owner).cause is Cause.NONE:

@@ -76,7 +76,11 @@ class PodContainer:
         return {}
 
     def last_crash(self) -> ContainerExit | None:
-        """Return the last exit, unless it was a success or was caused by an update or the node's restart."""
+        """Return the container's last exit if it was a crash, and otherwise None.
+
+        An exit that an update or a restart of the node caused is no crash. An exit with 0 is one only for a
+        container that must keep running.
+        """
         ended = self._termination
         if not ended.get("finishedAt") or self.pod["metadata"].get("deletionTimestamp"):
             return None
@@ -117,10 +121,11 @@ def workload_of(pod: Object) -> tuple[str, str]:
 
 
 def is_selected(cluster: str, pod: Object, patterns: Collection[str], *, is_applied: bool = False) -> bool:
-    """Whether a pattern names the pod, or its workload, namespace or cluster.
+    """Whether one of the patterns names the pod, or its workload, namespace or cluster.
 
-    No patterns, or a cluster's name, select all but the pods of Kubernetes itself. A workload that a step
-    has applied is never one of those.
+    An empty list of patterns, or a cluster's name, selects all but the pods of Kubernetes itself.
+    *is_applied* says that a step has applied the pod's workload, which then never counts as part of
+    Kubernetes.
     """
     namespace = pod["metadata"]["namespace"]
     is_system = namespace in SYSTEM_NAMESPACES and not is_applied

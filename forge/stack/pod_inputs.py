@@ -18,7 +18,7 @@ _PREFIXES: Final = {"ConfigMap": "configMap", "Secret": "secret"}
 
 @dataclass(frozen=True, slots=True)
 class PodInput:
-    """Something that a pod reads when it starts.
+    """An image, ConfigMap or Secret that a pod reads when it starts, so that a change needs a restart.
 
     Attributes:
         kind: `image`, `ConfigMap` or `Secret`.
@@ -35,7 +35,10 @@ class PodInput:
         return f"{self.kind}/{self.name}/{self.key}"
 
     def content(self, source: Object | None) -> str | None:
-        """What a pod would read from the ConfigMap or Secret; None if it could not start."""
+        """Return, as JSON, the data that a pod would read from this ConfigMap or Secret.
+
+        Returns None if the object or its key is required and missing, so that the pod could not start.
+        """
         data = {**(source.get("data") or {}), **(source.get("binaryData") or {})} if source else {}
         if not self.optional and (source is None or (self.key and self.key not in data)):
             return None

@@ -28,7 +28,7 @@ _MAX_RESTARTS = 2
 
 
 def pod_states(pod: Object, builds: Mapping[str, Collection[str]] | None = None) -> list[ContainerState]:
-    """Describe each container of a pod for the readiness judge.
+    """Convert the status of each of a pod's containers into input for `readiness.judge`.
 
     Args:
         builds: By a container's name, the image ids that it may run.
@@ -47,13 +47,14 @@ def pod_states(pod: Object, builds: Mapping[str, Collection[str]] | None = None)
     for reported in status.get("initContainerStatuses") or ():
         is_sidecar = declared.get(reported["name"], {}).get("restartPolicy") == "Always"
         states.append(state_of(reported, "Always" if is_sidecar else policy.replace("Always", "OnFailure")))
+        # The later containers cannot start until this init container has completed, so their states say
+        # nothing.
         if not is_sidecar and states[-1].phase is not Phase.COMPLETED:
-            return states  # the others only wait for it
+            return states
     states += [state_of(reported, policy) for reported in status.get("containerStatuses") or ()]
+    # A pod can fail as a whole without a failed container, as when it is evicted.
     if status.get("phase") == "Failed" and not any(state.phase is Phase.FAILED for state in states):
-        return [
-            ContainerState(Phase.FAILED, name, status.get("reason") or "it has failed")
-        ]  # such as Evicted
+        return [ContainerState(Phase.FAILED, name, status.get("reason") or "it has failed")]
     return states or [_without_containers(name, status)]
 
 
@@ -62,10 +63,13 @@ def has_probe(container: Object) -> bool:
 
 
 def _container_state(pod: Object, container: Object, reported: Object, policy: str) -> ContainerState:
+    """Convert the kubelet's status of one container into a `ContainerState`."""
     state = reported.get("state") or {}
     waiting = state.get("waiting") or {}
     ended = state.get("terminated") or (reported.get("lastState") or {}).get("terminated") or {}
-    was_interrupted = "Unknown" in ended.get("reason", "")  # by a restart of its node
+    # After a restart of the node, the kubelet reports its containers as terminated with the reason Unknown.
+    # That is no crash of the program.
+    was_interrupted = "Unknown" in ended.get("reason", "")
     common = ContainerState(
         Phase.PRESENT,
         pod["metadata"]["name"],

@@ -40,7 +40,7 @@ class ConditionCheck:
 
     @property
     def pods(self) -> Sequence[Object]:
-        """The current pods of the workloads that it checked last."""
+        """The pods, of the current revision, of the workloads that the last call of `check` looked at."""
         return self._pods
 
     def check(self, objects: Sequence[Object]) -> tuple[WaitState, str]:
@@ -79,7 +79,7 @@ class ConditionCheck:
 
 
 def _without_retried(workload: Object, pods: Sequence[Object]) -> Sequence[Object]:
-    """Leave out the failed pods of a Job that may yet succeed, as a container may after a crash."""
+    """Return a workload's pods, without the failed pods of a Job that may still succeed on a retry."""
     if workload["kind"] != "Job" or judge(job_program(workload, pods)).state is State.FAILED:
         return pods
     return [pod for pod in pods if judge(Program(pod_states(pod))).cause is not Cause.ENDED]
@@ -98,14 +98,19 @@ def creation_refusal(kube: Kube, workload: Object) -> str:
 
 
 def diagnostics(kube: Kube, objects: Sequence[Object], pods: Sequence[Object], name: str) -> tuple[str, ...]:
-    """Return the events and log tails of the named or else the newest pod, or the events of the object."""
+    """Return Kubernetes events and the last log lines that help to explain a failed wait.
+
+    They are those of the pod *name*, or else of the newest pod. Without pods, they are the first object's
+    events.
+    """
 
     def events(ref: ObjectRef) -> tuple[str, ...]:
         return kube.events(ref.namespace, ref.kind, ref.name)[-_EVENTS:]
 
     lines: list[str] = []
     named = [pod for pod in pods if pod["metadata"]["name"] == name]
-    with suppress(ForgeError):  # the wait's reason already reports an unreachable API
+    # The API may be unreachable, which the wait's own error already reports.
+    with suppress(ForgeError):
         for pod in named or pods[-1:]:
             ref = ObjectRef.of(pod)
             lines += [f"event of pod {ref.name}: {line}" for line in events(ref)]
@@ -120,7 +125,7 @@ def diagnostics(kube: Kube, objects: Sequence[Object], pods: Sequence[Object], n
 
 
 def pods_of(kube: Kube, workload: Object) -> tuple[Object, ...]:
-    """Return the pods of the workload's current revision, if they may be read."""
+    """Return the pods of the workload's current revision, or none if listing them is forbidden."""
     if not (selector := pod_selector(workload)):
         return ()
     namespace = str(workload["metadata"].get("namespace", "default"))

@@ -1,4 +1,4 @@
-"""The base of the steps that wait."""
+"""The base class and the polling loop of the steps that wait, such as `wait` and `capture`."""
 
 from __future__ import annotations
 

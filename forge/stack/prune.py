@@ -24,7 +24,9 @@ from forge.stack.undo import run_undos
 def prune(
     dropped_by: Key, dropped: ApplyIntent, last_run: StepResource, view: ClusterView, context: ApplyContext
 ) -> ApplyIntent | None:
-    """Remove what a step has dropped, and return what must stay because another step may take it.
+    """Delete the objects, releases and outputs that a step has stopped declaring.
+
+    Returns those that must stay because another step may take them over, or None if there are none.
 
     *dropped_by* is the step that dropped these things. *last_run* is the step that this run applied most
     recently, which may be another.
@@ -108,7 +110,9 @@ def _keep_own_and_unmark_others(
         if live is not None and annotation(live, APPLIED_BY) == str(key):
             if is_owned(live, context.owner):
                 owned.append(replace(ref, uid=live["metadata"]["uid"]))
-            elif lab_of(live) is None:  # a copy of the lab has the same step keys
+            # A copy of the lab on the same cluster has the same step keys. The annotation on one of its
+            # objects is that lab's, and must stay.
+            elif lab_of(live) is None:
                 kube.patch(*ref.address, {"metadata": {"annotations": {APPLIED_BY: None}}})
     return owned
 

@@ -96,7 +96,10 @@ def readiness_of(verdict: Verdict) -> tuple[Readiness, str]:
 def program_of(
     workload: Object, pods: Iterable[Object], builds: Mapping[str, Collection[str]] | None = None
 ) -> Program:
-    """Describe a workload or a bare pod for `judge`. pods: those of its current revision."""
+    """Convert a workload or a bare pod into input for `readiness.judge`.
+
+    *pods* are the pods of its current revision.
+    """
     kind, spec = workload["kind"], workload.get("spec") or {}
     if kind == "Pod":
         return Program(pod_states(workload))
@@ -122,7 +125,10 @@ def program_of(
 
 
 def _pending_reason(kind: str, obj: Object) -> str | None:
-    """Return what an object without conditions awaits: empty if ready, None if its kind has no signal."""
+    """Return why a LoadBalancer Service, a volume claim or a Namespace is not ready, or "" if it is.
+
+    Returns None for any other object, whose status says nothing about readiness.
+    """
     spec, status = _mapping(obj.get("spec")), _mapping(obj.get("status"))
     match kind:
         case "Service" if spec.get("type") == "LoadBalancer":

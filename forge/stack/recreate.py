@@ -1,4 +1,4 @@
-"""Delete a step's objects for `up --replace`, and recognize the errors that call for it."""
+"""Delete a step's objects for `up --replace`, and recognize errors about immutable fields."""
 
 from __future__ import annotations
 

@@ -10,10 +10,10 @@ KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet")
 
 
 def pending(workload: Object) -> str:
-    """What the rollout still waits for; empty when it is complete or the kind has no rollouts.
+    """Describe what a workload's rollout is still waiting for, or return "" if it is complete.
 
-    The caller checks `observedGeneration`. With the OnDelete strategy, which kubectl refuses to judge,
-    pods need only be ready.
+    The result is also empty for a kind without rollouts. The caller checks `observedGeneration`. With the
+    OnDelete strategy, which kubectl refuses to judge, pods need only be ready.
     """
     if workload.get("apiVersion", "apps/v1") != "apps/v1":
         return ""

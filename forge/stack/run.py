@@ -112,7 +112,7 @@ def _run_with_retries(
 
 
 def _is_failure(error: ForgeError) -> bool:
-    """Whether the step itself failed, and was neither refused nor stopped."""
+    """Whether an error is a failure of the step that may be retried, and not a refusal, cancel or timeout."""
     return isinstance(error, OperationFailed | Unhealthy) and error.code != _TIMED_OUT
 
 

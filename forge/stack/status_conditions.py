@@ -58,7 +58,7 @@ def all_conditions(obj: Object) -> list[StatusCondition]:
 
 
 def without_stale_status(obj: Object) -> Object:
-    """Return a copy in which a status or condition about an older generation is empty."""
+    """Return the object with any status or condition emptied that describes an older generation."""
 
     def current(value: object, name: str) -> object:
         if isinstance(value, list):

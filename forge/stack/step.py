@@ -125,7 +125,10 @@ class StepType(BaseStep):
         """The commands that must be on PATH."""
 
     def leaves(self) -> list[StepType]:
-        """The step itself. A for-each returns the unrendered steps inside it."""
+        """Return the individual steps that this step consists of, which is only the step itself.
+
+        A for-each returns the unrendered steps inside it.
+        """
         return [self]
 
     def output_files(self) -> dict[str, str]:
@@ -183,7 +186,10 @@ class StepType(BaseStep):
         return True
 
     def is_self_contained(self, files: Files | None) -> bool:
-        """Whether a step that `RERUNS` gives the same result after any earlier step but a command."""
+        """Whether a step that `RERUNS` may be skipped after earlier steps, unless one runs a command.
+
+        That is so if its result does not depend on the cluster's state, as with a pinned Helm chart.
+        """
         return False
 
     def may_install_cni(self) -> bool:
@@ -212,7 +218,7 @@ class StepType(BaseStep):
         return Chart([], [])
 
     def ignored_fields(self, ref: ObjectRef) -> tuple[str, ...]:
-        """The JSON Pointers of the fields of one of its objects that others may change."""
+        """Return the JSON Pointers of an object's fields that others may change without causing drift."""
         return ()
 
     def awaited_condition(self) -> str | None:
@@ -242,7 +248,10 @@ class StepType(BaseStep):
         return []
 
     def may_be_edited(self) -> bool:
-        """A cheap check of whether `is_edited` can be true, so that other steps need not be rendered."""
+        """Whether `is_edited` could return True for this step.
+
+        This check is cheap, and needs no rendering.
+        """
         return bool(self.outputs())
 
     def is_edited(self, sources: StepSources) -> bool:
@@ -254,5 +263,8 @@ class StepType(BaseStep):
         return False
 
     def cannot_repeat(self, view: ObjectLookup) -> bool:
-        """Whether the step must not run again after a success, because the object that it needs is gone."""
+        """Whether this step, having succeeded once, must be skipped because an object that it needs is gone.
+
+        A `wait` for a Job that has since deleted itself is such a step.
+        """
         return False

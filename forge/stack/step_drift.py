@@ -58,9 +58,10 @@ def check_drift(
     all_records: Iterable[Recorded] = (),
     on_change: Callable[[Key, Collection[ObjectRef]], None] = lambda *_: None,
 ) -> Iterator[tuple[Key, Recorded]]:
-    """Yield the records that still have something live, clearing the fingerprint of any that drifted.
+    """Check a cluster's recorded resources for drift, and yield each record that has anything left.
 
-    What a later step or its command did is not drift, nor is a change to a workload whose UID is `held`.
+    The fingerprint of a record that has drifted is cleared, so that the plan applies it again. What a later
+    step or its command did is not drift, nor is a change to a workload whose UID is in `held`.
 
     Args:
         partial: Leave manual edits to files and zones alone, as `service start` does.
@@ -119,7 +120,10 @@ def check_drift(
 
 
 def _has_untracked_release(record: Recorded, step: StepResource, view: Callable[[], ClusterView]) -> bool:
-    """Whether Forge 0.8 or older upgraded someone else's release, of which it recorded nothing to judge."""
+    """Whether a step's Helm release exists, but has no recorded objects to check for drift.
+
+    Forge 0.8 and older recorded none after upgrading a release that someone else had installed.
+    """
     if record.objects or record.releases or not any(leaf.helm_release() for leaf in step.step.leaves()):
         return False
     with suppress(ForgeError):

@@ -17,7 +17,10 @@ _QUOTED_VALUE = re.compile(r'(, got |patch: Invalid value: )(".*(?=": )|.*)', re
 
 
 def with_data_only(manifest: Object) -> Object:
-    """Fold `stringData` into `data`. A malformed Secret is left for the server to reject."""
+    """Return a Secret's manifest with its `stringData` moved into `data` as base64.
+
+    Any other object is returned unchanged. So is a malformed Secret, which the server will reject.
+    """
     text, data = manifest.get("stringData"), manifest.get("data") or {}
     if (manifest["apiVersion"], manifest["kind"]) != ("v1", "Secret") or not isinstance(text, dict):
         return manifest
@@ -28,7 +31,10 @@ def with_data_only(manifest: Object) -> Object:
 
 
 def data_claim(live: Object, manager: str) -> Object | None:
-    """Return the patch that gives a manager the `data` keys that it wrote as `stringData`, if it did."""
+    """Return a `managedFields` patch that makes *manager* own the Secret keys it wrote as `stringData`.
+
+    The patch moves its claim from `stringData` to `data`. Returns None if it has no such claim.
+    """
     entries = live["metadata"].get("managedFields") or []
     for index, entry in enumerate(entries):
         if is_written_by(entry, manager) and "f:stringData" in (fields := dict(entry.get("fieldsV1") or {})):

@@ -12,7 +12,10 @@ _LOGIN_OR_QUERY = re.compile(r"(?<=://).*@|[?#].*")
 
 
 def summary(step: Step, private: Collection[str]) -> str:
-    """List the fields that the step's type names in `SHOWN`, without the *private* inputs."""
+    """Return a short description of a step for the plan, such as its chart and version.
+
+    It consists of the fields in the step type's `SHOWN`. The values in *private* are masked.
+    """
     parts = []
     for leaf in step.leaves():
         values = [getattr(leaf, name) for name in leaf.SHOWN]
@@ -21,10 +24,12 @@ def summary(step: Step, private: Collection[str]) -> str:
 
 
 def _shown(value: object, private: Collection[str]) -> str:
-    text = str(value[0] if isinstance(value, tuple | list) else value)  # an argument may be a password
+    # Of a command, only the program is shown, because an argument may be a password.
+    text = str(value[0] if isinstance(value, tuple | list) else value)
     for secret in sorted(filter(None, private), key=len, reverse=True):
         text = text.replace(secret, MASK)
-    if "://" in text:  # so may a part of a URL
+    # A URL may have a secret in its login, query or path, so only its host and last segment are shown.
+    if "://" in text:
         host, *path = _LOGIN_OR_QUERY.sub("", text).partition("://")[2].split("/")
         text = "/".join([host, "...", path[-1]] if len(path) > 1 else [host, *path])
     return " ".join(text.split())

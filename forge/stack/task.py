@@ -1,4 +1,4 @@
-"""The base of the steps that run, and the input and result of a run."""
+"""The base class of runnable steps, and the types of a step's arguments and result."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keep and run the commands that undo `exec` steps.
+"""Save and run the commands that undo `exec` steps.
 
 An undo must work after its step has left forge.yaml, and its variables may be secret. So it is saved with the
 lab's secrets, and the state has only the file's name, as an output of the step. That name identifies what the
@@ -71,17 +71,25 @@ class Undo:
 
 
 def note_origin(files: Files, root: Path, state_dir: Path) -> None:
-    """Add a moved lab's former folders to the undos that an earlier release saved without them."""
+    """Write a moved lab's former folders into the saved undo commands that lack them.
+
+    Earlier releases did not save those folders, which are needed to update the paths in an undo command.
+    """
     for name in files.folder(f".forge/{FOLDER}") or ():
         output = StepOutput(UNDO, f".forge/{FOLDER}/{name}")
-        with suppress(*_DAMAGED):  # reported when its turn comes
+        # A damaged file is reported later, when its undo is due to run.
+        with suppress(*_DAMAGED):
             undo = _parse(files.read(output.name))
             if not undo.root:
                 replace(undo, root=str(root), state_dir=str(state_dir)).save(output, files)
 
 
 def effect_of(resource: StepResource, fields: object) -> StepOutput:
-    """Return the file for a command's undo, named by a keyed hash, because *fields* may hold a password."""
+    """Return the path of the file in which an `exec` step's undo command is saved, as a step output.
+
+    The name is a hash of the step's cluster and *fields*. The hash is keyed, because they may hold a
+    password.
+    """
     text = json.dumps([resource.cluster, fields], sort_keys=True)
     name = hmac.digest(resource.key, text.encode(), "sha256").hex()[:32]
     return StepOutput(UNDO, f".forge/{FOLDER}/{name}")
@@ -119,14 +127,19 @@ def run_undos(outputs: Iterable[StepOutput], context: ApplyContext) -> None:
         try:
             _run(undo, output, context)
         except OperationFailed as error:
+            # If the step's command never succeeded, or its cluster is gone, there may be nothing to undo. A
+            # failing undo is then only a warning.
             if undo.is_done and not is_lost(undo.invocation.cluster, undo.cluster_id, context):
                 raise
-            context.progress(f"warning: {error.what}: {error.why}")  # there may be nothing to undo
+            context.progress(f"warning: {error.what}: {error.why}")
         delete.saved_undo(output, context)
 
 
 def is_lost(cluster: str, identity: str, context: ApplyContext) -> bool:
-    """Whether the cluster was replaced, or is Forge's own and does not answer."""
+    """Whether the cluster with the id *identity* is gone.
+
+    That is so if another cluster has replaced it, or if it is not an `existing` cluster and does not answer.
+    """
     try:
         return context.kube(cluster).identity() != identity
     except OperationFailed:

@@ -101,7 +101,9 @@ class ActivityLog:
             with suppress(ValueError, TypeError, KeyError, OverflowError, RecursionError):
                 found = json.loads(line)
                 kind, subject, word, text = (str(found[name]) for name in ("type", "subject", "word", "text"))
-                at = int(found["at"] * 1000) / 1000  # refuses NaN
+                # Python's JSON parser accepts NaN and Infinity. `int` raises for those, so that the line is
+                # skipped.
+                at = int(found["at"] * 1000) / 1000
                 yield Activity(at, kind, subject, word, text, int(found["actions"]))
 
     def _append(self, entry: Activity) -> None:

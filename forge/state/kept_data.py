@@ -1,4 +1,4 @@
-"""Record the volumes that `down` has kept, so that a later `down -v` knows they are ours.
+"""Record the volumes that `down` has kept, so that a later `down -v` knows that this folder made them.
 
 A volume's name proves nothing, since two folders may hold labs of one name. Its label has the id of the lab
 that created it, and this record has the ids of a folder's earlier labs. The record lies outside the state

@@ -74,10 +74,10 @@ def require_home(state: State, state_dir: Path, *, for_down: bool) -> None:
 
 
 def seen_from(state: State, root: Path) -> State:
-    """Return the state as it applies to a forge.yaml in the folder *root*.
+    """Return the state adjusted for a forge.yaml in *root*, if the lab came up from another folder.
 
-    If the lab came up from another folder, files beside forge.yaml that its steps wrote count as
-    pre-existing, because no step wrote them in this folder.
+    Files beside forge.yaml that the lab's steps wrote then count as pre-existing, so they are not deleted: no
+    step wrote them in this folder.
     """
     if state.root in ("", str(root)):
         return state
@@ -131,7 +131,11 @@ def has_moved(entry: RegistryEntry) -> bool:
 
 
 def recover_state(state_dir: Path) -> State | None:
-    """Recover the owner and runtime of a lab whose state file was deleted, so it keeps its resources."""
+    """Rebuild a minimal state from the user's registry of labs, if a lab's state file was deleted.
+
+    It has the lab's name, id and runtime, so that the lab still owns its resources. Returns None if no lab is
+    registered for this directory.
+    """
     for entry in registry.entries():
         if entry.state_dir == str(state_dir) and not has_moved(entry):
             return State(Owner(entry.environment, entry.environment_id), runtime=entry.runtime)

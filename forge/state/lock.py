@@ -1,6 +1,7 @@
-"""Allow one changing command per lab: one lock per state directory and one per lab name on this host.
+"""File locks that let only one command at a time change a lab.
 
-The locks are flocks, so they end with their process. Each lock file names its holder for waiting commands.
+There is one lock per state directory, and one per lab name on this host. The locks are flocks, so they end
+with their process. Each lock file names its holder for waiting commands.
 """
 
 from __future__ import annotations

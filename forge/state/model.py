@@ -75,7 +75,7 @@ class State:
 
     @property
     def is_stopped(self) -> bool:
-        """Whether `stop` has finished, and nothing was applied since."""
+        """Whether the lab is stopped: the last command that changed it was a successful `stop`."""
         last = self.last_operation
         return last is not None and (last.command, last.outcome) == (STOP, "done")
 
@@ -259,7 +259,10 @@ def _defaulted(items: tuple[ObjectRef | HelmRelease, ...]) -> list[int]:
 
 
 def _objects(record: Mapping[str, Any]) -> tuple[ObjectRef, ...]:
-    """Decode a record's objects. Before `defaultedObjects`, those without a namespace went to `default`."""
+    """Decode the Kubernetes object references of a resource's record in the state file.
+
+    In an old record without `defaultedObjects`, the objects in `default` count as having had no namespace.
+    """
     refs = list(enumerate(map(_object, record.get("objects", ()))))
     defaulted = set(record.get("defaultedObjects", (i for i, ref in refs if ref.namespace == "default")))
     return tuple(replace(ref, defaulted=True) if i in defaulted else ref for i, ref in refs)

@@ -54,9 +54,9 @@ def read_overrides(state_dir: Path) -> Overrides:
 
 
 def forget_compose_flags(state_dir: Path) -> bool:
-    """Remove everything but the name and the inputs from the saved overrides.
+    """Remove everything but `--name` and the `--set` inputs from a lab's saved command-line overrides.
 
-    Returns whether the file is still needed.
+    Returns False if nothing is left, so that the caller can delete the file.
     """
     try:
         saved = read_overrides(state_dir)
@@ -65,6 +65,7 @@ def forget_compose_flags(state_dir: Path) -> bool:
             return False
         if rest != saved:
             atomic.write(state_dir / OVERRIDES_FILE, rest.model_dump_json(exclude_defaults=True).encode())
+    # `down` must work with a damaged file and on a full disk.
     except (OperationFailed, OSError):
-        pass  # `down` must work with a damaged file and on a full disk
+        pass
     return True

@@ -1,7 +1,7 @@
-"""Which services ran as jobs in the labs of a folder, kept per user because `down` deletes the state.
+"""Remember which services of a folder's labs ran as jobs, even after `down` has deleted the state.
 
-A Compose file does not distinguish a job that seeds a database from a worker, and the data that such a job
-may drop outlives the lab.
+The record is kept in the user's state directory. A Compose file does not distinguish a job that seeds a
+database from a worker, and the data that such a job may drop outlives the lab.
 """
 
 from __future__ import annotations

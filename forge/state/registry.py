@@ -33,7 +33,7 @@ class RegistryEntry:
 
 
 def register(entry: RegistryEntry) -> None:
-    """Save an entry. Write errors are ignored, because a lab works without one."""
+    """Add a lab to the user's registry of labs. Write errors are ignored, as a lab works without an entry."""
     with suppress(OSError):
         if find(entry.environment_id) != entry:
             _folder().mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -49,7 +49,7 @@ def unregister(environment_id: str) -> None:
 
 
 def entries() -> tuple[RegistryEntry, ...]:
-    """Return the readable entries, sorted by lab name."""
+    """Return all labs in the user's registry, sorted by name. Unreadable entries are skipped."""
     return tuple(sorted(_entries(), key=lambda e: (e.environment, e.environment_id)))
 
 
@@ -58,7 +58,10 @@ def find(environment_id: str) -> RegistryEntry | None:
 
 
 def is_linked_elsewhere(environment_id: str, state_dir: Path) -> bool:
-    """Whether the lab's hard link shows that its state directory exists, and is not *state_dir*."""
+    """Whether a lab's state directory still exists at another path than *state_dir*.
+
+    The registry has a hard link to a file in that directory, whose link count shows that the file exists.
+    """
     witness = _witness(environment_id)
     try:
         links = witness.stat().st_nlink
@@ -68,9 +71,10 @@ def is_linked_elsewhere(environment_id: str, state_dir: Path) -> bool:
 
 
 def _link_witness(entry: RegistryEntry) -> None:
-    """Hard-link a file of the state directory. Its link count then shows a move or a deletion.
+    """Create a hard link in the registry to a file in the lab's state directory, to detect a later move.
 
-    That needs both on one file system. Without it, only a search finds a moved lab.
+    The link count is 2 after a move, and 1 after a deletion. That needs both on one file system. Without the
+    link, only a search finds a moved lab.
     """
     witness = _witness(entry.environment_id)
     file = Path(entry.state_dir, _WITNESSED)

@@ -31,7 +31,7 @@ CAPTURES = "secrets/_captures.json"
 """The file that holds the values captured from Secrets, by step. The state has only their names."""
 _IGNORE_ALL = "*\n"
 _RECORDS_PER_LOG_ENTRY = 8
-"""How many resources the state needs for each entry that state.log may hold before a rewrite.
+"""The state file is rewritten once state.log has one entry for every this many resources.
 
 This keeps the average cost of a write constant.
 """
@@ -65,8 +65,10 @@ class StateStore:
         """Return the state, or None if there is none. Raises OperationFailed FG0201 for a damaged file."""
         log = b""
         try:
+            # Readers take no lock, so a command may rewrite the state file between the two reads. If the log
+            # is read first, its entries are then merely obsolete, and none is missed.
             with suppress(FileNotFoundError):
-                log = self.log.read_bytes()  # first, so that a concurrent rewrite only makes it obsolete
+                log = self.log.read_bytes()
             text = self.path.read_text(encoding="utf-8")
         except (FileNotFoundError, NotADirectoryError):
             known = self._recover(self.directory)
@@ -136,15 +138,19 @@ class StateStore:
         FG0203 and leaves the saved state unchanged if the write fails.
         """
         written = replace(state, generation=state.generation + 1)
-        saved, self._saved = self._saved, None  # never append after a failed write
+        # A failed write may leave a partial line in the log, after which no entry would be replayed. So
+        # `_saved` is set again only on success, and the write after a failure rewrites the whole file.
+        saved, self._saved = self._saved, None
         try:
             if only is None or (only in state.resources and state.resources[only].secret):
                 self._save_captures(state)
             if only and saved and saved.generation == state.generation and self._log_has_room(state):
                 self._append(written, only)
             else:
+                # The backup is the previous state file, which lacks the entries in the log. Writing the last
+                # saved state first makes the backup complete.
                 if saved and self._log_entries and only is None:
-                    self._rewrite(saved)  # becomes the backup
+                    self._rewrite(saved)
                 self._rewrite(written)
         except OSError as error:
             raise OperationFailed(
@@ -227,7 +233,10 @@ class StateStore:
 
 
 def _replay(document: Any, log: bytes) -> Any:
-    """Apply the log's entries, up to one that a crash cut short or that does not continue this document."""
+    """Apply the record changes in state.log to the parsed state file, and return the result.
+
+    It stops at an entry that a crash has cut short, or whose lab id or generation does not follow on.
+    """
     for line in log.split(b"\n")[:-1]:
         try:
             environment_id, generation, key, record = json.loads(line)

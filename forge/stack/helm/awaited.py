@@ -62,7 +62,10 @@ def started_hooks(record: Object, *, only_failed: bool = False) -> list[ObjectRe
 
 
 def is_past_its_objects(record: Object) -> bool:
-    """Return True if a post-install or post-upgrade hook has started, so that `--wait` is over."""
+    """Return True if helm has finished waiting for a release's objects, because a post hook has started.
+
+    *record* is helm's record of the revision.
+    """
     for hook in record.get("hooks") or ():
         is_only_post = not any(event.startswith("pre-") for event in hook.get("events") or ())
         if is_only_post and _phase(hook):

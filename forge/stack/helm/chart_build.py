@@ -32,7 +32,10 @@ def may_have_crds(chart: LocalChart) -> bool:
 
 
 def build(chart: LocalChart, sources: StepSources, flags: Sequence[str]) -> bytes:
-    """Return the chart's archive. `flags` go to `helm dependency update`. Raises OperationFailed FG0766."""
+    """Return a .tgz archive of a local Helm chart with all of its dependencies.
+
+    `flags` go to `helm dependency update`. Raises OperationFailed FG0766.
+    """
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w:gz", compresslevel=1) as archive:
         for name, data in _contents(chart, sources, flags).items():
@@ -82,7 +85,10 @@ def _pinned(dependency: Dependency) -> str:
 
 
 def _constraint(dependency: Dependency) -> str:
-    """Narrow a range to the locked version, so that a lock outside the range is an error."""
+    """Return the version constraint for a chart dependency, narrowed to the version in Chart.lock.
+
+    The declared range is kept too, so that helm reports a locked version outside of that range.
+    """
     if dependency.source or _pinned(dependency) in ("", dependency.version):
         return dependency.version or "*"
     return " || ".join(f"{one.strip() or '*'}, {dependency.locked}" for one in dependency.version.split("||"))
@@ -91,7 +97,11 @@ def _constraint(dependency: Dependency) -> str:
 def _resolve(
     chart: LocalChart, dependencies: Sequence[Dependency], sources: StepSources, flags: Sequence[str]
 ) -> Mapping[str, bytes]:
-    """Have helm download the remote dependencies, and check the versions of local ones on empty stand-ins."""
+    """Run `helm dependency update` on a generated parent chart, and return the downloaded archives.
+
+    A local dependency is replaced by an empty chart of the same version, so that helm only checks its
+    version.
+    """
 
     def metadata(name: str, version: str, **more: object) -> bytes:
         return json.dumps({"apiVersion": "v2", "name": name, "version": version, **more}).encode()

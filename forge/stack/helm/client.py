@@ -31,7 +31,10 @@ class HelmClient:
     cancel: Cancel
 
     def run(self, verb: str, *flags: str) -> bytes | None:
-        """Return the command's output, or None if the release does not exist. Raises FG0740."""
+        """Run `helm VERB` on the release, and return its output, or None if the release does not exist.
+
+        Raises OperationFailed FG0740 if helm fails for another reason.
+        """
         argv = ("helm", verb, self.release.name, "--namespace", self.release.namespace, *flags)
         result = self.context.tools.run(
             argv, contexts=self.clusters, progress=lambda _: None, cancel=self.cancel

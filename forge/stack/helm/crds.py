@@ -94,6 +94,7 @@ def _holder(live: Object) -> HelmRelease | None:
 
 
 def _may_update(live: Object, release: HelmRelease, view: ClusterView, owner: Owner) -> bool:
+    """Decide whether a Helm release may overwrite an existing CRD with the one in its chart's `crds/`."""
     if release_of(live) or lab_of(live):
         return is_owned(live, owner) and not view.inventory.has(ObjectRef.of(live))
     if holder := _holder(live):

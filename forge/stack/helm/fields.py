@@ -16,14 +16,21 @@ from forge.stack.ignored_fields import without_ceded_fields
 
 
 def is_patched(live: Object) -> bool:
-    """Whether helm owns fields of the object that a server-side apply would not remove."""
+    """Whether helm wrote the object with a client-side patch, as helm 3 does, according to `managedFields`.
+
+    A server-side apply would not remove the fields that helm owns in that way.
+    """
     return any(map(_is_helm_patch, live.get("metadata", {}).get("managedFields") or ()))
 
 
 def reapply(
     manifest: Object, live: Object, release: HelmRelease, ignored: Collection[str], kube: Kube
 ) -> Object:
-    """Apply an object that helm has just written again, server-side and in helm's name. Return it."""
+    """Server-side apply an object that helm has just written, as helm's field manager, and return it.
+
+    Afterwards helm owns exactly the fields of the manifest, as drift detection requires. If the API server
+    rejects the apply, *live* is returned unchanged.
+    """
     group = ObjectRef.of(manifest).identity[0]
     # Helm has just reset a built-in kind, so what a controller holds now is the work of a hook or operator.
     is_built_in = "." not in group or group.endswith(".k8s.io")
@@ -33,7 +40,9 @@ def reapply(
     except OperationFailed as error:
         if error.may_pass:
             raise
-        return live  # helm 3 accepts more, such as unknown fields
+        # Helm 3 accepts manifests that a server-side apply rejects, such as those with unknown fields. The
+        # release has succeeded, so this must not fail the step.
+        return live
     if not is_patched(live):
         return live
     entries = [entry for entry in live["metadata"]["managedFields"] if not _is_helm_patch(entry)]

@@ -1,4 +1,7 @@
-"""Keep an object that moves into or out of a chart, where helm would refuse or delete it."""
+"""Move Kubernetes objects between a Helm release and other steps without deleting them.
+
+By itself, helm would refuse to adopt an existing object, and would delete one that its chart has dropped.
+"""
 
 from __future__ import annotations
 
@@ -66,9 +69,9 @@ class ReleaseObjects:
             self._kube.patch(*ObjectRef.of(secret).address, change)
 
     def reclaim_fields(self, view: ClusterView) -> None:
-        """Give helm the fields of a step that modified the chart's objects and no longer does.
+        """Make helm the owner of the fields that a step once set on the release's objects and has given up.
 
-        Also give it the keys that it wrote as `stringData`, so that it can remove them.
+        Helm also gets the Secret keys that it wrote as `stringData`, so that it can remove them.
         """
         for ref, live in self.live.items():
             is_modified = release_of(live) == self.release and has_forge_fields(live)
@@ -93,7 +96,10 @@ class ReleaseObjects:
 
 
 def take_from_chart(task: StepTask, ref: ObjectRef, manifest: Object, live: Object) -> Object:
-    """Adopt an object that one of the lab's charts no longer has, and return it."""
+    """Move a live object from one of the lab's Helm releases to this step, if the chart has dropped it.
+
+    Returns the object as it is afterwards, changed or not.
+    """
     release = release_of(live)
     if release is None or release_of(manifest):
         return live
@@ -104,7 +110,10 @@ def take_from_chart(task: StepTask, ref: ObjectRef, manifest: Object, live: Obje
 
 
 def take_into_chart(task: StepTask, release: HelmRelease) -> bool:
-    """Let the release adopt the lab's objects that its chart now has. Return whether there were any."""
+    """Hand the lab's existing objects that a chart declares to its Helm release, so that helm adopts them.
+
+    Returns True if any object was handed over.
+    """
     adopted, earlier = False, task.view.inventory_before(task.resource)
     for manifest in task.view.chart(release) or ():
         live = task.kube.get(*ObjectRef.of(manifest).address)
@@ -122,10 +131,10 @@ def take_into_chart(task: StepTask, release: HelmRelease) -> bool:
 
 
 def reset_adopted(task: StepTask, release: HelmRelease, errors: str) -> bool:
-    """Apply the chart's version of the adopted objects that helm cannot patch. Return whether there were any.
+    """Apply the chart's version of each adopted object that helm failed to patch.
 
-    Helm 3 merges an adopted object's lists with the chart's, which can be invalid. The other objects are left
-    to helm, because a chart may `lookup` their values.
+    Returns True if any object was reset. Helm 3 merges an adopted object's lists with the chart's, which can
+    be invalid. The other objects are left to helm, because a chart may `lookup` their values.
     """
     is_reset = False
     for manifest in task.view.chart(release) or ():

@@ -22,7 +22,10 @@ _LOCAL = "file://"
 
 @dataclass(frozen=True, slots=True)
 class Dependency:
-    """An entry of Chart.yaml. locked: its version in Chart.lock. source: its chart, if local."""
+    """A dependency that a Helm chart lists in Chart.yaml.
+
+    `locked` is its version in Chart.lock. `source` is the chart itself, for a `file://` dependency.
+    """
 
     name: str
     version: str
@@ -127,7 +130,8 @@ def _take_locked_version(entry: _Entry, locks: list[_Entry]) -> str:
 
 
 def _mapping(data: bytes) -> dict[str, object]:
-    with suppress(yaml.YAMLError, RecursionError):  # helm reports it
+    # A malformed file counts as empty here, because helm reports the error when the step runs.
+    with suppress(yaml.YAMLError, RecursionError):
         document = yaml.load(data, yaml.BaseLoader)  # noqa: S506 - builds only strings, so 1.10 stays 1.10
         if isinstance(document, dict):
             return {k: v for k, v in document.items() if k == "dependencies" or isinstance(v, str)}

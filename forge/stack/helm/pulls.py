@@ -35,7 +35,7 @@ class PullHistory:
         self._since: dict[tuple[str, str], float] = {}
 
     def lasting_failure(self, pods: Iterable[Object], run_began: str, now: float) -> FailedPull | None:
-        """Take note of the pods' states, and return a failure that more waiting is unlikely to fix.
+        """Record the pods' image pull errors, and return one that more waiting is unlikely to fix, or None.
 
         Args:
             run_began: The API server's timestamp of the release's new revision.

@@ -39,7 +39,9 @@ def needs_install(secrets: Sequence[Object]) -> bool:
         status = _status(secret)
         if status == "deployed":
             return False
-        if status == "superseded":  # a failed rollback leaves no revision marked as deployed
+        # After a failed rollback, no revision is marked as deployed. So a superseded revision shows that the
+        # release was once deployed, unless a new install has superseded it after an uninstall.
+        if status == "superseded":
             return bool(_record(secret)["info"].get("description") == _REPLACED)
         if status in ("uninstalled", "uninstalling"):
             return True
@@ -92,7 +94,7 @@ def delete_leftover_hooks(task: StepTask, release: HelmRelease, action: str) -> 
 
 
 def apply_edits(task: StepTask, release: HelmRelease, chart: Sequence[Object]) -> None:
-    """Bring the objects that a failed attempt has left up to date with the chart, which the user has fixed.
+    """Update the objects that a failed Helm install has left, so that they match the corrected chart.
 
     When helm 3 adopts an object, it removes no field, and does not change a custom resource at all. The
     mistake that failed the first attempt would then fail every later one.
@@ -118,10 +120,10 @@ def apply_edits(task: StepTask, release: HelmRelease, chart: Sequence[Object]) -
 
 
 def _with_earlier_values(manifest: Object, before: Object) -> Object:
-    """Keep the values of a Secret or ConfigMap, which helm itself updates.
+    """Return a Secret's or ConfigMap's manifest with the values from *before* for the keys that both have.
 
-    A chart may `lookup` a password that its database already uses. Rendered without a cluster, it makes a
-    new one.
+    Helm itself updates those values. A chart may `lookup` a password that its database already uses. Rendered
+    without a cluster, it makes a new one.
     """
     if manifest["kind"] not in ("Secret", "ConfigMap") or not manifest.get("data"):
         return manifest

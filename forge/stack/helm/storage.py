@@ -26,7 +26,10 @@ def record_ref(release: Object) -> ObjectRef:
 
 
 def last_revisions(refs: Sequence[ObjectRef]) -> dict[HelmRelease, list[ObjectRef]]:
-    """Group a step's Helm objects by release. A step records each revision's Secret, then its objects."""
+    """Split a step's recorded objects by Helm release. Each list starts with the release's own Secret.
+
+    A step records the Secret of a release's revision, and then that revision's objects.
+    """
     revisions: dict[HelmRelease, list[ObjectRef]] = {}
     revision: list[ObjectRef] = []
     for ref in refs:
@@ -59,7 +62,7 @@ def split_crds(output: str, namespace: str) -> Chart:
 
 
 def located_objects(manifest: str, namespace: str) -> Iterator[Object]:
-    """Yield the objects in helm's output, each with a namespace."""
+    """Yield the objects in helm's YAML output, giving *namespace* to those that have none."""
     for one in chart_objects(manifest):
         yield {
             **one,
@@ -68,12 +71,15 @@ def located_objects(manifest: str, namespace: str) -> Iterator[Object]:
 
 
 def decode(record: str) -> Object:
-    """Decode the Secret's `release` entry."""
+    """Decode a Helm release record, which is the `release` entry of the Secret that stores a revision."""
     return dict(json.loads(gzip.decompress(b64decode(b64decode(record)))))
 
 
 def hook_programs(record: str, events: tuple[str, ...] = ("-upgrade",)) -> list[Object]:
-    """Return the Jobs and Pods that run at events with these endings, from the Secret's `release` entry."""
+    """Return a Helm release's hook Jobs and Pods whose events end with one of *events*, such as `-upgrade`.
+
+    *record* is the encoded `release` entry of the Secret that stores a revision.
+    """
     objects: list[Object] = []
     for hook in decode(record).get("hooks") or ():
         runs_then = any(event.endswith(events) for event in hook.get("events") or ())
@@ -83,7 +89,7 @@ def hook_programs(record: str, events: tuple[str, ...] = ("-upgrade",)) -> list[
 
 
 def without_objects(record: str, refs: Collection[ObjectRef]) -> str:
-    """Drop objects from the Secret's `release` entry, so that helm does not delete them."""
+    """Return an encoded Helm release record without these objects, so that helm does not delete them."""
     release = decode(record)
     texts = _DOCUMENT_START.split(release.get("manifest") or "")
     release["manifest"] = "".join(t for t in texts if set(refs).isdisjoint(_refs(t, release["namespace"])))

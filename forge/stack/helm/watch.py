@@ -37,7 +37,9 @@ _DIAGNOSED = 3
 
 
 class ReleaseWatch:
-    """Watches the runs of helm for one step. It is also their cancellation signal.
+    """Reports what helm is waiting for during one step, and stops helm on a lasting failure.
+
+    The object is also the cancellation signal of the helm process.
 
     Args:
         waits: helm runs with `--wait`.
@@ -69,7 +71,9 @@ class ReleaseWatch:
 
     @contextmanager
     def while_helm_runs(self, *, owned: bool) -> Iterator[None]:
-        """Watch during the block. Raises Unhealthy FG0980 or FG0981 if the watch has stopped helm.
+        """Check the release's hooks and objects in a background thread, for the duration of the block.
+
+        Raises Unhealthy FG0980 or FG0981 if the watch has stopped helm.
 
         Args:
             owned: The lab installed the release, so it may delete a pod that blocks a rollout.
@@ -227,7 +231,9 @@ class ReleaseWatch:
 
 
 def timeout_advice(unready: list[Unready], cluster: str, *, has_own: bool) -> str:
-    """Return advice for a timeout. More time cannot help if nothing will provide an address or a volume.
+    """Return the hint for a helm step that timed out, based on the objects that were not ready.
+
+    More time cannot help if nothing will provide a Service's address or a claim's volume.
 
     Args:
         has_own: The step has its own `timeout`.

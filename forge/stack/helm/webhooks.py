@@ -1,4 +1,4 @@
-"""Let a chart wait for an admission webhook that is still starting, as a manifest does.
+"""Retry a Helm release while an admission webhook is still starting, as a manifest step does.
 
 Each run of helm makes a revision and repeats the chart's hooks. So dry runs find out when to try again.
 """
@@ -22,7 +22,7 @@ WEBHOOK_HINT = "check the webhook's pods; if they only start slowly, put a `wait
 _DENIED = "denied the request"
 _PATIENCE_S = 120.0
 KEEP_HISTORY = "--history-max=0"
-"""The flag of a repeated upgrade, so that failed attempts do not displace good revisions."""
+"""The helm flag for a retried upgrade that keeps all revisions, so failures do not displace good ones."""
 
 
 def is_webhook_down(result: CommandResult) -> bool:
@@ -40,7 +40,9 @@ def outlast_webhooks(
     """
     result = upgrade(*flags)
     patience = Deadline(task.deadline, _PATIENCE_S)
-    pause_s = 0.5  # for a hook's objects, which the dry runs lack
+    # The dry runs do not include a hook's objects, so they may succeed while a webhook for those is still
+    # down. This growing pause limits the retries in that case.
+    pause_s = 0.5
     while is_webhook_down(result) and not patience.wait(pause_s):
         task.context.progress("waiting for a webhook that does not answer yet")
         for manifest in task.view.chart(client.release) or ():

@@ -54,7 +54,8 @@ class ConfigMapStep(ObjectMetadata, ApplyStep):
             content = sources.files.read(path)
             try:
                 data[key] = content.decode()
-            except UnicodeDecodeError:  # as with kubectl
+            # A ConfigMap's `data` holds only UTF-8 text. Other files go into `binaryData`, as with kubectl.
+            except UnicodeDecodeError:
                 binary[key] = b64encode(content).decode()
         return (document(ref, sources, self, data=data, **({"binaryData": binary} if binary else {})),)
 

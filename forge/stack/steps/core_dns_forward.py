@@ -58,6 +58,8 @@ class CoreDnsForwardStep(RunnableStep):
         zone = self.outputs()["zone"]
         is_new = without_zone(before, self.zone) == before
         records = (r for r in task.context.records().values() if r.key.cluster == task.cluster)
+        # A zone that the Corefile had before the lab is not recorded as an output, so that removing the step
+        # does not delete it.
         outputs = (zone,) if is_new or any(zone in record.outputs for record in records) else ()
         task.context.intend(ApplyIntent(task.identity, outputs=outputs))
         if (after := with_forward_zone(before, self.zone, self.upstreams)) != before:

@@ -157,11 +157,14 @@ class ExecStep(RunnableStep):
         value = self._known_value(sources) or earlier.get(self.capture or "", "")
         places = invocation.places(sources.lab) if task.recreate else self._needed_at(sources, value)
         outputs, was_run = task.intend_outputs(), task.files.exists(effect.name)
-        is_undoable = bool(self.undo and (places or was_run))  # what was there before is not the lab's
+        # If `unless` succeeds before the command has ever run, the effect was there before the lab. No undo
+        # is saved then, so that `down` does not remove it.
+        is_undoable = bool(self.undo and (places or was_run))
         if is_undoable:
             task.intend((effect,))
         if was_run and not self.undo:
             delete.saved_undo(effect, task.context)
+        # The undo is saved before the command runs, so that a command that fails halfway is undone too.
         if is_undoable and not was_run:
             self._undo(task, value, is_done=False).save(effect, task.files)
         for node in places:
@@ -178,6 +181,7 @@ class ExecStep(RunnableStep):
         for path in self.writes:
             task.files.make_parent(path)
         secrets = task.context.secrets()
+        # A command may repeat a secret value on stderr, so a step that captures one shows no progress lines.
         result = invocation.run(
             self._argv(self.command, task.files),
             node,
@@ -185,7 +189,7 @@ class ExecStep(RunnableStep):
             task.deadline,
             secrets=secrets,
             hide_stdout=self.secret,
-            progress=(lambda _: None) if self.secret else task.context.progress,  # stderr may repeat it
+            progress=(lambda _: None) if self.secret else task.context.progress,
         )
         if result.exit_code:
             hidden = LogRedactor([result.output[:_MAX_CAPTURE].strip()] if self.secret else [])
@@ -250,7 +254,10 @@ class ExecStep(RunnableStep):
         return tuple(self._located(_resolve_argument(files, w, i), files) for i, w in enumerate(words))
 
     def _located(self, text: str, files: Files) -> str:
-        """Replace a path that `reads` or `writes` lists by its real path, since `.forge` may be elsewhere."""
+        """Return an argument or variable with the real path in place of a path from `reads` or `writes`.
+
+        A path below `.forge` needs this, because the state directory may be elsewhere.
+        """
         flag, sign, path = text.rpartition("=")
         return f"{flag}{sign}{files.path(path)}" if path in (*self.reads, *self.writes) else text
 

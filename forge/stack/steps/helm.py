@@ -61,7 +61,7 @@ _RECOVERY = {
     "pending-upgrade": "failed",
     "pending-rollback": "failed",
 }
-"""Maps each status that a killed helm leaves, which blocks upgrades, to one from which helm can go on.
+"""Maps each release status that a killed helm leaves to a status from which helm can upgrade again.
 
 Unlike `helm uninstall` or `rollback`, a change of status deletes no object that the release had adopted.
 """
@@ -217,7 +217,7 @@ class HelmStep(DriftCheckedStep, RunnableStep):
 
 
 class _Chart(StepInput):
-    """A chart that is an input if it is a local file or directory."""
+    """The `chart` of a helm step, as an input of its fingerprint. Only a local chart's files are hashed."""
 
     def hashes(self, scope: Scope, files: Files) -> Iterator[tuple[str, str]]:
         if (chart := local_chart(self.name, files)) is None:
@@ -246,7 +246,10 @@ class _ValuesFile(File):
 
 
 def _check_dropped_data(task: StepTask, step: HelmStep, objects: ReleaseObjects) -> None:
-    """Ask the deletion policy about objects with data that left the chart, since helm deletes them."""
+    """Check with the deletion policy before helm deletes objects with data that its chart has dropped.
+
+    Raises an error if the policy does not allow that.
+    """
     holding = delete.with_data(objects.strays(()), task.kube)
     if holding and objects.release in task.view.releases_after(task.resource):
         # The view has the chart with the values of the release's last step.
@@ -269,7 +272,10 @@ def _rendered_objects(task: StepTask, step: HelmStep, release: HelmRelease) -> l
 
 
 def _apply_crds(task: StepTask, step: HelmStep, release: HelmRelease) -> list[Object] | None:
-    """Return the CRDs that the release maintains, or None if the chart's are left to helm."""
+    """Apply the CRDs in a chart's `crds/`, and return the manifests of those that this release maintains.
+
+    Returns None if Forge applies none, and leaves them to helm.
+    """
     local = None if step.repo else local_chart(step.chart, task.files)
     if step.skip_crds or (local and not may_have_crds(local)):
         return None
@@ -293,21 +299,28 @@ def _upgrade(
     *,
     owned: bool,
 ) -> None:
-    """Run helm, and run it again after each failure that Forge can repair. Raises OperationFailed FG0740."""
+    """Run `helm upgrade --install`, and repeat it after each failure that Forge can repair.
+
+    Raises OperationFailed FG0740 if helm still fails.
+    """
     release = client.release
     arguments, owner = chart_arguments(step.chart_options(), release, task.sources), task.context.owner
     argv = list(arguments.argv)
     if step.skip_crds or crds is not None:
         argv.append("--skip-crds")
+    # `--create-namespace` needs cluster-wide rights even if the namespace exists. A user with rights in only
+    # that namespace could not install anything if the flag were always passed.
     if step.namespace and read_namespace(task.kube, step.namespace) is None:
-        argv.append("--create-namespace")  # needs cluster-wide rights even if the namespace exists
+        argv.append("--create-namespace")
     if owned:
         argv.append(f"--labels={ENVIRONMENT}={owner.environment},{ENVIRONMENT_ID}={owner.environment_id}")
     if step.wait:
         argv.append("--wait")
 
     def report(line: str) -> None:
-        if not any(text in line for text in _REPAIRED):  # it is repaired below, or else it is in the error
+        # These errors are not shown as progress. Either Forge repairs the cause below, or the step's own
+        # error quotes them.
+        if not any(text in line for text in _REPAIRED):
             task.context.progress(VERBOSE_ONLY + without_quoted_secrets(line))
 
     def run_once(*flags: str) -> CommandResult:
@@ -344,7 +357,11 @@ def _upgrade(
 
 
 def _next_command(task: StepTask, release: HelmRelease, arguments: list[str], *, owned: bool) -> list[str]:
-    """Prepare one attempt, and return its command. An earlier attempt may have left a failed installation."""
+    """Delete the hooks left by failed attempts, and return the helm command line for the next attempt.
+
+    That is `helm install --replace` if the lab's release was never deployed, and otherwise `helm upgrade
+    --install`. For a release that is not *owned*, nothing is deleted.
+    """
     if not owned:
         return ["helm", "upgrade", "--install", *arguments]
     if reinstall.needs_install(revisions(release, task.kube)):

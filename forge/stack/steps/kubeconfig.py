@@ -49,7 +49,10 @@ class KubeconfigStep(RunnableStep):
         return ()
 
     def run(self, task: StepTask) -> StepResult:
-        """Write a ServiceAccount kubeconfig, due for renewal halfway through the token's lifetime."""
+        """Request a ServiceAccount token, and write a kubeconfig with it to `target`.
+
+        The step expires, and so runs again, halfway through the token's lifetime.
+        """
         now = task.context.tools.now()
         token = task.kube.token(self.namespace, self.service_account, seconds(self.lifetime))
         access = task.context.clusters.access(task.cluster)

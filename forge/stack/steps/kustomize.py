@@ -73,7 +73,10 @@ class _Kustomization(StepInput):
 
 
 def _local_files(path: str, files: Files) -> Iterator[str]:
-    """Yield each input file once. Remote bases are skipped."""
+    """Yield the path of each local file of a kustomization and of its bases, once.
+
+    Remote bases are skipped.
+    """
     pending, visited, listed = [path], set(), set()
     while pending:
         directory = pending.pop()

@@ -109,7 +109,7 @@ class WaitStep(WaitingStep):
         return f"{self.resource} -l {shlex.quote(self.selector)}" if self.selector else self.resource
 
     def cannot_repeat(self, view: ObjectLookup) -> bool:
-        """Whether it waits for a Job that is gone, and whose outcome is not known any more."""
+        """Whether this step waits for a Job that has been deleted, and whose outcome is unknown."""
         is_job = ("/" in self.resource or self.selector) and names_jobs(self.resource)
         return bool(is_job) and not view.find(self.resource, self.namespace, self.selector or "")
 
@@ -118,5 +118,8 @@ class WaitStep(WaitingStep):
 
 
 def _counts_as_match(live: Object) -> bool:
-    """Whether a selector's match counts. An object that is being deleted does not, except a finished Job."""
+    """Whether an object that a label selector matched should be waited for.
+
+    An object that is being deleted is left out, unless it is a finished Job.
+    """
     return not live["metadata"].get("deletionTimestamp") or (live["kind"] == "Job" and has_finished(live))
