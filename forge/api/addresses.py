@@ -78,7 +78,8 @@ class Addresses:
         assigned = service.env.get("PORT", "")
         if service.image or service.ports or found.target == assigned:
             return found
-        if name == "web" and assigned:  # every line of a Procfile gets a PORT, but only `web` must use it
+        # Every line of a Procfile gets a PORT, but only `web` is expected to listen on it.
+        if name == "web" and assigned:
             self._warn(
                 f"web listens on {found.target}, and gets a minute from its start to open its PORT. "
                 f"If {found.target} is its port, set PORT to that in its `env`"
@@ -89,9 +90,10 @@ class Addresses:
         return found
 
     def changed_meanings(self) -> Iterator[str]:
-        """Yield a warning for each service that was resolved to its only port and now has more.
+        """Yield a warning for each service whose address was asked for without a port, and is now ambiguous.
 
-        The caller may have meant one of the new ports.
+        Such a service listened on only one port then, and has opened more since. The caller may have meant
+        one of the new ports.
         """
         state = self._lab.store.read() if self._only_ports else None
         if state is None or state.suspension:
@@ -111,7 +113,9 @@ def _say_which(name: str) -> str:
 
 def _main_port(lab: LocatedLab, service: Service, ports: tuple[PortBinding, ...]) -> PortBinding:
     published = [port.target for port in port_bindings(service, lab.state().allocation.ports)]
-    if lab.is_attached:  # the engine does not keep the order of the Compose file, so no port is the first
+    # The engine does not keep the order of the ports in the Compose file, so none of several counts as the
+    # first.
+    if lab.is_attached:
         published = published if len(set(published)) == 1 else []
     found = main_port(ports, [*published, service.env.get("PORT", "")])
     if found is None:

@@ -1,4 +1,4 @@
-"""Call a test's function to its end, whether it is `async` or not, and notice work that it left undone.
+"""Call a test's function, sync or `async`, and detect a result that is still unfinished work.
 
 An async client keeps its connections on the event loop that first used it, and a fixture may keep the client
 for many tests. So everything is awaited on one loop, which runs in a thread for the life of the process.
@@ -36,12 +36,16 @@ _LAZY_CLASSES = {
 
 
 def call_now(function: Callable[[], object]) -> object:
-    """Call a function, and await its result for as long as that can be awaited."""
+    """Call a sync or async function, and block until its final result is there.
+
+    If awaiting the result gives another awaitable, that is awaited too.
+    """
     value = function()
     while inspect.isawaitable(value) and not _belongs_to_another_loop(value):
         awaited = value
         value = await_now(awaited)
-        if value is awaited:  # as a connection pool returns itself
+        # Some awaitables, such as a connection pool, return themselves, and would be awaited for ever.
+        if value is awaited:
             break
     return value
 
@@ -70,7 +74,8 @@ def is_not_run(value: object) -> bool:
 
     Examples are a generator, a future, or the function that `lambda: get` returns.
     """
-    if isinstance(value, list | tuple):  # a batch, whose first item stands for the others
+    # A list may be a batch of futures or coroutines. Its first item stands for the others.
+    if isinstance(value, list | tuple):
         return bool(value) and _is_pending(value[0])
     return _is_pending(value) or inspect.isroutine(value) or isinstance(value, partial)
 
@@ -107,7 +112,10 @@ def _shared_loop() -> asyncio.AbstractEventLoop:
 
 @cache
 def _start_loop(_pid: int) -> asyncio.AbstractEventLoop:
-    """Start a loop for each process, because a fork does not copy its thread."""
+    """Start an asyncio event loop in a daemon thread, and return it.
+
+    The result is cached by process ID, because a forked child does not inherit the thread.
+    """
     loop = asyncio.new_event_loop()
     threading.Thread(target=loop.run_forever, name=_LOOP_THREAD, daemon=True).start()
     return loop

@@ -1,4 +1,8 @@
-"""Decide whether a traffic's requests can prove anything. Each function returns what is missing, or ""."""
+"""Check that the recorded requests of a fault test are enough to prove anything.
+
+For example, a test proves nothing if no request was sent during its fault. Each function returns what is
+missing, or "".
+"""
 
 from __future__ import annotations
 
@@ -27,20 +31,23 @@ MISTAKES = frozenset(
     | {"ModuleNotFoundError", "SyntaxError", "NotImplementedError", "RecursionError", "UsageError", "Skipped"}
     | {"InvalidURL", "UnsupportedProtocol", "InvalidSchema", "MissingSchema"}
 )
-"""Errors that come from the test's own function, and never from the system under test."""
+"""The request errors that point to a bug in the test's own function, never in the system under test."""
 
 LIKELY_MISTAKES = MISTAKES | {
     *("KeyError", "IndexError", "ValueError", "ZeroDivisionError", "StopIteration", "RuntimeError"),
     *("FileNotFoundError", "gaierror"),
 }
-"""Errors that prove nothing unless the same function has also succeeded."""
+"""The request errors that may be a bug in the test's own function, such as KeyError.
+
+`assert_no_successes` does not accept them as failures of the system under test.
+"""
 
 _RATE_SHARE = 0.8
 _RATE_SLACK_S = 0.5
 """Seconds left out of the elapsed time when checking the rate, to forgive a short stall."""
 _SLOW_S = 0.25
 _SLOW_FACTOR = 4
-"""How many times slower than the quickest call a call must be to count as disturbed.
+"""How many times slower than the quickest call a call must be to count as disturbed by a fault.
 
 It must also take longer than `_SLOW_S`.
 """
@@ -48,10 +55,12 @@ It must also take longer than `_SLOW_S`.
 
 @dataclass(frozen=True, slots=True)
 class Recording:
-    """The requests of one traffic, and what happened to the lab meanwhile.
+    """The requests that one `Traffic` has made, with the faults and events of the lab meanwhile.
 
-    began, ended: of the traffic, in Unix seconds. rate: the calls a second that the test asked for.
-    late_successes: when calls that had timed out succeeded after all.
+    Attributes:
+        began, ended: When the traffic began and ended, in Unix seconds.
+        rate: The calls a second that the test asked for.
+        late_successes: The times at which calls that had timed out succeeded after all.
     """
 
     requests: Sequence[Request]
@@ -95,7 +104,10 @@ def missing_evidence(recording: Recording, mistakes: Collection[str] = MISTAKES)
 
 
 def missing_fault_evidence(span: FaultSpan, sent_at: Collection[float]) -> str:
-    """Return why requests that were sent at these times say nothing about a fault, or an empty string."""
+    """Return why requests sent at the times *sent_at* did not test a fault, or "" if they did.
+
+    The fault must have taken effect, lasted, met at least one request, and had something to act on.
+    """
     if span.lapse:
         return f"`{span.text}` did not last: {span.lapse}"
     if span.in_effect_at == math.inf:
@@ -108,10 +120,10 @@ def missing_fault_evidence(span: FaultSpan, sent_at: Collection[float]) -> str:
 
 
 def unobserved_fault(recordings: Sequence[Recording], *, needs_reads: bool) -> str:
-    """Return a message about a fault during or after which no call succeeded, or "".
+    """Return a message if no call succeeded during or after one of the faults, and otherwise "".
 
-    A checker accepts every failed call, so a client that never reconnects would otherwise pass all faults.
-    needs_reads: only a call that saw a value counts.
+    A history checker accepts every failed call, so a client that never reconnects would otherwise pass all
+    faults. With *needs_reads*, only a successful Read or CompareAndSet counts.
     """
     succeeded = []
     for recording in recordings:

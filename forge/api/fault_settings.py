@@ -1,4 +1,4 @@
-"""Read the keyword arguments of a fault. No I/O."""
+"""Parse and validate the keyword arguments of `lab.fault` calls, such as `peers` and `by`. No I/O."""
 
 from __future__ import annotations
 
@@ -34,7 +34,8 @@ def parse_settings(given: Mapping[str, Any]) -> FaultSettings:
         loss=_share(given["percent"]) if "percent" in given else 0.0,
     )
     pod = given.get("pod")
-    if pod is not None and not (pod and isinstance(pod, str)):  # it must not widen to all pods
+    # An empty name, as from a lookup that found nothing, would otherwise aim the fault at all pods.
+    if pod is not None and not (pod and isinstance(pod, str)):
         raise invalid(f"pod={pod!r} is not the name of a pod", 'write its name, or "any"')
     grace_s = seconds(given.get("grace", "10s"), "grace")
     return FaultSettings(grace_s, traffic, pod or "", bool(given.get("whole_disk")))

@@ -50,7 +50,10 @@ class Injection:
     _settle: Callable[[], None] = field(repr=False)
 
     def restore(self) -> None:
-        """End these faults, except those that were active before the call or have ended since."""
+        """End these faults, except those that were active before the call or have ended since.
+
+        Like the end of the `with` block, it raises AssertionError if one of them did not last.
+        """
         self.__exit__(None)
 
     def __enter__(self) -> Self:
@@ -135,7 +138,10 @@ class Faults:
         return self.inject("stop", *targets, duration=duration, grace=grace, pod=pod)
 
     def kill(self, *targets: str, duration: Duration | None = None, pod: str | None = None) -> Injection:
-        """Send SIGKILL to services or workloads, and keep them down. One *pod* is replaced at once."""
+        """Send SIGKILL to services or workloads, and keep them down until the restore.
+
+        With *pod*, only that pod is killed, and its controller replaces it at once.
+        """
         return self.inject("kill", *targets, duration=duration, pod=pod)
 
     def power_loss(
@@ -163,11 +169,11 @@ class Faults:
         duration: Duration | None = None,
         pod: str | None = None,
     ) -> Injection:
-        """Cut each target off from all others, or from *peers*, open connections included.
+        """Cut the network between each target and all others, or only *peers*, open connections included.
 
-        This machine still reaches them, unless a service has the peer `host`. The peers of a workload or pod
-        are others in its kind cluster, or `CLUSTER/api`. The block of such a fault fails if it dropped no
-        packet.
+        This machine still reaches the targets, unless a service has the peer `host`. The peers of a workload
+        or pod are others in its kind cluster, or `CLUSTER/api`. The `with` block of a fault between pods
+        fails if it dropped no packet.
         """
         return self.inject(
             "partition", *targets, duration=duration, peers=peers, direction=direction, pod=pod
@@ -296,7 +302,7 @@ class Faults:
 
     @contextmanager
     def _repairing(self) -> Iterator[None]:
-        """Wrap a change that starts services, which may end faults and hide a crash.
+        """Wrap a command that starts services, such as `up`, so that it neither hides nor fakes a crash.
 
         Crashes are looked for before the block. Faults that end during the block count as ended on request.
         """
@@ -327,7 +333,7 @@ class Faults:
             self._runner.note(text)
 
     def _injection(self, how: str, targets: Sequence[str], inject: UseCase[tuple[Fault, ...]]) -> Injection:
-        """Run the use case *inject*, and return its faults as an `Injection`.
+        """Call *inject* to inject faults, record them on the timeline, and return them as an `Injection`.
 
         If it fails, the faults that it had already injected are restored.
         """
@@ -340,7 +346,8 @@ class Faults:
             with self._timeline.span(FAULT, f"{how} {', '.join(targets)}"):
                 faults = self._runner.change(inject)
         except BaseException as error:
-            if not isinstance(error, UsageError | LockHeld):  # these come before any change
+            # UsageError and LockHeld are raised before any change, so there is nothing to undo.
+            if not isinstance(error, UsageError | LockHeld):
                 restore_only(self, identities(self.active()) - before)
             raise
         self._timeline.faults()
@@ -352,7 +359,7 @@ class Faults:
         return Injection(faults, lambda: self._end(own, replaced), lambda: self._confirm(faults, began))
 
     def _confirm(self, faults: Sequence[Fault], began: float) -> None:
-        """Let the traffic meet the faults of a `with` block that is ending, and check their effect.
+        """At the end of a fault's `with` block, wait for requests to meet the faults, and check them.
 
         Raises AssertionError if a fault did not last, or if one between pods dropped no packet.
         """
@@ -429,4 +436,5 @@ def restore_only(faults: Faults, wanted: Collection[str]) -> None:
     except UsageError:
         if identities(asked) <= identities(faults.active()):
             raise
-        restore_only(faults, wanted)  # a timer ended one of them meanwhile
+        # A timer has ended one of the faults meanwhile, so the restore is repeated for the others.
+        restore_only(faults, wanted)

@@ -1,4 +1,4 @@
-"""Inputs that no other run of a test has written."""
+"""Generate unique values for a test to write, so that no earlier run's data can be mistaken for them."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from forge.api.history import UNIQUE_VALUE
 
 
 def unique_values() -> Iterator[str]:
-    """Return endless text values that no other call returns. Several traffics may share them.
+    """Return an endless iterator of strings that differ from each other and from any other run's.
 
-    What an earlier run left in a lab cannot stand in for one of them, so `assert_no_lost_writes` ignores it.
+    Use it as a traffic's `inputs`; several traffics may share it. Data that an earlier run left in the lab
+    cannot stand in for one of these values, so `assert_no_lost_writes` ignores that data.
     """
     run = secrets.token_hex(6)
     return map(UNIQUE_VALUE.format, itertools.repeat(run), itertools.count(1))

@@ -1,4 +1,4 @@
-"""A lab, for programs and tests."""
+"""`Lab` and `open_lab`: the entry point with which Python programs and tests drive a lab."""
 
 from __future__ import annotations
 
@@ -122,7 +122,10 @@ class Lab:
         self.close()
 
     def close(self) -> None:
-        """End the connections and forwards that this object opened. It stays usable."""
+        """Close the Kubernetes clients, monitors and port forwards that this object has opened.
+
+        The lab keeps running, and this object stays usable.
+        """
         with self._lock:
             self._sessions.clear()
             self._forwards.clear()
@@ -145,7 +148,7 @@ class Lab:
 
     @property
     def is_up(self) -> bool:
-        """Whether the lab has a state, even if it is stopped or incomplete."""
+        """Whether the lab has been brought up and not removed, even if it is stopped or incomplete."""
         return self._lab.store.read() is not None
 
     @property
@@ -228,7 +231,10 @@ class Lab:
         )
 
     def interrupt(self) -> None:
-        """Cancel the changes that are running now. Another thread or a signal handler may call it."""
+        """Cancel the operations, such as `up` or a fault's injection, that this object is running.
+
+        Another thread or a signal handler may call it.
+        """
         self._runner.interrupt()
 
     def status(self) -> LabStatus:
@@ -252,10 +258,11 @@ class Lab:
         return evidence.diff(self._lab, name)[1]
 
     def address(self, name: str, port: int | str | None = None) -> Address:
-        """Return where this machine reaches one of `spec.forwards`, or a service's given or first port.
+        """Return the host and port at which this machine reaches a service, or one of `spec.forwards`.
 
-        A service without an image needs no published port. It gets a minute from its start to listen, and
-        keeps its address during a fault. If it has several ports and none is its `PORT`, say which.
+        *port* is the service's own port, by default its first. A service without an image needs no published
+        port. It gets a minute from its start to listen, and keeps its address during a fault. If it has
+        several ports and none is its `PORT`, *port* is required.
         """
         with self._runner.reading():
             return self._timeline.addresses.find(name, port)
@@ -263,7 +270,10 @@ class Lab:
     def forward(
         self, cluster: str, service: str, port: int | str | None = None, *, namespace: str | None = None
     ) -> Address:
-        """Forward a loopback port to the ready pods of a Service until `close`. It needs no route to them."""
+        """Forward a loopback port to the ready pods of a Kubernetes Service, and return its address.
+
+        The forward lasts until `close`, and needs no network route to the pods.
+        """
         with IMPORT_LOCK:
             from forge.host.forwards.relay import forwarding
 
@@ -336,7 +346,10 @@ class Lab:
         return LabLogs(self._lab, LogRequest(names, tail, after, only_services=True)).stored()
 
     def follow_logs(self, *names: str, until: threading.Event, tail: int | None = None) -> Iterator[LogLine]:
-        """Yield the lines of `logs` and then new ones, across restarts, until the event is set."""
+        """Yield the existing log lines of these services, or of all, and then new ones as they come.
+
+        It follows the services across restarts, until the event *until* is set.
+        """
         logs = LabLogs(self._lab, LogRequest(names, tail, follow=True, only_services=True))
         yield from logs.stream()
         yield from logs.follow(until)
@@ -370,7 +383,10 @@ class Lab:
         concurrency: int = 256,
         name: str = "",
     ) -> Traffic:
-        """Return a context manager that calls a function *rate* times a second, up to 1000."""
+        """Return a `Traffic`, whose `with` block calls a function *rate* times a second in the background.
+
+        It records each result for its assertions. *rate* may be up to 1000.
+        """
         traffic = Traffic(
             call,
             inputs=inputs,
@@ -413,7 +429,10 @@ class Lab:
         return cast("T", waited.value)
 
     def run_async(self, awaitable: Awaitable[T]) -> T:
-        """Await something on the event loop of `traffic` and `wait_until`, to use their async client."""
+        """Await an awaitable on the event loop of `traffic` and `wait_until`, and return its result.
+
+        A synchronous test can thus use the same async client as their functions.
+        """
         return cast("T", await_now(awaitable))
 
     def expect_crash(self, *services: str) -> None:
@@ -463,7 +482,9 @@ class Lab:
         for number, traffic in enumerate(self._timeline.traffic, 1):
             links.append(traffic.save_history(folder / f"history-{number}.json").name)
         links += [f"logs/{name}" for name in files]
-        with suppress(ForgeError):  # a report is needed most when the lab is broken
+        # The report is needed most when the lab is broken, so it is written even if the services cannot be
+        # observed.
+        with suppress(ForgeError):
             self._timeline.find_crashes()
         page = render_page(self._timeline, title or self.config.parent.name, failure, links, self.masker())
         (folder / "timeline.html").write_text(page, encoding="utf-8", errors="replace")

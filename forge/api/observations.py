@@ -75,11 +75,11 @@ class TimelineEvent:
 
 @dataclass(frozen=True, slots=True)
 class FaultSpan:
-    """The life of one fault. Times are Unix seconds, and infinite until they are reached.
+    """The times at which one fault began, took effect and ended, and whether it worked.
 
-    name: as in `fault list`. at, in_effect_at: when its injection began, and was complete.
-    ending_at, ended_at: the same for its restore. lapse: how it lost its effect before that, if it did.
-    idle: why it had nothing to act on, if so.
+    Times are Unix seconds, and infinite until they are reached. name: as in `fault list`. at, in_effect_at:
+    when its injection began, and was complete. ending_at, ended_at: the same for its restore. lapse: how it
+    lost its effect before that, if it did. idle: why it had nothing to act on, if so.
     """
 
     name: str

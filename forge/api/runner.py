@@ -1,4 +1,7 @@
-"""Run the commands' use cases for a program: no output, no signal handlers, and failures as exceptions."""
+"""Run the functions behind Forge's commands for the Python API.
+
+Unlike the command line, this prints nothing, installs no signal handlers, and raises failures as exceptions.
+"""
 
 from __future__ import annotations
 
@@ -61,7 +64,7 @@ class Runner:
                 raise
 
     def change(self, use_case: UseCase[T], on_event: OnEvent | None = None) -> T:
-        """Run a use case that changes the lab, and return its result.
+        """Call *use_case*, the function behind a command that changes the lab, and return its result.
 
         It runs in a thread, so that Ctrl-C cancels it and is raised only once the state is saved.
         """
@@ -84,7 +87,8 @@ class Runner:
         self._running.add(cancel)
         threading.Thread(target=work, name="forge", daemon=True).start()
         try:
-            while not result.done():  # a signal that another thread received does not end a wait
+            # The wait has a timeout, because a signal that another thread receives does not wake this one.
+            while not result.done():
                 wait([result], 0.1)
             return result.result()
         finally:
@@ -96,7 +100,7 @@ class Runner:
     def apply(
         self, use_case: UseCase[tuple[Plan, RunOutcome] | None], on_event: OnEvent | None = None
     ) -> None:
-        """Run a use case that applies a plan, and raise its first failure."""
+        """Call *use_case*, the function behind a command such as `up`, and raise its first failed action."""
         self.change(lambda *arguments: _require_complete(use_case(*arguments)), on_event)
 
     def interrupt(self) -> None:
@@ -114,6 +118,8 @@ def _require_complete(ended: tuple[Plan, RunOutcome] | None) -> None:
         return
     if outcome.failed:
         first, *others = outcome.failed.values()
+        # The failed action changed nothing, but other actions may have. The error must not claim that nothing
+        # was changed.
         if first.changed is False and (outcome.done or others):
             first.changed = None  # true of the action, but it would read as true of the run
         for other in others:

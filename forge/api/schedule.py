@@ -1,4 +1,4 @@
-"""Draw a sequence of faults from a seed. No I/O."""
+"""Generate the reproducible sequence of random faults that `lab.fault.random` injects. No I/O."""
 
 from __future__ import annotations
 

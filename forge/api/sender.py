@@ -33,7 +33,7 @@ _CATCH_UP_S = 2.0
 _NEXT_CALL_S = 5.0
 _SETTLE_S = 2.0
 _SETTLE_CALLS = 10
-"""How many calls must meet a fault before its block ends.
+"""How many calls should be made during a fault before its `with` block ends and restores it.
 
 `Sender.settle` waits for the next call and for the open ones, and then until this many have met the fault. If
 one of them failed, it waits for this many more.
@@ -54,7 +54,8 @@ class _Clock:
 
         It changes only after the system clock was set.
         """
-        measured = max(time.time() - time.monotonic() for _ in range(5))  # a stall between the two lowers it
+        # A stall between reading the two clocks makes the difference too low, so the highest of five is used.
+        measured = max(time.time() - time.monotonic() for _ in range(5))
         if abs(measured - self._epoch) > _CLOCK_STEP_S:
             self._epoch = measured
         return self._epoch
@@ -114,13 +115,16 @@ class Sender:
     def pause(self) -> None:
         """Start no more calls until `resume`.
 
-        Only the part of a recording after `resume` has the full rate again.
+        A recording that includes the pause falls short of the requested rate.
         """
         with self._sending:
             self._is_paused = True
 
     def resume(self) -> float:
-        """Go on after `pause`. Return a time after each earlier call's start, and before the next."""
+        """Start making calls again after `pause`, and return the Unix time of that moment.
+
+        Each earlier call began before that time, and each later call begins after it.
+        """
         with self._sending:
             self._is_paused = False
             return self._now()
@@ -133,13 +137,16 @@ class Sender:
             return tuple(request for _, request in sorted(self._finished.items()))
 
     def requests_since(self, began: float) -> list[Request]:
-        """Return the requests from a time until now, once they have all ended."""
+        """Wait for the open calls to end, and return the requests that started at or after *began*."""
         count = self._begun
         self._await(range(count), math.inf)
         return [request for request in self.requests[:count] if request.at >= began]
 
     def recording(self) -> Recording:
-        """Return every call that has begun, once the open ones have ended. It has no faults or events."""
+        """Wait for the open calls to end, and return a `Recording` of all calls so far.
+
+        The recording's faults and events are left empty.
+        """
         with self._changed:
             numbers = range(self._begun)
             ended = min(self._ended, self._now())
@@ -159,7 +166,7 @@ class Sender:
         self._await(numbers, limit_s)
 
     def settle(self, since: float) -> None:
-        """Wait, for a few seconds at most, until enough calls have met a fault begun at *since*."""
+        """Wait a few seconds at most, until enough calls have been made during a fault begun at *since*."""
         if not self.is_running or self._stop.is_set():
             return
         with self._changed:
@@ -209,7 +216,9 @@ class Sender:
             self._stop.set()
             return
         number = self._begin(*arguments)
-        try:  # a daemon, because a call that hangs cannot be stopped and must not keep the process alive
+        # The thread is a daemon, because a call that hangs cannot be stopped and must not keep the process
+        # alive.
+        try:
             threading.Thread(target=self._run, args=(number, arguments), name=self.name, daemon=True).start()
         except RuntimeError as error:
             self._slots.release()
@@ -271,5 +280,6 @@ class Sender:
                 while number not in self._finished:
                     if time.monotonic() >= deadline or (number >= self._begun and self._stop.is_set()):
                         return
-                    self._changed.wait(0.05)  # nobody announces a timeout
+                    # No thread signals that a call has timed out, so the wait wakes up regularly to check.
+                    self._changed.wait(0.05)
                     self._expire()

@@ -49,11 +49,16 @@ begins.
 
 @dataclass
 class Timeline:
-    """What happened to a lab since one Lab object was opened. Lists are in order of completion.
+    """The record of one test's faults, crashes, traffic and waits, since its Lab object was opened.
 
-    may_crash: the services whose crash the test expects. forwards: the cluster behind each of `Lab.forward`'s
-    ports. opening: HTML with which the report begins. fault_names: its name for the faults from each time on.
-    logs_unaffected_clients: false for a sweep, which shows that warning in the fault's row instead.
+    The lists are in order of completion.
+
+    Attributes:
+        may_crash: The services whose crash the test expects.
+        forwards: The cluster behind each of `Lab.forward`'s ports.
+        opening: HTML with which the report begins.
+        fault_names: Pairs of a time and the name that the report shows for the faults from then on.
+        logs_unaffected_clients: False for a sweep, which shows that warning in the fault's row instead.
     """
 
     runner: Runner
@@ -82,12 +87,12 @@ class Timeline:
         return next((name for since, name in reversed(self.fault_names) if since <= at), "")
 
     def keep_logs(self, files: dict[str, object]) -> None:
-        """Store the log files of pods and services that are being removed, keeping the newest 100."""
+        """Keep the log files of pods that a fault is about to remove, for the report. The newest 100 stay."""
         self.logs = dict([*self.logs.items(), *files.items()][-_KEPT_FILES:])
 
     @contextmanager
     def span(self, lane: str, text: str) -> Iterator[None]:
-        """Record the block as an event, if it succeeds."""
+        """Record the `with` block as a timeline event with its duration, unless it raises."""
         at = time.time()
         yield
         self.events.append(TimelineEvent(at, lane, text, time.time() - at))
@@ -148,9 +153,9 @@ class Timeline:
             return self.faults()
 
     def inspect_before(self, until: float, *, is_needed: bool = False) -> None:
-        """Schedule a last inspection just before timed faults expire at *until*.
+        """Schedule a last `inspect` in the background, just before timed faults expire at *until*.
 
-        Their evidence disappears when they end.
+        Once a fault has ended, Forge cannot check whether it lasted or dropped any packets.
 
         Args:
             is_needed: Inspect even if no traffic is running.
@@ -171,9 +176,10 @@ class Timeline:
         timer.start()
 
     def warn_of_unaffected_client(self, faults: Collection[Fault]) -> None:
-        """Warn once of each network fault that is ending, if the test calls its target and nothing failed.
+        """Warn if an ending network fault missed the test's own connection to the fault's target.
 
-        Without the peer `host`, a client with no retries passes a partition of its only server.
+        Without the peer `host`, even a client with no retries passes a partition of its only server. There is
+        no warning if a request has failed since the fault began, and at most one for each fault.
         """
         for fault in faults:
             identity = f"{fault.name} {fault.at!r}"
@@ -225,9 +231,11 @@ class Timeline:
             self._runs = None
 
     def find_crashes(self, *, report: bool = True) -> None:
-        """Record each crash since the last call as an event, which lasts back to that call.
+        """Add a timeline event for each service that has crashed since the last call.
 
-        Another program that answered in place of a service counts as one, since it also spoils a verdict.
+        The event's duration reaches back to that call. An unrelated program that answered in place of a
+        service counts as a crash, since it also invalidates the test. Without *report*, the services' state
+        is only recorded as the new baseline.
         """
         with self._lock:
             runs = service_runs(self.runner.lab)
@@ -261,7 +269,9 @@ class Timeline:
         is_changing = was_changing or current_holder(lab.state_dir) is not None
         logged = {span.name: span for span in spans_from_log(self._activity) if span.ended_at == math.inf}
         lost = []
-        for name in logged.keys() - active.keys():  # the state is written first
+        # A restore updates the state before the log. A fault that only the log still shows has therefore
+        # ended.
+        for name in logged.keys() - active.keys():
             span = logged[name]
             last_seen = now if span.ending_at < math.inf else max(self._read_at, span.at)
             lost.append(Activity(last_seen, "restore", name))

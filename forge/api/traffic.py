@@ -143,17 +143,17 @@ class Traffic:
     def assert_no_lost_writes(
         self, found: Iterable[object], *others: Traffic, allow_duplicates: bool = False
     ) -> None:
-        """Fail unless the input of each call that succeeded, here and in *others*, is among *found*.
+        """Fail if a value that a successful call wrote is missing from *found*.
 
-        Read *found* from the system after the traffic has ended and the system has settled. It also fails
-        if `check_no_lost_writes` is undecided, as for a value that nobody sent or that was found twice.
+        The values are the inputs of this traffic and of *others*. Read *found* from the system after the
+        traffic has ended and the system has settled. It also fails if `check_no_lost_writes` is undecided, as
+        for a value that nobody sent or that was found twice.
         """
         __tracebackhide__ = True
         if any(traffic.is_running for traffic in (self, *others)):
             raise invalid(f"the traffic {self.name} is still running", "read the writes back after its block")
-        if isinstance(
-            found, AsyncIterable | Awaitable
-        ):  # PyMongo's async cursor iterates as if it were empty
+        # PyMongo's async cursor iterates as if it were empty, so every write would seem to be lost.
+        if isinstance(found, AsyncIterable | Awaitable):
             what = f"the {type(found).__name__} with the values that were found has not been awaited"
             raise invalid(what, "read it into a list first, with `lab.run_async`")
         self._found = list(found)
@@ -161,7 +161,7 @@ class Traffic:
         self._judge(others, check, "lost", needs_reads=False)
 
     def assert_linearizable(self, *others: Traffic, initial: object = None, budget: int = BUDGET) -> None:
-        """Fail unless each key behaved as one register for these calls and those of *others*.
+        """Fail unless these calls and those of *others* are linearizable, with each key as a register.
 
         The inputs must be Read, Write or CompareAndSet. It also fails if `check_linearizable` is undecided.
         """

@@ -18,7 +18,8 @@ _dropped: ContextVar[list[str] | None] = ContextVar("dropped", default=None)
 @contextmanager
 def dropped_coroutines() -> Iterator[list[str]]:
     """Collect the warnings about coroutines that this block, or a task that it starts, never awaited."""
-    if not isinstance(warnings.showwarning, _Observer):  # pytest puts the original back for each test
+    # pytest restores the original `showwarning` for each test, so the hook may have to be installed again.
+    if not isinstance(warnings.showwarning, _Observer):
         warnings.showwarning = _Observer(warnings.showwarning)
         # By default Python warns once for each line, and the function may have run before.
         warnings.filterwarnings("always", "coroutine .* was never awaited", RuntimeWarning)

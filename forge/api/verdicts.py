@@ -1,6 +1,7 @@
-"""Judge recorded requests. Each function returns what is wrong, or an empty string.
+"""The logic behind `Traffic`'s assertions on failures, latency and consistency.
 
-Every verdict applies the rule of evidence.py, so none passes on requests that prove nothing.
+Each check returns what is wrong with the recorded requests, or an empty string. Every check also applies
+evidence.py, so none passes on requests that prove nothing.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ _SHORTENED = re.compile(r"(?<!\S)\S*\.\.\.\S*")
 _CONVINCING = 20
 _HELD = "answered only after the restore"
 _HELD_S = 1.0
-"""The least time that a request must have waited at a restore to count as held by the fault.
+"""The minimum seconds that a request must have been waiting at a restore to count as hung.
 
 A request that has waited less may merely be in flight.
 """
@@ -142,7 +143,8 @@ def _no_failover(
 ) -> str:
     """Return a message if requests did not recover while a fault lasted, or an empty string.
 
-    Failures after another fault's restore are left to that fault, if requests had recovered by then.
+    If requests had recovered before an overlapping fault was restored, later failures are not blamed on this
+    fault.
     """
     allowed_until = span.in_effect_at + grace_s
     slowest_s = _slowest_during(requests, span)
@@ -238,10 +240,10 @@ def of_history(
     *,
     needs_reads: bool = False,
 ) -> str:
-    """Return the failure message for a checker's finding, or an empty string if the check passes.
+    """Return the failure message for a lost-write or linearizability check, or "" if the check passes.
 
-    A counter-example is listed with times in seconds since *origin*. Without one, the recordings must still
-    show that every fault was tested.
+    A counter-example is listed with times in seconds since *origin*. If there is no counter-example, the
+    recordings must still show that every fault was tested.
     """
     if finding.verdict != "violated":
         missing = next(filter(None, map(missing_evidence, recordings)), "")
@@ -273,7 +275,7 @@ def of_history(
 
 
 def causes(failed: Sequence[Request], mask: Mask) -> str:
-    """Count the failures by type, with the first message of each."""
+    """Return one line that counts the failed requests by error type, with each type's first message."""
     first = {request.error: request for request in reversed(failed)}
     counts = Counter(request.error for request in failed).most_common(_CAUSES_SHOWN)
     return "; ".join(f"{count} x {cause(first[error], mask)}" for error, count in counts)

@@ -125,7 +125,7 @@ class Journal:
         self._put(record)
 
     def mark_pruned(self, key: Key, made: ApplyResult) -> None:
-        """Remove a step's leftovers from its record, after they have been pruned."""
+        """Update a step's record after the objects and releases that it dropped have been deleted."""
         self._change(
             key,
             lambda r: replace(

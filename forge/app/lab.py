@@ -166,7 +166,7 @@ class LocatedLab:
         return loaded
 
     def overrides(self) -> Overrides:
-        """Merge this command's flags over the remembered ones."""
+        """Return the saved `--set`, `--name` and Compose flags, updated with those of this command."""
         saved = read_overrides(self.state_dir)
         merged = {**saved.inputs, **dict(self.options.inputs)}
         inputs = {name: value for name, value in merged.items() if value is not None}

@@ -50,9 +50,10 @@ class ObservedState:
 
 
 class EarlyObservation:
-    """An observation of the host that runs in the background while forge.yaml is loaded.
+    """An observation of the host's resources that runs in the background while forge.yaml is loaded.
 
-    It asks for the recorded resources. If the file turns out to name others, the host is observed again.
+    It looks up the resources that the state records. If forge.yaml turns out to name others, `observe`
+    queries the host again.
     """
 
     def __init__(self, host: Host, owner: Owner, recorded: Mapping[Key, Recorded]) -> None:
@@ -81,9 +82,10 @@ def observe_lab(
     trust_builds: bool = False,
     early: EarlyObservation | None = None,
 ) -> dict[Key, Observed]:
-    """Observe every desired, recorded or labelled resource. *partial* skips undesired records.
+    """Return the live state of each resource that the lab wants, has recorded, or owns by its labels.
 
-    With *trust_builds*, an image counts as this lab's build from its present parents.
+    With *partial*, recorded resources that are not in *desired* are skipped. With *trust_builds*, an existing
+    image is accepted without checking that this lab built it from its present parent images.
 
     The adapters report raw facts, which are then completed for the planner. Hashes get the lab's key, as the
     desired ones have. A server that exited has failed. Images in a registry are known from their records, and
@@ -121,7 +123,10 @@ def _readers(
     *,
     partial: bool,
 ) -> list[Callable[[], Mapping[Key, Observed]]]:
-    """Return a call for each place where the lab has something: host, clusters, disk, forwards and links."""
+    """Return one function to observe each place where the lab has resources.
+
+    The places are the host, the clusters, the disk, the port forwards and the network links.
+    """
     keys = {*desired, *recorded}
     calls: list[Callable[[], Mapping[Key, Observed]]] = [
         lambda: (early or live_state.host).observe(live_state.owner, _host_names(desired, recorded))
@@ -191,7 +196,9 @@ def _observe_clusters(
     for part in _run_concurrently(inside):
         found |= part
     for key, record in recorded.items():
-        if record.has_undo and key not in found and key not in desired:  # it outlives its cluster
+        # A step with an undo command may have made something outside its cluster. It must still be undone
+        # when the cluster is gone.
+        if record.has_undo and key not in found and key not in desired:
             found[key] = from_record(live_state, key, record)
     return found
 
@@ -304,7 +311,11 @@ def _observe_node_images(
 def from_record(
     live_state: ObservedState, key: Key, record: Recorded, changed: Collection[ObjectRef] = ()
 ) -> Observed:
-    """Convert a record to an observation. An empty fingerprint means that the *changed* objects drifted."""
+    """Return the observed state of a resource that is known only from its record, such as a step.
+
+    The resource is broken if its last apply did not finish, if it has expired or is pending, or if the
+    record's fingerprint is empty, which marks drift. *changed* lists the drifted objects for the message.
+    """
     phase = Phase.PRESENT
     detail = ""
     if record.phase is not RecordPhase.CREATED:

@@ -1,4 +1,7 @@
-"""`run`: bring up what a service needs, and then run it once on this terminal, without the lab's lock."""
+"""`run`: bring up a service's dependencies, and then run the service once on this terminal.
+
+The service itself runs without the lab's lock.
+"""
 
 from __future__ import annotations
 
@@ -66,7 +69,8 @@ def _escaped_faults(lab: LocatedLab, service: Key) -> list[Fault]:
     escaped = escaped_faults(state.faults, service)
     if escaped and service.name in service_kind.services_with_address(lab.load().environment, state.runtime):
         return escaped
-    return []  # no network fault affects a service outside the lab network, or its one-off
+    # No network fault affects a service outside the lab network, so a `run` of that service escapes nothing.
+    return []
 
 
 def _refuse_to_escape_faults(lab: LocatedLab, service: Key) -> None:
@@ -85,7 +89,8 @@ def run(
     factories = request.factories(lab, state.owner)
     spec = lab.load().environment
     key = services.only(lab, request, [one_off.service]).only[0]
-    _refuse_to_escape_faults(lab, key)  # one may have begun while the dependencies started
+    # `start_needs` has checked this too, but a fault may have begun while the dependencies were starting.
+    _refuse_to_escape_faults(lab, key)
     context = plan_context(
         lab, spec, state.runtime, state.allocation, state, factories.adapters(state.runtime)
     )
@@ -96,7 +101,9 @@ def run(
     if wanted.entrypoint == () and not wanted.args and one_off.entrypoint is not None:
         raise UsageError("FG0313", "an empty --entrypoint needs a command", hint="add one after the service")
     code = factories.host(state.runtime).run_once(wanted, state.owner, tty=one_off.tty, keep=one_off.keep)
-    with suppress(ForgeError):  # the command may have edited the lab's files
+    # The command may have edited the lab's files so that they do not load. Its exit code must still be
+    # returned.
+    with suppress(ForgeError):
         for fault in _escaped_faults(lab, key):
             note(f"warning: {fault} began while {key.name} ran, and did not affect it")
     return code

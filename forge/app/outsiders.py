@@ -1,11 +1,12 @@
-"""Notice when a test talks to another program in place of a service.
+"""Detect when a test connects to an unrelated program on localhost instead of the lab's service.
 
-On the embedded runtime a service can listen on a port that another program holds on this machine's localhost.
-That is sound for a Redis that the lab reaches by name. But a test of `localhost:PORT` would judge the other
-program, which no fault touches. Nothing is watched until such a program is found.
+On the embedded runtime, a service can listen on a port that another program also holds on this machine's
+localhost. That is fine for a Redis that the lab reaches by name. But a test of `localhost:PORT` would reach
+the other program, which no fault affects. Connections are watched only once such a program is found.
 
-The kernel does not say whose a closed connection was, so any connection to that program spoils a verdict.
-A published port settles it: the user has then said where this machine reaches the service.
+The kernel does not say which process made a closed connection, so any connection to that program invalidates
+the test's result. Published ports are not checked, because the user has then said where this machine reaches
+the service.
 """
 
 from __future__ import annotations
@@ -43,15 +44,18 @@ def refuse_held_ports(lab: LocatedLab, *, of_labs_too: bool = False) -> None:
 
 
 def refuse_other_copies(lab: LocatedLab, request: str) -> None:
-    """Raise Unhealthy FG0942 if a URL or command names a port of another lab, or of a container outside it.
+    """Raise Unhealthy FG0942 if *request* names a localhost port of another lab or a foreign container.
 
-    A program of this machine is allowed, since it may be the lab's client.
+    *request* is a URL or a command line. An ordinary program on this machine is allowed, since it may be the
+    lab's client.
     """
     state = lab.state()
     ports = sorted({int(port) for port in _LOCAL_PORT.findall(request) if int(port) < 2**16})
     if not ports:
         return
-    has_nodes = any(key.traits.is_cluster for key in state.resources)  # their containers have no owner
+    # The containers of kind nodes carry no owner label, so in a lab with clusters an unowned container may be
+    # the lab's own.
+    has_nodes = any(key.traits.is_cluster for key in state.resources)
     for held in open_host(state.runtime, lab.state_dir).survey([("127.0.0.1", port) for port in ports]).ports:
         is_foreign_container = held.owner is None and held.holder.startswith("container ") and not has_nodes
         if is_foreign_container or held.owner not in (None, state.owner):
@@ -77,7 +81,10 @@ def _advice(name: str, listener: Listener) -> str:
 
 
 class OutsiderWatch:
-    """Detects connections to another program on a service's port, by comparing socket tables over time."""
+    """Detects connections that reach an unrelated program on a service's localhost port.
+
+    It compares the kernel's socket table from one call of `look` to the next.
+    """
 
     def __init__(self, lab: LocatedLab) -> None:
         self._lab = lab

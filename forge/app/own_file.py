@@ -15,16 +15,18 @@ from forge.threads import IMPORT_LOCK
 
 
 def require_own_file(named: Path, state: State, state_dir: Path) -> None:
-    """Raise UsageError FG0405 unless the lab came from this file, or the file declares its name.
+    """Raise UsageError FG0405 if the `--config` file *named* does not describe the lab that is up.
 
-    The lab's own file is never read, so it may be deleted or broken.
+    The file is accepted if the last `up` used it, or if it declares the same lab name. The file of the last
+    `up` may be deleted or broken.
     """
     own = _own_file(named, state, state_dir)
     if own is None or own == named:
         return
     name = state.owner.environment
     declared = _declared_name(named)
-    if declared and declared in (name, _declared_name(own)):  # these differ under --name
+    # Under `--name`, the running lab's name differs from the one in its own file, so either is accepted.
+    if declared and declared in (name, _declared_name(own)):
         return
     if declared:
         why = f"{named} describes the lab {declared!r}"

@@ -54,7 +54,10 @@ def plan_diff(prepared: PreparedPlan) -> list[ObjectDiff]:
 
 @dataclass(frozen=True, slots=True)
 class _Write:
-    """A manifest that step `key` applies, through `release` if it is a helm step."""
+    """A manifest that a step would apply, with the live object that it would change.
+
+    `key` is the step, and `release` is its Helm release if it has one. `live` is empty for a new object.
+    """
 
     key: Key
     manifest: Object
@@ -228,9 +231,9 @@ def _manager(write: _Write, view: ClusterView) -> str:
 
 
 def _loses_a_writer(write: _Write, view: ClusterView) -> bool:
-    """Whether helm and Forge both wrote the object, and only one will.
+    """Whether Helm and Forge have both written the object, and only one of them will from this run on.
 
-    A dry run cannot preview that fully.
+    The object may then lose the other's fields, which a dry run cannot show.
     """
     is_shared = release_of(write.live) is not None and has_forge_fields(write.live)
     return is_shared and _manager(write, view) != (HELM_MANAGER if write.release else FIELD_MANAGER)

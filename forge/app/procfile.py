@@ -1,4 +1,4 @@
-"""`config init` beside a Procfile: read it and its `.env`."""
+"""Generate a forge.yaml from a Procfile and its `.env`, for `config init`."""
 
 from __future__ import annotations
 
@@ -36,7 +36,8 @@ def lab_from_procfile(
     files = LabFiles(lab.root, lab.state_dir)
     text = read_text(file, files)
     env_text = None
-    if (lab.root / ENV_FILE).is_file():  # a virtual environment may have that name
+    # `.env` may also be the directory of a Python virtual environment.
+    if (lab.root / ENV_FILE).is_file():
         env_text = read_text(ENV_FILE, files)
     try:
         procfile_document(file, text, env_text)

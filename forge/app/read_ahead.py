@@ -1,8 +1,8 @@
-"""Let Compose read a lab's project while a command still imports its code.
+"""Start `docker compose config` in the background while a command still imports its Python modules.
 
-`docker compose config` takes about as long as the import of the models and the planner, and needs neither.
-So a command starts it first, and this module must not import them. `LocatedLab.load` then does all of its
-work as usual, and shares that run of Compose only if the files and variables are still the same.
+That run of Compose takes about as long as the import of the models and the planner, and needs neither. So a
+command starts it first, and this module must not import them. `LocatedLab.load` then does all of its work as
+usual, and reuses the result only if the files and variables are still the same.
 """
 
 from __future__ import annotations
@@ -24,7 +24,10 @@ from forge.threads import IMPORT_LOCK
 
 
 def read_compose_ahead(lab: LocatedLab) -> None:
-    """Start Compose in the background, if the lab includes a project. Errors are left to the real load."""
+    """Start `docker compose config` in the background, if forge.yaml includes a Compose project.
+
+    Errors are ignored here, because `LocatedLab.load` reports them later.
+    """
     with suppress(ForgeError, ReuseError, ComposeFailed):
         request = _first_project(lab)
         if request is None:

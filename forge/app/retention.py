@@ -35,7 +35,10 @@ AS_DECLARED = Retention()
 def spared_volumes(
     lab: LocatedLab, state: State, observed: Mapping[Key, Observed], retention: Retention
 ) -> dict[Key, str]:
-    """Return the named volumes that stay, each with the reason, or "" if that goes without saying."""
+    """Return the named volumes that this `down` keeps, each with the reason to show to the user.
+
+    The reason is empty for a volume that is kept simply because forge.yaml asks for it.
+    """
     volumes = {key: live for key, live in observed.items() if is_named_volume(key)}
     if retention.older is not None:
         older = [key for key, live in volumes.items() if live.made_by != state.owner.environment_id]
@@ -53,9 +56,9 @@ def spared_volumes(
 
 
 def _claims(lab: LocatedLab, state: State, observed: Mapping[Key, Observed]) -> VolumeClaims:
-    """Collect who declares or uses each volume.
+    """Collect which files declare each volume and which other labs use it, for `down -v`.
 
-    Raises ConfigErrors, as `down -v` cannot decide without files.
+    Raises ConfigErrors if the lab's files do not load, since `down -v` cannot decide without them.
     """
     loaded = lab.load()
     declared = loaded.environment.spec.volumes
@@ -91,7 +94,10 @@ def _own_ids(lab: LocatedLab, state: State) -> set[str]:
 
 
 def state_of_kept(lab: LocatedLab) -> State | None:
-    """Return an empty state for a lab that is down, if `down` has kept some of its data."""
+    """Return an empty state with which `down -v` can delete the data that an earlier `down` kept.
+
+    Return None if no data was kept.
+    """
     earlier = kept_data.read(lab.state_dir)
     if earlier is None:
         return None
@@ -100,7 +106,10 @@ def state_of_kept(lab: LocatedLab) -> State | None:
 
 
 def with_earlier_data(lab: LocatedLab, state: State) -> State:
-    """Add records for the data that an earlier `down` kept, and that this lab has not used since."""
+    """Return the state with records added for the volumes and keys that an earlier `down` kept.
+
+    Data that this lab has used since then already has a record.
+    """
     earlier = kept_data.read(lab.state_dir)
     if earlier is None or (earlier.environment, earlier.runtime) != (state.owner.environment, state.runtime):
         return state
@@ -144,14 +153,18 @@ def remember_kept(
 
 
 def existing_volumes(lab: LocatedLab) -> frozenset[str]:
-    """Return the names of the embedded runtime's volumes. They have no label that says who created them."""
+    """Return the names of the embedded runtime's volumes that exist in the lab's state directory.
+
+    `test` needs this list beforehand, because these volumes have no label that says who created them.
+    """
     return frozenset(path.name.partition(".")[0] for path in lab.state_dir.glob("volumes/*"))
 
 
 def _newly_kept(lab: LocatedLab, volumes: Collection[Key]) -> tuple[set[Key], str]:
-    """Find the volumes that forge.yaml keeps now, although the last `up` recorded them as disposable.
+    """Return the volumes that forge.yaml marks `keep`, although the last `up` did not, and a reason.
 
-    If the file does not load, a mere mention of `keep` or `include` keeps them all. The reason says so.
+    If the file does not load, a mere mention of `keep` or `include` keeps them all. Only then is the reason
+    not empty.
     """
     if not volumes:
         return set(), ""

@@ -1,4 +1,7 @@
-"""The settings and callbacks of a command. They can be imported without the code that plans and applies."""
+"""`RunOptions` and `RunListener`: the settings and the progress callbacks of commands such as `up`.
+
+They can be imported without the code that plans and applies.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,10 @@ from forge.plan.values import Key, Owner, Plan
 from forge.state.model import State
 
 DEFAULT_PARALLEL = 8
-"""Concurrent actions. They mostly wait for the engine, so eight keep two cores busy."""
+"""The default number of plan actions that run at the same time.
+
+They mostly wait for the container engine, so eight keep two cores busy.
+"""
 
 
 @dataclass(frozen=True, slots=True)

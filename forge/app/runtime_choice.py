@@ -1,4 +1,4 @@
-"""Choose the runtime of a lab. For `auto`, that asks the container engine."""
+"""Choose a lab's runtime: Docker, Podman or embedded. `auto` checks for a usable container engine."""
 
 from __future__ import annotations
 
@@ -52,7 +52,11 @@ def choose_runtime(
 
 
 def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], pull: Cancel | None) -> str:
-    """Choose docker unless the engine, kind or a node image is unavailable, and report the reason."""
+    """Return `docker` if a usable engine can run the lab, and otherwise `embedded`, and report why.
+
+    Embedded is chosen if a service has no image, the engine is unreachable or remote, or kind or a node image
+    is unavailable.
+    """
     if spec is not None and spec.imageless:
         note(f"runtime: embedded (service {spec.imageless[0]} has no image)")
         return "embedded"

@@ -1,4 +1,4 @@
-"""Collect the secrets of a lab. Whatever masks an output takes them from here."""
+"""Collect a lab's secret values from its files, state and clusters, so that output can be masked."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ _PUBLIC_ENTRIES = {"ca.crt", "tls.crt", "namespace"}
 
 
 def local_secrets(loaded: Loaded, state: State | None, adapters: LabAdapters) -> KnownValues:
-    """Classify the values of forge.yaml, its inputs and env files, generated secrets and captures.
+    """Collect the values to mask from forge.yaml, its inputs, env files, generated secrets and captures.
 
-    Raises ForgeError if one of those files cannot be read.
+    No cluster is contacted. Raises ForgeError if one of those files cannot be read.
     """
     spec = loaded.environment.spec
     files = adapters.files.within(spec.root).unwatched()
@@ -37,7 +37,8 @@ def local_secrets(loaded: Loaded, state: State | None, adapters: LabAdapters) ->
         try:
             known.secret.add(adapters.material.read_secret(secret.name).rstrip(b"\r\n"))
         except ForgeError:
-            if files.exists(secret_path(secret.name)):  # otherwise it has yet to be generated
+            # A secret without a file has not been generated yet, so no output can contain it.
+            if files.exists(secret_path(secret.name)):
                 raise
     env_files = {path for service in spec.services for path in service.env_file}
     for path in filter(files.exists, env_files):
@@ -105,9 +106,9 @@ def all_secrets(lab: LocatedLab, *, skip_unreachable: bool = False) -> KnownValu
 
 
 def add_cluster_secrets(known: KnownValues, kube: Kube, spaces: Iterable[str]) -> None:
-    """Learn the cluster's Secrets and the credentials in its pods' settings.
+    """Add the Secrets in these namespaces, and the credentials in their pods' specs, to *known*.
 
-    Helm's own Secrets are skipped.
+    Helm's release Secrets are skipped.
     """
     for namespace in spaces:
         for pod in kube.select("pods", namespace):

@@ -163,9 +163,9 @@ def _note_dependents_left_running(
 
 
 def _finished_one_offs(lab: LocatedLab, request: RunOptions) -> set[Key]:
-    """Return the services that exited with 0 and were never seen to listen.
+    """Return the services that exited with 0 and were never seen to listen on a port.
 
-    They may be jobs that seed data.
+    They may be jobs that seed data, so `restart` must not run them again as dependencies.
     """
     if lab.store.read() is None:
         return set()
@@ -190,7 +190,10 @@ def execute(
     settings: CommandSettings = AS_SERVICE,
     open_host: labs.HostFactory = labs.open_host,
 ) -> int:
-    """Run a command in a service and return its exit code. One without an image need not be running."""
+    """Run a command inside a service, as `docker exec` does, and return its exit code.
+
+    A service without an image need not be running.
+    """
     found = observe_services(lab, open_host)
     (instance,) = select_services(found, sorted(with_created_replicas(lab, [name], found.live))[:1])
     require_users(found.state.runtime, settings)
@@ -207,7 +210,10 @@ def require_users(runtime: str, settings: CommandSettings) -> None:
 
 
 def unfinished(lab: LocatedLab) -> list[str]:
-    """Return the lab's services, apart from the completed ones, which a restart would run again."""
+    """Return the names of the lab's services, except jobs that have completed.
+
+    Restarting a completed job would run it again.
+    """
     if lab.store.read() is None:
         return []
     spec = lab.load().environment.spec
@@ -273,7 +279,7 @@ def _require_running(instance: Observed) -> None:
 
 
 def only(lab: LocatedLab, request: RunOptions, names: Sequence[str]) -> RunOptions:
-    """Limit a run to the named services."""
+    """Return a copy of the run options that limits the run to the named services and their replicas."""
     if not names:
         raise UsageError(
             "FG0408", "no service was specified", hint="name at least one, or use `up`", changed=False
@@ -298,7 +304,7 @@ def _locked_services(
 
 
 def service_runs(lab: LocatedLab) -> dict[str, ServiceRun]:
-    """Return the current run of each service, by name. The result is empty if the lab is down.
+    """Return the live state of each service by name, for detecting crashes. It is empty if the lab is down.
 
     A service that Forge has stopped, has faulted or is replacing is marked as `held`.
     """
@@ -308,7 +314,9 @@ def service_runs(lab: LocatedLab) -> dict[str, ServiceRun]:
     found = observe_services(lab, is_quick=True)
     held: set[Key] = set()
     full: set[Key] = set()
-    for seen in (found.state, lab.store.read() or found.state):  # a fault or a run may begin or end meanwhile
+    # The state is read before and after the observation, because a fault or a command may begin or end
+    # meanwhile.
+    for seen in (found.state, lab.store.read() or found.state):
         for key, record in seen.resources.items():
             if record.stopped or record.phase is not RecordPhase.CREATED:
                 held.add(key)

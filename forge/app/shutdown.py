@@ -21,7 +21,7 @@ from forge.threads import parallel_map
 
 
 class Shutdown:
-    """Ends the services of one command in order, from any number of threads.
+    """Stops services so that each one stops before the services that it depends on. Thread-safe.
 
     Args:
         ending: The services that the command may end.

@@ -167,7 +167,7 @@ def _object_statuses(survey: ClusterSurvey, steps: Sequence[Recorded], look: Loo
 
 
 def _excuse_deleted(lines: list[ObjectStatus], survey: ClusterSurvey) -> list[ObjectStatus]:
-    """Leave out the objects that a later step has deleted on purpose. They are not drift."""
+    """Return the status lines without the objects that a later step has deleted on purpose."""
     if all(line.readiness is not Readiness.GONE for line in lines):
         return lines
     records = {key: record for key, record in survey.records.items() if key.cluster == survey.cluster}

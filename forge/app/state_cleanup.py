@@ -44,7 +44,10 @@ They include an earlier release's cache.
 
 
 def runtime_entries(store: StateStore, kept: Collection[str]) -> list[Path]:
-    """List what `down` deletes from `runtime`: all but the *kept* entries, which were there before `up`."""
+    """Return the paths in the state directory's `runtime` folder that `down` deletes.
+
+    That is all of them except the *kept* names, which were there before `up`.
+    """
     return [store.directory / "runtime" / name for name in store.kept() if name not in kept]
 
 

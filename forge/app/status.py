@@ -163,12 +163,13 @@ def _observe_attached(
         if key not in outside:
             observed[key] = Observed(key, live_state.owner, record.fingerprint, Phase.PRESENT)
         elif record.stopped and key in observed and not observed[key].is_active:
-            observed[key] = replace(observed[key], phase=Phase.STOPPED)  # no label marks it as Forge's stop
+            # An attached container has no label to show that Forge stopped it, so only the record can tell.
+            observed[key] = replace(observed[key], phase=Phase.STOPPED)
     return observed
 
 
 def _attached_state(lab: LocatedLab, attachment: Attachment) -> DesiredState:
-    """Describe an attachment by its record, since there is no file to compare it with."""
+    """Build the desired state of an attached project or cluster from its record, as it has no forge.yaml."""
     with IMPORT_LOCK:
         from forge.plan.attached_lab import desired_resources
 

@@ -35,7 +35,8 @@ def stop(
     with lab.locked(environment, "praxis-forge stop", note, cancel.is_set, if_suspended=True):
         journal = Journal(lab.store, lab.state(), now)
         factories = request.factories(lab, journal.state.owner)
-        thaw(journal, factories)  # a frozen process cannot shut down
+        # A suspended lab is resumed first, because a frozen process cannot handle SIGTERM.
+        thaw(journal, factories)
         state = journal.state
         host, adapters = factories.host(state.runtime), factories.adapters(state.runtime)
         outer = {key: record for key, record in state.resources.items() if key.cluster is None}

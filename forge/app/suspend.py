@@ -1,4 +1,4 @@
-"""`suspend` and `resume`: take a break from a lab without ending any of its processes."""
+"""`suspend` and `resume`: freeze a lab's processes in memory, and let them continue later."""
 
 from __future__ import annotations
 
@@ -41,12 +41,11 @@ def suspend(
 def resume(
     lab: LocatedLab, note: Callable[[str], None], cancel: Cancel, request: RunOptions = DEFAULTS
 ) -> Resumed:
-    """Let a suspended lab run again, without applying edits, and end the faults that are due.
+    """Unfreeze a suspended lab, end the faults that have expired meanwhile, and wait until it is healthy.
 
-    Then wait until it serves. If a process has ended meanwhile, neither is done; active faults also skip the
-    wait.
-
-    Raises UsageError FG0870 for a stopped lab, and Unhealthy if it runs but does not recover.
+    Edits of forge.yaml are not applied. If a process has ended meanwhile, the lab is only unfrozen. Active
+    faults skip the wait. Raises UsageError FG0870 for a stopped lab, and Unhealthy if it runs but does not
+    recover.
     """
     environment = lab.state().owner.environment
     with lab.locked(environment, "praxis-forge resume", note, cancel.is_set, if_suspended=True):

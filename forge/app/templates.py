@@ -19,7 +19,10 @@ from forge.spec.rules.names import MAX_DERIVED
 
 _PACKAGES = Path(__file__).parents[2]
 _BUNDLED = _PACKAGES / "forge" / "_project"
-"""Where a wheel keeps the files that lie beside the packages in a checkout; see hatch_build.py."""
+"""The folder in an installed wheel that holds the example environments and other project files.
+
+In a checkout, those files lie beside the packages instead; see hatch_build.py.
+"""
 _PROJECT = _BUNDLED if _BUNDLED.is_dir() else _PACKAGES
 _GENERATED = re.compile(
     r"\.forge|\.pytest_cache|__pycache__|_project|(e2e|forge)-report|interpreted\.txt|.*\.so"
@@ -35,7 +38,8 @@ def template_files(name: str, config: Path) -> dict[Path, bytes]:
         )
     example = _PROJECT / "environments" / name
     files = dict(_read_tree(example, config.parent))
-    files.pop(config.parent / "README.md", None)  # its paths and links are those of a checkout
+    # The example's README is left out, because its paths and links work only in a checkout.
+    files.pop(config.parent / "README.md", None)
     text, widened = re.subn(rb"(?m)^  root: \.\./\.\.\n", b"", files.pop(config.parent / "forge.yaml"))
     if widened:
         text = _into_source(text)
@@ -73,7 +77,10 @@ def name_that_fits(name: str, compose_file: Path) -> str:
 
 
 def is_other_input(file: Path) -> bool:
-    """Whether a file is not a lab file, such as a Procfile, and so must not be overwritten."""
+    """Whether the path holds the user's own file, such as a Procfile, that `config init` must not overwrite.
+
+    YAML and JSON files, empty files and Forge's own lab files do not count.
+    """
     try:
         if file.suffix in (".yaml", ".yml", ".json") or not file.is_file():
             return False

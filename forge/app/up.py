@@ -157,7 +157,10 @@ def up(
 def resume_if_suspended(
     lab: LocatedLab, note: Callable[[str], None], cancel: Cancel, request: RunOptions
 ) -> None:
-    """Resume a suspended lab. If it does not recover, the run goes on, because it may bring the fix."""
+    """Resume the lab if it is suspended, and wait for it to serve.
+
+    If it stays unhealthy, only warn, because the `up` that follows may fix it.
+    """
     state = lab.store.read()
     if state is None or state.suspension is None:
         return
@@ -174,7 +177,10 @@ def resume_if_suspended(
 
 
 def _lock_name(lab: LocatedLab) -> str:
-    """Return the name to lock. A lab that has resources cannot be renamed."""
+    """Return the lab name under which to take the lock: the running lab's, or else that in forge.yaml.
+
+    A lab that has resources cannot be renamed.
+    """
     state = lab.store.read()
     if state is not None and state.resources:
         return state.owner.environment

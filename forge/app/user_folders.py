@@ -1,4 +1,4 @@
-"""Keep services away from another running lab's data, and from what the user's Compose project writes.
+"""Refuse to start a service whose host folder another running lab or Compose project also writes.
 
 A database's lock file does not hold across containers, so a second server would corrupt the first one's data.
 """
@@ -31,7 +31,10 @@ _STARTS_A_PROCESS = (Verb.CREATE, Verb.START, Verb.UPDATE, Verb.REPLACE)
 
 @dataclass(frozen=True, slots=True)
 class _Sharing:
-    """A path that a service is about to write, with its *source* in forge.yaml, and another writer of it."""
+    """A host path that one of this lab's services would write, and another running program that writes it.
+
+    *source* is the path as forge.yaml gives it.
+    """
 
     service: str
     source: str
@@ -45,9 +48,10 @@ class _Sharing:
 
 
 def user_folders(service: Service, root: Path) -> dict[str, Path]:
-    """Return the user's folders and files that a service can write, resolved, by their name in forge.yaml.
+    """Return the host folders and files that a service can write, by their name in forge.yaml.
 
-    A socket or a device holds no data. A path that does not exist yet will be created as a folder.
+    The paths are resolved. Forge's state directory is left out, and so are sockets and devices, which hold no
+    data. A path that does not exist yet will be created as a folder.
     """
     found = {}
     for source in writable_sources(service):
@@ -117,7 +121,10 @@ def _refusal(who: str, shared: Sequence[_Sharing], advice: str) -> UsageError:
 
 
 def _mounts_to_start(prepared: PreparedPlan, *, restarts_all: bool) -> Iterator[tuple[str, str, Path]]:
-    """Yield the service, the source and its path for each writable mount that sharedFolders does not list."""
+    """Yield (service, source, resolved path) for each writable host mount of a service about to start.
+
+    Paths that `spec.sharedFolders` lists are left out.
+    """
     spec = prepared.desired_state.spec.spec
     root = prepared.lab.root
     shared = {(root / source).resolve() for source in spec.shared_folders}
@@ -140,7 +147,9 @@ def _other_writers(prepared: PreparedPlan, paths: Sequence[Path]) -> list[Folder
         if entry.state_dir == str(prepared.lab.state_dir):
             continue
         if entry.runtime == "embedded":
-            with suppress(ForgeError):  # its folder is gone, or its file does not load
+            # The other lab's folder may be gone, or its forge.yaml may not load. That must not block this
+            # lab.
+            with suppress(ForgeError):
                 other = LocatedLab(Path(entry.config), Path(entry.state_dir), LabOptions())
                 writers += _embedded_writers(other, paths)
         elif overlap(str(Path(entry.config).parent), str(prepared.lab.root)):

@@ -31,16 +31,20 @@ from forge.threads import in_background
 
 _POLL_S = 0.02
 _SHORT_WAIT_S = 0.3
-"""A run is not cancelled until it has waited this long, because the later actions would be skipped."""
+"""The seconds that a run must have spent in a readiness wait before a saved file may cancel it.
+
+A short wait is allowed to finish, because cancelling would skip the run's later actions.
+"""
 
 
 class LabWatcher:
-    """Runs `up` and tracks its input files.
+    """Runs `up` for `up --watch`, and tracks the files whose change should trigger the next run.
 
     The user has asked only for the first run. A run that a save triggers may therefore delete no data except
     the containers' writable layers, and does not repeat `--replace`.
-    From one edit of sources to the next, it keeps the state and the adapters, with what they know of the
-    clusters, nodes and images.
+
+    While only live-update sources change, the state and the adapters are kept between runs, with what they
+    have cached about the clusters, nodes and images.
     """
 
     def __init__(self, lab: LocatedLab, options: RunOptions) -> None:
@@ -86,7 +90,9 @@ class LabWatcher:
             except OperationFailed:
                 if known_state is None:
                     raise
-                plan, outcome = attempt(self._options)  # a cluster may have stopped since
+                # The first attempt trusted the last run's records, but a cluster may have stopped since. This
+                # one observes the whole lab.
+                plan, outcome = attempt(self._options)
         except ConfigErrors as error:
             for problem in error.problems:
                 self._files.track(self._lab.root / problem.place.file)
@@ -100,7 +106,10 @@ class LabWatcher:
         return plan, outcome
 
     def wait(self, cancel: Cancel) -> list[Path]:
-        """Return the changed files once they have stopped changing, or nothing if cancelled."""
+        """Block until the lab's files have changed and then stopped changing, and return their paths.
+
+        Return an empty list if cancelled.
+        """
         return self._files.wait(cancel)
 
     def _track_included(self, path: Path) -> None:
@@ -164,7 +173,10 @@ def _is_lab_as_recorded(outcome: RunOutcome) -> bool:
 
 
 class _Run:
-    """Follows one run, and cancels it after a save, but only while it waits, so that no build is lost."""
+    """Follows the events of one `up --watch` run, and cancels the run when a file is saved.
+
+    It cancels only while the run is waiting for readiness, so that no build is lost.
+    """
 
     def __init__(self, listener: RunListener) -> None:
         self.cancel = threading.Event()

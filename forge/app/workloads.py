@@ -30,7 +30,10 @@ def workloads_of(kube: Kube, record: Recorded) -> Iterator[Object]:
 
 
 def programs_of(kube: Kube, record: Recorded) -> list[ObjectRef]:
-    """Return the step's objects that run containers. Releases that an early Forge installed are looked up."""
+    """Return references to a step's objects that run containers: workloads, Jobs and bare pods.
+
+    Early releases of Forge did not record a Helm release's objects, so those are looked up in the cluster.
+    """
     refs = [ref for ref in record.objects if (ref.api_version, ref.kind) in _PROGRAMS]
     if record.releases and not any(map(is_helm_ref, record.objects)):
         refs += map(ref_of, workloads_of(kube, replace(record, objects=())))
@@ -44,7 +47,10 @@ def ref_of(live: Object) -> ObjectRef:
 
 
 def unless_refused(read: Callable[[], T]) -> T | None:
-    """The result of *read*, or None if the API refuses it, as RBAC may in an existing cluster."""
+    """Call *read* and return its result, or None if the Kubernetes API rejects the request for good.
+
+    RBAC may do that in an existing cluster. A transient error is raised.
+    """
     try:
         return read()
     except OperationFailed as error:

@@ -39,9 +39,10 @@ def _plain(value: object, mask: Callable[[str], str]) -> object:
 def jepsen_history(
     requests: Sequence[Request], found: Sequence[object] | None = None
 ) -> list[dict[str, Any]]:
-    """Return an invocation and a completion for each call, in order. *found* becomes a last read of a set.
+    """Convert requests to a Jepsen history: an invocation and a completion for each call, in time order.
 
-    A process makes one call at a time, and none after an unknown outcome, as Jepsen's tools require.
+    *found*, the values read back after the test, becomes a final read of a set. A process makes one call at a
+    time, and none after an unknown outcome, as Jepsen's tools require.
     """
     sent = sorted((request for request in requests if request.was_sent), key=lambda request: request.at)
     start = sent[0].at if sent else 0.0

@@ -35,7 +35,7 @@ _NOTHING: Final = -1
 
 
 class _OutOfBudget(Exception):
-    """The search took more steps than it may."""
+    """Raised when the search for a linearization has used up its budget of steps."""
 
 
 @dataclass(slots=True)
@@ -68,10 +68,11 @@ class _Operation:
 def check_linearizable(
     requests: Sequence[Request], *, initial: object = None, budget: int = BUDGET
 ) -> Finding:
-    """Check requests whose inputs are Read, Write and CompareAndSet. Each key starts as *initial*.
+    """Check that Read, Write and CompareAndSet requests are linearizable, with each key as a register.
 
-    A failed request had no effect. One with an unknown outcome may take effect at any later time, or never.
-    The verdict is `undecided` after *budget* steps, or if a read returned a value that nobody had sent.
+    Each key starts as *initial*. A failed request had no effect. One with an unknown outcome may take effect
+    at any later time, or never. The verdict is `undecided` after *budget* steps, or if a read returned a
+    value that nobody had sent.
     """
     by_key: dict[Hashable, list[Request]] = defaultdict(list)
     for request in requests:
@@ -172,9 +173,10 @@ def _stale_reads(operations: Sequence[_Operation]) -> list[Request]:
 
 
 _Node = tuple[int, int, int]
-"""A state of the search: the position in the list of ends, the placed bits and the value.
+"""One state of the linearizability search, as (position, placed operations, register value).
 
-The bits mark the open operations that are already placed, and the value is the register's.
+The position is an index into the operations, sorted by their ends. The second number is a bit set of the open
+operations that are already placed in the order.
 """
 
 
@@ -195,14 +197,16 @@ class _Search:
         for one in operations:
             if one.end < math.inf:
                 relevant.append(one)
-            elif one.sets in needed_by:  # otherwise it may as well have had no effect
+            # A write with an unknown outcome matters only if some operation saw its value. Otherwise it may
+            # as well have had no effect.
+            elif one.sets in needed_by:
                 end = max(one.start, needed_by[one.sets]) if one.sets in self._unique else math.inf
                 relevant.append(replace(one, end=end))
         self._optional = 0
         self._ends = self._list_ends(relevant)
 
     def _list_ends(self, operations: Sequence[_Operation]) -> list[tuple[_Operation, tuple[_Operation, ...]]]:
-        """Return each operation in the order of their ends, with the operations open at that end.
+        """Return the operations sorted by end time, each with the operations still open when it ends.
 
         Each open operation is assigned a bit, which is reused after the operation has ended.
         """
@@ -302,9 +306,9 @@ def _shrink(operations: list[_Operation], budget: _Budget) -> list[_Operation]:
 
 
 def _without(operations: Sequence[_Operation], removed: range) -> list[_Operation]:
-    """Remove some operations, and all that may have seen their values.
+    """Return the operations without those at the *removed* indexes, or any that may have seen their writes.
 
-    A linearizable history stays linearizable.
+    A linearizable history therefore stays linearizable.
     """
     gone = [one for index, one in enumerate(operations) if index in removed]
     rest = [one for index, one in enumerate(operations) if index not in removed]

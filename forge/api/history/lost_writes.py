@@ -18,17 +18,18 @@ from forge.api.history.operations import (
 from forge.api.observations import Request
 
 UNIQUE_VALUE = "run-{}-{}"
-"""The form of `unique_values`: a random name for the run, and a counter."""
+"""The format of the strings that `unique_values` generates: a random ID of the run, and a counter."""
 _UNIQUE_VALUE = re.compile(UNIQUE_VALUE.format("([0-9a-f]{12})", "[0-9]+"))
 
 
 def check_no_lost_writes(
     requests: Sequence[Request], found: Iterable[object], *, allow_duplicates: bool = False
 ) -> Finding:
-    """Check that the input of each successful request is among *found*. Of a Write, its value counts.
+    """Check that every acknowledged write is among *found*, the values read back from the system.
 
-    A write whose outcome is unknown may be there or not. The verdict is `undecided` if something else could
-    stand in for a lost write: two inputs are equal, or *found* has a value that nobody sent, or a duplicate.
+    A write is the input of a request, or the value of a Write. One whose outcome is unknown may be there or
+    not. The verdict is `undecided` if something else could stand in for a lost write: two inputs are equal,
+    or *found* has a value that nobody sent, or a duplicate.
     """
     writes = [r for r in requests if r.was_sent and not isinstance(r.input, Read)]
     acknowledged = [request for request in writes if request.ok]

@@ -1,4 +1,4 @@
-"""The operations of a history, and how their values compare. No I/O."""
+"""The Read, Write and CompareAndSet inputs of a consistency test, and a check's `Finding`. No I/O."""
 
 from __future__ import annotations
 
@@ -62,9 +62,10 @@ class Finding:
 
 
 def register_operations(*keys: Hashable, seed: int = 0) -> Iterator[Read | Write]:
-    """Return endless reads and writes of these keys, or of `key`. Several traffics may share them.
+    """Return an endless iterator of random Read and Write inputs, for `assert_linearizable`.
 
-    Each write has a value of its own, as text, which makes a stale read plain and the check fast.
+    They use the given keys, or the single key `key`. Several traffics may share the iterator. Each write has
+    a text value of its own, which makes a stale read plain and the check fast.
     """
     choices = keys or ("key",)
 
@@ -77,7 +78,7 @@ def register_operations(*keys: Hashable, seed: int = 0) -> Iterator[Read | Write
 
 
 def unsent_reason(unsent: Sequence[object], written: Sequence[object], *, are_unique: bool = False) -> str:
-    """Explain values that were read although the history had not written them."""
+    """Return the message for values that a test read back although none of its calls had written them."""
     what = f"this run had not sent {len(unsent)} of the values that were read, such as {unsent[0]!r}"
     if written and has_other_type(unsent[0], written):
         return f"{what}, while it wrote values such as {written[0]!r}; compare their types"

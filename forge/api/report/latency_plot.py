@@ -46,7 +46,7 @@ class Series:
 
 @dataclass(frozen=True, slots=True)
 class _Scale:
-    """Maps Unix times to x. What lies outside is drawn at the border."""
+    """Maps Unix times to the plot's x coordinates. A time outside the range is drawn at the border."""
 
     start: float
     end: float

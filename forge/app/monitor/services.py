@@ -68,7 +68,7 @@ class ServiceReader:
         self._with_known_secrets: set[str] = set()
 
     def services(self, state: State, desired: Mapping[Key, Desired]) -> dict[Key, LiveService]:
-        """Observe the recorded services, and probe those that are desired."""
+        """Return the state of each of the lab's services, with the health checks from *desired* run."""
         names = {key: record.name for key, record in state.resources.items() if key.kind == "service"}
         look = Look(time.time(), faults_ended_at(state))
         observed = self._host.observe(state.owner, names) if names else {}

@@ -20,14 +20,15 @@ PULL_POLICY_HINT = (
 
 
 def build_ids(lab: LabAdapters, image: Desired | None, current: Recorded | None) -> frozenset[str]:
-    """Return the ids of an image's last full build and its live updates.
+    """Return the image IDs that count as the current build: the last full build and its live updates.
 
-    Empty if the lab does not build it.
+    The set is empty if the lab does not build the image.
     """
     resource = image and image.resource
     if not isinstance(resource, ImageResource) or resource.build is None or current is None or not current.id:
         return frozenset()
-    if image is not None and is_build_skipped(image):  # whatever has the tag will do, whoever built it
+    # When the build is skipped, any image with this tag is accepted, whoever built it.
+    if image is not None and is_build_skipped(image):
         return frozenset()
     ids = {current.id}
     history = lab.images.history(resource.reference) if resource.build.live is not None else None
@@ -37,7 +38,10 @@ def build_ids(lab: LabAdapters, image: Desired | None, current: Recorded | None)
 
 
 class NodeBuilds:
-    """Knows which builds of the lab's images are on a cluster's nodes. Only KIND nodes are given images."""
+    """Checks whether a cluster's pods run the current builds of the images that the lab builds.
+
+    Only kind clusters have such images loaded onto their nodes.
+    """
 
     def __init__(
         self,

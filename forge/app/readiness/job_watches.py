@@ -38,7 +38,8 @@ class JobWatches:
 
     def follow(self, cluster: str) -> None:
         """Start watching each namespace of the cluster that is not watched yet."""
-        if self._lab.clusters.driver(cluster) is Driver.EMBEDDED:  # it has no Jobs
+        # An embedded cluster has no Jobs.
+        if self._lab.clusters.driver(cluster) is Driver.EMBEDDED:
             return
         with self._lock:
             watched = self._watched.setdefault(cluster, set())
@@ -64,10 +65,13 @@ class JobWatches:
                         self._lab.job_history(cluster).note(job)
                         self._save(cluster)
             except ForgeError as error:
+                # A permanent error, such as a missing RBAC permission, ends this watch. The readiness waits
+                # still poll the Jobs and read their Events.
                 if not (isinstance(error, OperationFailed) and error.may_pass):
                     return  # such as a missing right; the waits still poll, and read the Events
             self._closed.wait(_RETRY_S)
 
     def _save(self, cluster: str) -> None:
-        with suppress(OSError):  # the next run then reports the outcome as unknown
+        # If the history cannot be saved, the next run only reports the Job's outcome as unknown.
+        with suppress(OSError):
             self._lab.job_history(cluster).save()

@@ -74,7 +74,11 @@ class OwnedWorkloads:
             self._applied |= {ref.uid: (ref, step) for ref in step.objects if ref.uid}
 
     def find(self, only: Sequence[str] = ()) -> list[OwnedWorkload]:
-        """Return the owned workloads. *only* limits the resources that are listed."""
+        """Return the workloads that the lab's objects own, such as an operator's Deployments and Jobs.
+
+        This includes deleted Jobs that failed recently. *only* limits the resource types that are listed,
+        such as `pods`.
+        """
         if not self._applied:
             return []
         owners: dict[str, Object | None] = {}
@@ -108,7 +112,10 @@ class OwnedWorkloads:
             yield from objects
 
     def _namespaces(self) -> set[str]:
-        """Return the namespaces to search, where "" means all. Only a cluster-scoped owner needs that."""
+        """Return the namespaces in which to list workloads, where "" means all namespaces.
+
+        In an existing cluster, all are searched only if the lab has a cluster-scoped custom resource.
+        """
         refs = [ref for ref, _ in self._applied.values()]
         if self._driver is not Driver.EXISTING:
             return {""}

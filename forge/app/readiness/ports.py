@@ -14,13 +14,16 @@ from forge.plan.values import Key
 
 
 class PortsTarget:
-    """Checks that a service listens on its ports. Fails if the lab has reached another program on one.
+    """Readiness check that a service listens on its published ports.
+
+    It also fails if the lab has connected to an unrelated program on one of the service's ports.
 
     Args:
         host: The lab's runtime.
         key: The service.
         service: Its definition. A health check, if it has one, alone decides when it is ready.
-        patience_s: Once it listens on some port, the wait for the others. It may never use them.
+        patience_s: How long to wait for the other ports once the service listens on one. It may never use
+            them.
     """
 
     def __init__(self, host: Host, key: Key, service: ServiceResource, patience_s: float) -> None:

@@ -50,9 +50,10 @@ def resource_targets(
 
 
 def unprovided(kube: Kube, steps: Iterable[Recorded]) -> Iterator[tuple[Key, ObjectRef, Verdict]]:
-    """Yield each LoadBalancer without an address and each unbound claim, with its step.
+    """Yield each LoadBalancer Service without an address, and each unbound PersistentVolumeClaim.
 
-    Neither fails a lab. The Service still works inside the cluster, and a claim may wait for its first pod.
+    Each comes with its step and a "not judged" verdict, since neither fails a lab. The Service still works
+    inside the cluster, and a claim may wait for its first pod.
     """
     applied = {}
     for step in steps:

@@ -1,4 +1,4 @@
-"""Observe one service for a wait: inspect it, run its health check and fetch its last log lines."""
+"""The readiness check for a service: inspect it, run its health check, and report why it failed."""
 
 from __future__ import annotations
 
@@ -37,7 +37,10 @@ from forge.threads import in_background
 LOG_LINES = 20
 """Log lines shown with a service failure; enough for the end of a traceback."""
 _MAX_COMPOSE_RESTARTS = 9
-"""How often a Compose service may crash, as many do until their database is up. In Docker this takes 25 s."""
+"""The number of restarts after which a crashing Compose service fails its readiness wait.
+
+Many such services crash until their database is up. In Docker, this many restarts take 25 s.
+"""
 _REINSPECT_S = 0.8
 
 
@@ -94,13 +97,13 @@ class ServiceTarget:
         return self._check is not None
 
     def begin_with(self, live: Observed) -> None:
-        """Let the first health check use an observation from a moment ago, in place of an inspection."""
+        """Supply a recent observation of the service, so that the first poll need not inspect it."""
         if self._check is not None and self._check.type is not ProbeType.IMAGE:
             self._live = live
             self._inspected_at = time.monotonic()
 
     def observe(self) -> Program:
-        """Return the service's state."""
+        """Inspect the service, advance its health check, and return its state for the readiness verdict."""
         awaits_check = self.awaits_first_check
         self.awaits_first_check = False
         program = self._observe_now()
@@ -117,7 +120,8 @@ class ServiceTarget:
         if self._resource.compose_defaults:
             max_restarts = _MAX_COMPOSE_RESTARTS
         elif self._desired.lifetime is Lifetime.JOB and self._resource.max_restarts:
-            max_restarts = self._resource.max_restarts + 1  # its own policy ends the attempts
+            # The job's own restart policy ends its attempts, so the wait must not give up before that.
+            max_restarts = self._resource.max_restarts + 1
         state = replace(_state_of(live, self._host), max_restarts=max_restarts, builds=self._builds)
         if live.phase is not Phase.RUNNING:
             return Program([state])
@@ -171,6 +175,7 @@ class ServiceTarget:
         live = self._host.inspect_service(self.owner, self._resource.container)
         self._live = live and self._with_exit_judged(live)
         self._inspected_at = time.monotonic()
+        # The service has restarted, so the last health check's result is about an earlier run.
         if live is not None and before is not None and live.started_at != before.started_at:
             self._result = None  # it was about an earlier run
         if live is not None and self._check is not None and self._check.type is ProbeType.IMAGE:
@@ -178,9 +183,9 @@ class ServiceTarget:
         return self._live
 
     def _with_exit_judged(self, live: Observed) -> Observed:
-        """Mark an exit with 0 as a failure if the service must keep running.
+        """Return the observation, marked as failed if the service exited with 0 but must keep running.
 
-        A set-up container may end once it has passed its check.
+        A container that may be a set-up task is allowed to exit once it has passed its health check.
         """
         if live.phase is Phase.COMPLETED and self._desired.lifetime is Lifetime.SERVER_OR_SETUP:
             if self._probing is not None:
@@ -227,7 +232,7 @@ def _state_of(live: Observed, host: Host) -> ContainerState:
 
 
 def service_health(host: Host, desired: Desired | None, live: Observed, look: Look) -> HealthReport:
-    """Judge a running service and its ports, for `status` and the page.
+    """Check a running service's health and ports once, for `status` and the web page.
 
     The report has no probe if the service is ready and has no health check.
     """
@@ -254,7 +259,10 @@ def service_health(host: Host, desired: Desired | None, live: Observed, look: Lo
 
 
 def await_service(target: ServiceTarget, waits: Waits, timeout_s: float, progress: Progress) -> None:
-    """Wait until the service's dependents may start. Raises Unhealthy FG0402, or Interrupted."""
+    """Wait until a service meets its target's condition, such as healthy, so that dependents may start.
+
+    Raises Unhealthy FG0402, or Interrupted.
+    """
     one = Awaited(target, Expectation(is_required=True))
     reported = ""
     if target.has_check:

@@ -1,4 +1,7 @@
-"""Judge a program from one observation, as `status`, `stack status` and the page do."""
+"""Judge the readiness of a service or workload from a single observation, without waiting.
+
+`status`, `stack status` and the web page do this.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +28,10 @@ class Look:
     crashes_since: float
 
     def judge(self, program: Program) -> Verdict:
-        """Judge a program. The minimum uptime applies only if the program has restarted before."""
+        """Return the readiness verdict on one observed service or workload.
+
+        The minimum uptime is required only if one of its containers has restarted before.
+        """
         has_exited = any(container.restarts for container in program.containers)
         return judge(program, self.at, configured_uptime_s() if has_exited else 0.0, self.crashes_since)
 

@@ -47,6 +47,7 @@ class LastWait:
 def last_waits(
     lab: LabAdapters, cluster: str, desired: Mapping[Key, Desired], records: Mapping[Key, Recorded]
 ) -> dict[Identity, LastWait]:
+    """Return, for each resource in a cluster that a `wait` step awaits, the last such step's condition."""
     steps = steps_of(cluster, desired)
     parts = list(_parts(steps))
     if not any(part.awaited_condition() for _, part in parts):
@@ -81,7 +82,11 @@ def last_waits(
 def before_run(
     waits: Iterable[LastWait], planned: Collection[Key], records: Mapping[Key, Recorded]
 ) -> list[Recorded]:
-    """Return updated records of `wait` steps, which forget conditions that a planned step may undo."""
+    """Return the records of `wait` steps, without the lasting conditions that this run may undo.
+
+    A condition is lasting if it still held at the end of an earlier run. A planned step that comes after the
+    `wait` may change that. Only the affected records are returned.
+    """
     changed: dict[Key, Recorded] = {}
     for wait in waits:
         if wait.is_met and not wait.followers.isdisjoint(planned):
@@ -92,7 +97,10 @@ def before_run(
 
 
 def after_run(waits: Iterable[LastWait], records: Mapping[Key, Recorded]) -> list[Recorded]:
-    """Return updated records of `wait` steps, with the conditions that still hold after the later steps."""
+    """Return the records of `wait` steps, with each condition that holds after the run marked as lasting.
+
+    Later checks require a lasting condition of its resource, since the later steps have not ended it.
+    """
     lasting: dict[Key, list[str]] = {}
     for wait in waits:
         if wait.is_met or wait.state.is_lasting:

@@ -74,14 +74,16 @@ class Awaited:
 
 
 Search = Callable[[bool], Sequence[Awaited] | None]
-"""Finds further targets during a wait, or returns None if it cannot tell.
+"""The type of a callback that finds further readiness targets during a wait.
 
-Its argument is True if the wait would end without them.
+It returns None if it cannot search at the moment. Its argument is True if the wait is about to end.
 """
 
 
 class Waits:
-    """Runs the waits of one run. Tracks when anything last came up, to tell whether a crash may be transient.
+    """Runs the readiness waits of one `up`, and tracks when any service or workload last came up.
+
+    A crash soon after that time may be transient, because the program may only have lacked a dependency.
 
     Attributes:
         workload_ready_at: When a workload that the run has changed last became ready, in Unix seconds.
@@ -134,7 +136,9 @@ class Waits:
         token = object()
 
         def poll(some: Sequence[Awaited]) -> None:
-            asked_at = time.time()  # the wait for a slow answer is no uptime
+            # The time is taken before the request, so that waiting for a slow answer does not count as
+            # uptime.
+            asked_at = time.time()
             programs = parallel_map(_observe, some, _WORKERS)
             for one, observed in zip(some, programs, strict=True):
                 program = _on_our_clock(one, observed, self._action_began.get(one.target.owner, 0.0))
@@ -151,6 +155,8 @@ class Waits:
             unready = [one for one in awaited if one.decision is not Decision.DONE or one.verdict.is_at_work]
             poll(unready)
             may_be_stale = len(unready) < len(awaited) or any(one.parts for one in awaited)
+            # Before the wait ends, all targets are polled again. One that was ready earlier may have crashed
+            # meanwhile.
             if may_be_stale and not _is_open(awaited):
                 poll(awaited)  # those that were ready earlier may have ended meanwhile
             appeared = search(not _is_open(awaited))
@@ -167,7 +173,9 @@ class Waits:
             must_search_again = is_incomplete and time.time() < began + timeout_s
             return "waiting" if _is_open(awaited) or must_search_again else ""
 
-        self._busy.add(token)  # until the first poll tells, its targets may be starting
+        # Until the first poll, the targets must be assumed to be starting, so that other waits tolerate
+        # crashes.
+        self._busy.add(token)
         try:
             if poll_until(pending, self._cancel, slowest_s=0.25):
                 raise Interrupted("FG0406", "the wait was stopped", signal_number=2)
@@ -241,11 +249,11 @@ def _observe(one: Awaited) -> Program:
 
 
 def _on_our_clock(one: Awaited, program: Program, action_began: float) -> Program:
-    """Replace a start time that cannot be true with the time at which this wait first saw the container.
+    """Return the observation with impossible container start times replaced by when they were first seen.
 
-    The clock of an engine or a node may differ from ours, as that of a virtual machine does after a sleep.
-    A container then seems to start in the future, or before the action that created it. In the second case
-    it would count as having stayed up already.
+    The clock of an engine or a node may differ from ours, as that of a virtual machine does after a sleep. A
+    container then seems to start in the future, or before the action that created it. In the second case it
+    would count as having stayed up already.
     """
     earliest = action_began - _CLOCK_TOLERANCE_S if one.is_new else 0.0
     containers = []
@@ -264,6 +272,8 @@ def _is_open(awaited: Sequence[Awaited]) -> bool:
 
 
 def _may_still_supply_others(one: Awaited) -> bool:
-    if any(part.verdict.is_down for part in one.parts):  # it waits for that workload, and not the reverse
+    # A custom resource whose own workload is down is waiting for that workload, and so cannot be what fixes
+    # it.
+    if any(part.verdict.is_down for part in one.parts):
         return False
     return one.target.owner.kind != "forward" and may_still_start(one.verdict, one.decision)

@@ -1,4 +1,4 @@
-"""Observe a workload or a forward for a wait."""
+"""The readiness checks for Kubernetes workloads and for port forwards."""
 
 from __future__ import annotations
 
@@ -98,9 +98,9 @@ class WorkloadTarget:
         return next(filter(None, map(self.builds.earlier_build_in, self._pods)), "")
 
     def _as_operand(self, kube: Kube, live: Object, program: Program) -> Program:
-        """Adjust the state of an operator's workload.
+        """Return the state of a workload that an operator owns, allowing for what the operator will still do.
 
-        The operator replaces old pods and retries Jobs itself.
+        The operator replaces old pods and retries failed Jobs itself, so neither has to fail the wait.
         """
         if program.controller.cause is Cause.HELD:
             reason = f"its operator has yet to replace its pods: {program.controller.reason}"
@@ -112,7 +112,7 @@ class WorkloadTarget:
         return program if for_lab == verdict else Program(controller=for_lab)
 
     def _owning_resources(self, kube: Kube, live: Object) -> list[Object]:
-        """Read the custom resources among its direct owners and its root."""
+        """Fetch the custom resources that own a workload, either directly or as the lab's applied object."""
         addresses = {}
         for one in live["metadata"].get("ownerReferences") or ():
             addresses[one["uid"]] = (one["apiVersion"], one["kind"], self.ref.namespace, one["name"])
@@ -126,7 +126,9 @@ class WorkloadTarget:
         if self.root is not None:  # an operator may delete a Job that it no longer needs
             job = finished_job(kube, history, self.ref)
             return Program() if job is None else self._as_operand(kube, job, program_of(job, ()))
-        if not self.ref.is_self_deleting and not self._objects:  # by a later step, or else it is drift
+        # This Job has no TTL and was gone before the wait saw it. A later step has deleted it, or else the
+        # drift check reports it.
+        if not self.ref.is_self_deleting and not self._objects:
             return Program()
         program = deleted_job_program(kube, history, self.ref, self.owner)
         self._missed_at = self._missed_at or time.monotonic()

@@ -65,7 +65,10 @@ def apply_plan(  # noqa: PLR0913 - independent options
     stay_up_s: float,
     on_applied: Callable[[Mapping[str, str]], None],
 ) -> tuple[Plan, RunOutcome]:
-    """Apply the plan; return it with late values resolved, and the outcome."""
+    """Carry out a plan's actions and readiness waits, and record them in the lab's state.
+
+    Return the outcome, and the plan with the values filled in that became known only during the run.
+    """
     desired_state, lab, plan = prepared.desired_state, prepared.lab, prepared.plan
     waits = Waits(cancel)
     journal = open_journal(prepared)
@@ -146,19 +149,23 @@ def apply_plan(  # noqa: PLR0913 - independent options
 
 
 def _record_code(prepared: PreparedPlan, journal: Journal, began: float) -> None:
-    """Remember the code with which the run has started processes, so that a sweep or test notices edits."""
+    """Record the source files of the processes that this run started, so that a test can detect edits."""
     services = prepared.desired_state.spec.spec.services
     if prepared.plan.is_empty or all(service.image for service in services):
         return
     with IMPORT_LOCK:
         from forge.app.restarts.edited_code import record_code
 
-    with suppress(ForgeError):  # without the record, the files' times decide
+    # The record is optional. Without it, edits are detected from the files' timestamps.
+    with suppress(ForgeError):
         record_code(prepared.lab, journal.state, prepared.host, services, began)
 
 
 def _started_on_demand(prepared: PreparedPlan) -> list[str]:
-    """Return the services of inactive profiles in this run. A later `up` leaves them, as Compose does."""
+    """Return the services that this run starts although their Compose profile is inactive.
+
+    A later `up` leaves them running, as Compose does.
+    """
     planned = [key.name for key in prepared.plan.desired if key.kind == "service"]
     names = []
     for project in prepared.desired_state.loaded.compose_projects:
@@ -220,7 +227,9 @@ def _is_no_op(prepared: PreparedPlan) -> bool:
     state, desired_state = prepared.state, prepared.desired_state
     if not prepared.plan.is_empty or state is None or state.last_operation is None or state.is_stopped:
         return False
-    if not prepared.lab.store.key_path.exists():  # an earlier release's state, with plain hashes
+    # A state without a key file is from an earlier release and has unkeyed hashes, so it must be written
+    # again.
+    if not prepared.lab.store.key_path.exists():
         return False
     return state.last_operation.outcome == "done" and (state.runtime, state.allocation) == (
         desired_state.runtime,
@@ -255,7 +264,8 @@ def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
         a.change.key for a in prepared.plan.actions if a.change.verb is Verb.WAIT
     }
     for key in kept & wanted.keys():
-        if is_build_skipped(wanted[key]):  # recording it would make the next `up` take it for up to date
+        # If an image whose build was skipped were recorded, the next `up` would take it to be up to date.
+        if is_build_skipped(wanted[key]):
             continue
         instance, record = prepared.observed.get(key), journal.state.resources.get(key)
         is_stale = record is None or record.phase is not RecordPhase.CREATED or record.resume

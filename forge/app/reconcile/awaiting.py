@@ -1,4 +1,4 @@
-"""Choose what each wait of a plan waits for, run it, and report how it ends."""
+"""The readiness waits of an `up`: choose their services and workloads, run them, and report failures."""
 
 from __future__ import annotations
 
@@ -106,20 +106,22 @@ class RunWaits:
             self._journal.update_records(after_run(waits, records))
 
     def await_gate(self, key: Key, condition: Condition, progress: Progress) -> None:
-        """Wait until the dependents of a service may start."""
+        """Wait until a service meets *condition*, such as healthy, so that its dependents may start."""
         target = self.services.target(key, condition)
         try:
             await_service(target, self.waits, self._timeout_s, progress)
         except Unhealthy:
             if not (self._prepared.leaves_faults and target.failures):
                 raise
-            self._journal.mark_pending([key])  # another fault may keep it from being healthy
+            # A fault that stays active may keep the service from being healthy. The restore of the last fault
+            # waits for it.
+            self._journal.mark_pending([key])
             return
         if condition is Condition.HEALTHY or not self._desired[key].gated:
             self._journal.mark_ready(key)
 
     def await_rollouts(self, task: Task, step: Key) -> None:
-        """Wait for the workloads that were restarted or edited, and that *step* uses or waits for."""
+        """Wait for the rollouts of restarted or edited workloads that the given step depends on."""
         desired = self._desired[step]
         steps = self._earlier_steps(step) if task is Task.AWAIT_ROLLOUTS else [step]
         rolling = {uid for key in steps for uid in self._restarts.cluster_of(key).rolling_out(key)}
@@ -137,12 +139,15 @@ class RunWaits:
             self._raise_failures(awaited)
             return
         self._wait(awaited, self._timeout_s, self.waits.min_uptime_s)
-        if has_passed(desired, self._prepared.observed.get(step)):  # an edited step may bring what they lack
+        # Only an unchanged step fails here. A new or edited step may provide what the workloads lack.
+        if has_passed(desired, self._prepared.observed.get(step)):
             self._raise_failures(awaited)
         self._restarts.finish_rollouts(is_used_next=True)
 
     def await_lab(self, on_started: Callable[[], None]) -> None:
-        """Run the final wait: for all services, workloads and forwards, or a partial run's changed ones.
+        """Wait at the end of a run until all services, workloads and forwards are ready.
+
+        A partial run waits only for those that it has changed.
 
         Args:
             on_started: Called once the changed programs have started, and only their uptime remains to be
@@ -286,14 +291,15 @@ class RunWaits:
                 is_required = restarts.must_become_ready(ref, is_whole=not self._prepared.partial)
                 is_changed = ref.uid in restarts.changed_at or ref.uid not in self._earlier_uids
                 expected = self._expectation(is_changed=is_changed, is_required=is_required)
-                # A part of a lab may lack what its new pods need.
+                # A partial run may leave out something that the new pods need, so they are not required to
+                # become ready.
                 is_awaited = is_required or not self._prepared.partial
                 expected = replace(expected, may_fail=is_awaited and awaits_readiness(self._desired[owner]))
                 target = WorkloadTarget(self._lab, owner, ref, builds, restarts.changed_at.get(ref.uid, 0.0))
                 yield Awaited(target, expected, is_changed, is_new=ref.uid not in self._earlier_uids)
 
     def _add_operands(self, keys: Collection[Key], awaited: list[Awaited]) -> Search:
-        """Add the steps' custom resources to *awaited*. Returns a search for the workloads that they own."""
+        """Add the steps' custom resources to *awaited*, and return a callback that finds their workloads."""
         steps = self._steps_by_cluster(keys)
         if not steps:
             return lambda _: ()

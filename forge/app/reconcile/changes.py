@@ -1,4 +1,4 @@
-"""Compute a run's changes: the diff, requested replacements, and overlapping steps."""
+"""Compute the changes of a plan, including `--replace` and steps that write the same objects."""
 
 from __future__ import annotations
 
@@ -32,10 +32,10 @@ def plan_changes(
     replacements: Collection[str],
     hooked_steps: Callable[[Iterable[Change]], set[Key]] = lambda _: set(),
 ) -> tuple[tuple[Change, ...], frozenset[Key]]:
-    """Return the changes, and the steps among them that must run even if their fingerprint is unchanged.
+    """Compare the desired with the observed resources, and return the changes and the forced steps.
 
-    A step that runs may overwrite what another step has applied, so that one must run too. The diff is
-    repeated until it brings no further step.
+    A forced step must run even if its fingerprint is unchanged. A step that runs may overwrite what another
+    step has applied, so that one must run too. The diff is repeated until it brings no further step.
 
     Args:
         hooked_steps: Returns the steps with a Helm hook that runs an image which the changes replace.
@@ -84,7 +84,7 @@ def plan_changes(
 def _after_running_steps(
     steps: Iterable[Key], running: Collection[Key], desired: Mapping[Key, Desired]
 ) -> list[Key]:
-    """Return the steps that come after a running step of their own stack."""
+    """Return those of *steps* that follow, in their own stack, a step that this plan runs."""
     position = {key: index for index, key in enumerate(desired)}
     found = []
     for step in position.keys() & set(steps):
@@ -96,7 +96,7 @@ def _after_running_steps(
 
 
 class _Clusters:
-    """Lazily computes, once for each running cluster, which objects its steps declare."""
+    """Finds the steps that write the same objects in a running cluster, and caches that for each cluster."""
 
     def __init__(
         self, live: ObservedState, desired: Mapping[Key, Desired], observed: Mapping[Key, Observed]

@@ -73,9 +73,10 @@ def load_desired_state(
     *,
     is_partial: bool = False,
 ) -> tuple[DesiredState, Host]:
-    """Load forge.yaml and allocate addresses, surveying the host only if new ones are needed.
+    """Load forge.yaml, choose the runtime, allocate addresses, and return the desired state and the host.
 
-    For *pull*, see `choose_runtime`. Raises ConfigErrors, UsageError or OperationFailed.
+    The host's networks are surveyed only if new addresses are needed. For *pull*, see `choose_runtime`.
+    Raises ConfigErrors, UsageError or OperationFailed.
     """
     lab.refuse_attachment("plan or apply a change")
     loaded = lab.load()
@@ -121,7 +122,10 @@ def note_remembered_flags(lab: LocatedLab, note: Note) -> None:
 
 
 def _may_have_resources(state: State) -> bool:
-    """Whether live resources may exist. A state recovered from the registry has them without records."""
+    """Whether the lab that this state describes may have live resources.
+
+    That includes a state recovered from the registry, which has no records of them.
+    """
     return bool(state.resources) or not state.generation
 
 
@@ -172,9 +176,8 @@ def _allocation(
 ) -> Allocation:
     wanted = _allocation_request(spec, runtime)
     recorded = state.allocation if state is not None else Allocation()
-    if (
-        is_partial and state is not None
-    ):  # it removes no service, so one that the file lacks keeps its address
+    # A partial run removes no service, so a service that forge.yaml lacks must keep its address.
+    if is_partial and state is not None:
         existing = [name for name in recorded.addresses if Key("service", name) in state.resources]
         services = tuple(dict.fromkeys([*wanted.services, *existing]))
         wanted = replace(wanted, services=services, network=wanted.network or bool(services))

@@ -1,4 +1,4 @@
-"""Hand each action of a schedule to the part that performs it."""
+"""Route the scheduler's actions to the executor, the restart tracker or the readiness waits."""
 
 from __future__ import annotations
 

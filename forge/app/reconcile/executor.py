@@ -1,4 +1,4 @@
-"""Execute actions, journaling each before and after."""
+"""Create, update and remove resources, recording each action in the state before and after it."""
 
 from __future__ import annotations
 
@@ -68,9 +68,9 @@ class ExecutorContext:
 
 
 class Executor:
-    """Executes the actions of one run, from several threads. `desired` gains late values as they resolve.
+    """Creates, updates and removes the resources of one run. Its methods are called from several threads.
 
-    `timeout_s` applies to each action.
+    `desired` is updated as values such as captures become known. `timeout_s` applies to each action.
     """
 
     def __init__(
@@ -97,7 +97,7 @@ class Executor:
         self._shutdown = Shutdown((), {}, self._stop_early)
 
     def begin(self, actions: Collection[Action], dependencies: Dependencies) -> None:
-        """Prepare a run.
+        """Prepare for a run's actions: order the service shutdowns, and mark forced steps as pending.
 
         Args:
             actions: The run's actions, in dependency order.
@@ -215,7 +215,7 @@ class Executor:
             self._with_leftovers.setdefault(desired.key.cluster, {})[desired.key] = made
 
     def _with_record(self, key: Key, apply_context: ApplyContext) -> ApplyContext:
-        """Add the resource's recorded objects, releases and outputs."""
+        """Return the apply context with the resource's recorded objects, Helm releases and outputs added."""
         records = self._journal.state.resources
         record = records.get(key)
         if key.cluster is not None:
@@ -247,9 +247,9 @@ class Executor:
         return found.fingerprint == desired.fingerprint and not self._tools.is_outdated(desired)
 
     def _has_drifted(self, key: Key) -> bool:
-        """Check a step for drift now.
+        """Whether a step's objects were changed outside Forge, checked against the cluster during the run.
 
-        The plan could not, as its cluster was stopped or had new credentials.
+        The plan could not check that if the cluster was stopped or had new credentials.
         """
         kind, state = catalog.KINDS[key.kind], self._journal.state
         return isinstance(kind, SequenceKind) and kind.has_drifted(

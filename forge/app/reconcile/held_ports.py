@@ -17,7 +17,7 @@ from forge.threads import IMPORT_LOCK
 def held_ports(
     desired: DesiredState, keys: Collection[Key], state: State | None, factories: RuntimeFactories
 ) -> tuple[PortHolder, ...]:
-    """Return who holds the host ports that these resources need, except for the lab itself."""
+    """Return the other programs or labs that already hold host ports which these resources need."""
     recorded = state.resources if state is not None else {}
     tcp = []
     held = []

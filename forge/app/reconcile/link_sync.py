@@ -20,7 +20,7 @@ from forge.threads import IMPORT_LOCK
 
 
 class LinkSync:
-    """Applies the links and network faults that the journal records. Thread-safe."""
+    """Sets the lab's network rules to match the links and network faults in its state. Thread-safe."""
 
     def __init__(self, journal: Journal, adapters: LabAdapters) -> None:
         self._journal = journal
@@ -38,7 +38,7 @@ class LinkSync:
             self._journal.remove_fault(fault)
 
     def after(self, change: Change) -> None:
-        """Apply the links and network faults again if this change has started one of their ends.
+        """Reapply the links and network faults of a service or cluster that this change has just started.
 
         A cluster or service that starts has lost its rules, and its peers may know an old address.
         """

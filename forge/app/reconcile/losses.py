@@ -41,7 +41,10 @@ class LossFinder:
         self._new_clusters: set[str] = set()
 
     def mark(self, changes: Iterable[Change], forced: Collection[Key] = ()) -> tuple[Change, ...]:
-        """Return the changes with their losses. *forced* steps run even if nothing about them changed."""
+        """Return the changes, each annotated with the data that it would delete.
+
+        *forced* are the steps that run even if nothing about them changed.
+        """
         changes = tuple(changes)
         self._new_clusters = {
             change.key.name
@@ -84,7 +87,9 @@ class LossFinder:
         desired = self._desired.get(key)
         record = self._live.recorded.get(key)
         if record is not None:
-            is_unknown = desired is not None and not desired.fingerprint  # it may still declare them
+            # A step without a fingerprint cannot be rendered yet, and may turn out to declare these objects
+            # still.
+            is_unknown = desired is not None and not desired.fingerprint
             for loss in (*self._dropped_outputs(change, record), *self._dropped_objects(change, record)):
                 yield replace(loss, is_conditional=loss.is_conditional or is_unknown)
         step = desired.resource if desired is not None else None
@@ -125,7 +130,10 @@ class LossFinder:
             yield from step_losses.recreated_objects(record, kube)
 
     def _will_run(self, change: Change) -> bool:
-        """Whether the step runs for certain. One that only follows another may find nothing to do."""
+        """Whether a planned step is certain to run.
+
+        A step that is planned only because an earlier one runs may turn out to have nothing to do.
+        """
         live = self._observed.get(change.key)
         if change.verb is not Verb.UPDATE or live is None or live.phase is Phase.BROKEN:
             return True

@@ -38,7 +38,9 @@ class RunMasking:
         self._lock = threading.Lock()
 
     def secrets(self) -> KnownValues:
-        with self._lock, suppress(ForgeError):  # the service reports an env file that a step has spoilt
+        # A step may have left an env file unreadable. The service that uses the file reports that, and
+        # masking goes on with the secrets that are already known.
+        with self._lock, suppress(ForgeError):
             state = self._journal.state
             written = []
             for record in state.resources.values():
@@ -76,12 +78,14 @@ class RunMasking:
             raise
 
     def mask_error(self, key: Key, error: ForgeError) -> None:
-        """Mask the lab's secrets in a resource's error, in place.
+        """Mask the lab's secrets in a resource's error, in place, and save any tool output that it carries.
 
-        The error's message keeps values that are not known to be secret, such as a port. Its detail does not.
+        The message keeps values that are not known to be secret, such as a port. In the error's detail lines,
+        those values are masked too.
         """
         known = deepcopy(self.secrets())
-        if key.cluster is not None and isinstance(error, Unhealthy) and error.detail:  # a pod's log
+        # The detail of such an error quotes a pod's log, which may contain the cluster's Secrets.
+        if key.cluster is not None and isinstance(error, Unhealthy) and error.detail:
             with suppress(ForgeError):
                 spaces = namespaces(self._adapters, self._journal.state, key.cluster)
                 add_cluster_secrets(known, self._adapters.kube(key.cluster), spaces)

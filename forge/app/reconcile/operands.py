@@ -61,14 +61,15 @@ class Operands:
     def resources(
         self, waits: Waits, desired: Mapping[Key, Desired], reaction_s: float, timeout_s: float
     ) -> Iterator[Awaited]:
-        """Yield the objects that are judged by their status, such as custom resources.
+        """Yield a readiness wait for each object that is judged by its status, such as a custom resource.
 
         An operator gets *reaction_s* to act after a write, and again after a changed workload has come up,
         since that may be the operator. It gets the same after each workload that it has made, since it may
         work in stages: a database, a migration, then a server. A resource that is unchanged and owns nothing
         needs no such time.
         """
-        timeout_at = time.time() + timeout_s  # an operator may never stop making Jobs
+        # An operator may keep creating Jobs for ever, so its extra time is capped at the timeout.
+        timeout_at = time.time() + timeout_s
 
         def settled_at(target: ResourceTarget, records: Mapping[Key, Recorded]) -> float:
             moments = [min(part.progressed_at, timeout_at) for part in self._resources[target.ref.uid].parts]
@@ -93,7 +94,11 @@ class Operands:
                 yield self._resources[ref.uid]
 
     def new_workloads(self, is_last_poll: bool) -> list[Awaited] | None:
-        """Return the owned workloads that have appeared since the last call, or None if an API is down."""
+        """Return readiness waits for the operator-owned workloads that have appeared since the last search.
+
+        Return None if an API server has a transient error. Except on the last poll, searches are
+        rate-limited.
+        """
         if not is_last_poll and time.monotonic() < self._next_search_at:
             return []
         appeared_at = time.time() if self._next_search_at else 0.0  # the first search finds old ones

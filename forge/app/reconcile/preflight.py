@@ -36,7 +36,10 @@ def preflight(
     state: State | None,
     adapters: LabAdapters,
 ) -> Iterator[str]:
-    """Yield warnings. Raises FG0734 or FG0748 for an invalid manifest, FG0709 for a renamed cluster."""
+    """Check a plan before anything changes, and yield warnings, such as for objects of another lab.
+
+    Raises FG0734 or FG0748 for an invalid manifest, and FG0709 for a renamed existing cluster.
+    """
     verbs = {action.change.key: action.change.verb for action in plan.actions}
     yield from _ignored_settings(spec, plan.runtime)
     if not verbs:

@@ -48,12 +48,15 @@ from forge.state.model import State
 
 @dataclass(frozen=True, slots=True)
 class PreparedPlan:
-    """A plan with the inputs it was computed from.
+    """A plan, together with the desired state, records and observations that it was computed from.
 
-    `state` is None for a new lab. `partial` means that only selected resources were planned. `forced` steps
-    run even if their fingerprint is unchanged. `named` is what the command names. `repeats` are the run-once
-    services that have succeeded before and now run again; for these and `is_whole_up`, see
-    forge/plan/lifetimes.py.
+    Attributes:
+        state: None for a new lab.
+        partial: Only selected resources were planned.
+        forced: The steps that run even if their fingerprint is unchanged.
+        named: The resources that the user has named in the command.
+        repeats: The run-once services that have succeeded before and run again. For these and `is_whole_up`,
+            see forge/plan/lifetimes.py.
     """
 
     lab: LocatedLab
@@ -200,6 +203,8 @@ def _warn_of_a_lost_key(lab: LocatedLab, state: State, note: Callable[[str], Non
 def _warn_of_unmatched_restarts(
     live_updates: LiveUpdates, observed: Mapping[Key, Observed], note: Callable[[str], None]
 ) -> None:
+    # The workloads of a stopped cluster are unknown, so a pattern for one of them would seem to match
+    # nothing.
     if any(live.phase is Phase.STOPPED for live in observed.values()):
         return  # the workloads of a stopped cluster are unknown
     for warning in live_updates.unmatched():
@@ -279,6 +284,7 @@ def _unscaled(desired_state: DesiredState, named: Collection[Key], reach: Reach)
     if reach.with_unscaled:
         return set()
     without_replicas = {name for name, names in desired_state.loaded.compose_replicas.items() if not names}
+    # A service that another one depends on is started even with zero replicas.
     for service in desired_state.spec.spec.services:
         without_replicas -= {dependency.name for dependency in service.depends_on}  # forge.yaml needs it
     return {key.name for key in named if key.kind == "service" and key.name in without_replicas}

@@ -17,9 +17,10 @@ _WORKERS = 8
 
 
 def state_without_refresh(live: ObservedState, desired: Mapping[Key, Desired]) -> dict[Key, Observed] | None:
-    """Return observations built from the lab's records, or None if more than a live update is due.
+    """Return the lab's observed state as its records imply it, to plan a live update quickly.
 
-    Services are inspected, since an earlier edit may have ended them.
+    Return None if the lab has a fault or any change besides live updates, and so must be observed in full.
+    Services are always inspected, since an earlier edit may have made them crash.
     """
     if live.faults or not _has_only_live_updates(live, desired):
         return None
@@ -29,7 +30,9 @@ def state_without_refresh(live: ObservedState, desired: Mapping[Key, Desired]) -
         record = live.recorded[key]
         if key.kind == "service":
             services.append(record)
-        elif not desired[key].owned:  # with a fingerprint, an image or load would not follow its source
+        # Images and image loads get no fingerprint here. With one, the plan would not update them when their
+        # source changes.
+        elif not desired[key].owned:
             found[key] = Observed(key, None, None, Phase.PRESENT, id=record.id)
         elif key.traits.is_cluster:
             found[key] = replace(from_record(live, key, record), phase=Phase.RUNNING)

@@ -1,4 +1,4 @@
-"""The wait for a Compose one-off that `up` runs again."""
+"""The readiness check for a run-once Compose service, such as a migration, that `up` runs again."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from forge.plan.readiness import Cause, Program, judge
 class RepeatTarget(ServiceTarget):
     """Readiness check for a run-once Compose service that has succeeded before and runs again.
 
-    It may now fail because its work is done, as `createdb` does.
+    A failure is tolerated, because the service may fail only since its work is already done, as `createdb`
+    does.
     """
 
     def observe(self) -> Program:

@@ -1,7 +1,7 @@
-"""Find the steps that are in a plan only because workloads restart.
+"""Find the steps that are in a plan only because their workloads restart, and need no new apply.
 
-Applying such a step again has side effects: `helm upgrade` reruns hooks and regenerates random values.
-Waits and commands do run again, because they may check or use the new code.
+Applying such a step again has side effects: `helm upgrade` reruns hooks and regenerates random values. Waits
+and commands do run again, because they may check or use the new code.
 """
 
 from __future__ import annotations

@@ -21,9 +21,10 @@ def with_resumed(desired: Mapping[Key, Desired], recorded: Mapping[Key, Recorded
 def with_left_alone(
     desired: Mapping[Key, Desired], observed: Mapping[Key, Observed], keys: Collection[Key]
 ) -> Mapping[Key, Desired]:
-    """Change the desired state so that the run leaves these built images and exited services untouched.
+    """Return the desired resources, changed so that the run does not touch the resources in *keys*.
 
-    That holds even if they were edited. The dependents of such a service inherit its dependencies.
+    *keys* are built images and exited services, which stay as they are even if they were edited. The
+    dependents of such a service inherit its dependencies.
     """
     if not keys:
         return desired
@@ -55,12 +56,11 @@ def without_reruns(
     observed: Mapping[Key, Observed],
     recorded: Mapping[Key, Recorded],
 ) -> Mapping[Key, Desired]:
-    """Keep commands and releases from running again just because their cluster resumes.
+    """Return the desired resources, changed so that resuming a stopped cluster does not rerun its steps.
 
-    That could reset data.
-
-    Such steps are still checked for drift. The steps that wait still wait, and what a node loses when it
-    restarts, such as its routes or a sysctl, is set again.
+    Running a command or upgrading a Helm release again could reset data. Such steps are still checked for
+    drift. The steps that wait still wait, and what a node loses when it restarts, such as its routes or a
+    sysctl, is set again.
     """
     resumed = {
         key: replace(live, phase=Phase.RUNNING)

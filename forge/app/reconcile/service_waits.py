@@ -24,7 +24,10 @@ from forge.plan.values import Condition, Desired, Key, Need, Observed, Phase, Re
 from forge.spec.lifetime import Lifetime
 
 _PORT_PATIENCE_S = 15.0
-"""How long to wait for a service to listen before warning. Some publish a port that they rarely use."""
+"""The seconds to wait for a service to listen on its published ports, before warning that it does not.
+
+Some services publish a port that they rarely use.
+"""
 _MAKES_ANEW = (Verb.CREATE, Verb.REPLACE)
 _UNDECLARED = (Lifetime.UNKNOWN, Lifetime.SERVER_OR_SETUP)
 
@@ -90,9 +93,8 @@ class ServiceWaits:
                 target.begin_with(self._prepared.observed[key])
             target.reloaded_at = self._prepared.restarts.services.reloaded_at.get(key, 0.0)
             expected = Expectation(patience_s, is_required=desired.gated or require_all)
-            if (
-                not expected.is_required and not must_end
-            ):  # `healthGate: false` asks not to wait for its check
+            # With `healthGate: false`, the user has asked not to wait for the service's health check.
+            if not expected.is_required and not must_end:
                 expected = replace(expected, patience_s=min_uptime_s)
             yield Awaited(target, expected, is_changed, is_new=self._is_started_anew(key))
             if isinstance(desired.resource, ServiceResource):
@@ -110,9 +112,9 @@ class ServiceWaits:
         return self._planned.get(key) in _MAKES_ANEW or (self._planned.get(key) is Verb.START and was_down)
 
     def _builds(self, service: Desired) -> Collection[str]:
-        """Return the image ids that a service may run, or none if any will do.
+        """Return the IDs of the image builds that a service may run. An empty result allows any image.
 
-        A partial run may start the image that ran before.
+        That is always the result in a partial run, which may start the image that ran before.
         """
         lab = self._prepared.factories.adapters(self._prepared.plan.runtime)
         for image in (need.key for need in service.needs if need.key.kind == "image"):
@@ -127,7 +129,9 @@ class ServiceWaits:
         that had exited with 0 and are not known to be jobs.
         """
         if not outcome.is_complete:
-            with suppress(ForgeError):  # the run has most likely failed for the same reason
+            # If the services cannot be observed here, the run has most likely reported the same error
+            # already.
+            with suppress(ForgeError):
                 self._record_phases(note)
             return outcome
         self._record_phases(note)
@@ -151,7 +155,7 @@ class ServiceWaits:
         return replace(outcome, not_ready=not_ready, ports=ports)
 
     def _name_jobs_left_out(self, note: Callable[[str], None]) -> None:
-        """Tell the user about the completed jobs that a fresh lab would have run again."""
+        """Tell the user about completed jobs that this run did not repeat, although a fresh lab runs them."""
         prepared = self._prepared
         if prepared.partial and not prepared.named:  # the run only ends a fault
             return
@@ -171,9 +175,10 @@ class ServiceWaits:
                 note(text)
 
     def _name_unfinished_jobs(self, note: Callable[[str], None]) -> None:
-        """Warn about jobs that still run.
+        """Warn about each job that the user's command named and that is still running.
 
-        `service start` does not wait, as a job may be a load test for a fault.
+        `service start` does not wait for a job to end, because the job may be a load test meant to run during
+        a fault.
         """
         jobs = {}
         for key, desired in self._desired.items():
@@ -216,7 +221,9 @@ class ServiceWaits:
         has_listened = earlier.has_listened and self._planned.get(key) not in _MAKES_ANEW
         if not has_listened and live.phase is Phase.RUNNING:
             ports = self._host.listening_ports(live)
-            has_listened = ports is None or bool(ports)  # what may be a database must not fail unnoticed
+            # If the ports cannot be read, the service is assumed to listen. It may be a database, whose
+            # failure must not be tolerated like that of a repeated job.
+            has_listened = ports is None or bool(ports)
         record = replace(record, has_listened=has_listened)
 
         has_failed = live.phase is Phase.FAILED or (live.is_active and live.restarts > 0)

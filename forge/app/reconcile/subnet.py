@@ -1,4 +1,4 @@
-"""Reserve a plan's range of loopback addresses before anything uses it."""
+"""Reserve an embedded lab's loopback subnet before its plan is applied, so that no two labs share one."""
 
 from __future__ import annotations
 
@@ -23,7 +23,9 @@ def with_reserved_subnet(prepared: PreparedPlan, plan_again: Callable[[State], P
     if subnet is None or not prepared.plan.actions or not traits_of(runtime).uses_loopback:
         return prepared
     journal = open_journal(prepared)
-    if journal.state.allocation.subnet is None:  # `down` needs a state to end the reservation of a killed run
+    # The state is written before the reservation is made. If this run is killed, `down` needs a state to
+    # release the subnet.
+    if journal.state.allocation.subnet is None:
         journal.begin_operation("up", runtime, journal.state.allocation)
         prepared = replace(prepared, state=journal.state)
     refused = set()

@@ -163,7 +163,10 @@ def await_serving(
 
 
 def _on_each(keys: Iterable[Key], action: Callable[[Key], T]) -> dict[Key, T]:
-    """Run an action on all keys at once, so that no service sees another hang. Raises the first error."""
+    """Call *action* on all keys in parallel, and return the results by key. Raises the first error.
+
+    Services must be frozen and thawed at the same moment, so that none sees another one hang.
+    """
     keys = tuple(keys)
     with ThreadPoolExecutor(len(keys) or 1) as pool:
         futures = {key: pool.submit(action, key) for key in keys}

@@ -50,7 +50,7 @@ class EditedCode:
 def record_code(
     lab: LocatedLab, state: State, host: Host, services: Sequence[Service], run_began: float
 ) -> None:
-    """Record the git-tracked files with which this run has started services, to notice later edits."""
+    """Snapshot the git-tracked files of the processes that this run has started, to detect later edits."""
     by_repository: dict[Path, dict[str, float]] = {}
     folders = {service.name: _folder_of(service, lab) for service in services if _needs_a_guess(service)}
     repositories = {folder: git_files.repository_of(folder) for folder in set(folders.values())}
@@ -116,7 +116,7 @@ def _edited_sources(lab: LocatedLab, service: Service, started_at: float) -> Ite
 
 
 class _TrackedCode:
-    """Guesses the code of a process from the files that git tracks.
+    """Finds the edits to a service's code, guessing from the files that git tracks which of them it runs.
 
     Args:
         lab_files: The files and folders that define the lab, such as a chart. `up` has applied their edits.
@@ -143,7 +143,8 @@ class _TrackedCode:
         for path in snapshots.edits(service.name, started_at):
             if is_in_a_database(path, snapshots.repository) or not _is_text(path):
                 continue
-            if path in in_command:  # such as `python tests/fake_api.py`
+            # A file that the command names is code wherever it is, as in `python tests/fake_api.py`.
+            if path in in_command:
                 is_code = not is_written_by_programs(path.name) and path.suffix != ".md"
             elif any(one in self._lab_files for one in (path, *path.parents)):
                 is_code = False
@@ -168,7 +169,10 @@ class _TrackedCode:
 
 
 def _needs_a_guess(service: Service) -> bool:
-    """Return True for a process that may run the user's code, and that does not list its sources."""
+    """Return True if Forge must guess a service's source files from git.
+
+    That is so for a service without an image that may run the user's code and has no `restartOnChange`.
+    """
     if service.image or service.job or service.restart_on_change is not None:
         return False
     return is_application(service.name) or not runs_a_server(service.shell_line)
@@ -183,5 +187,6 @@ def _is_text(path: Path) -> bool:
         with path.open("rb") as file:
             return b"\0" not in file.read(_SNIFFED_BYTES)
     except OSError:  # it was deleted, so only its name is left to tell
+        # The edit may have deleted the file, so only its name can show whether it was text.
         media_type, _ = mimetypes.guess_type(path.name)
         return not (media_type or "").startswith(("image/", "audio/", "font/", "application/pdf"))

@@ -1,4 +1,7 @@
-"""Follow a lab's live updates through one plan and its run, for the decisions about restarts."""
+"""Track the pending live updates of a lab's images, and which services and workloads they restart.
+
+A live update adds edited files to an image as a new layer, without a full build.
+"""
 
 from __future__ import annotations
 
@@ -75,15 +78,16 @@ class LiveUpdates:
         return True
 
     def needed_by(self, user: str, reference: str, image_id: str) -> str:
-        """Return the id of the image version that a service or workload (*user*) must run.
+        """Return the ID of the image version that a service or workload (*user*) must run.
 
-        *image_id* is the image's current id.
+        That may be older than *image_id*, the image's current ID, if the later live updates do not concern
+        *user*.
         """
         history = self._histories.get(short_reference(reference))
         return image_id if history is None else history.needed_by(user, image_id)
 
     def is_live_update(self, reference: str, image_id: str) -> bool:
-        """Whether the version that the engine or the nodes know by that id came from a live update."""
+        """Whether the image version with this ID was made by a live update rather than by a full build."""
         history = self._histories.get(short_reference(reference))
         return history is not None and any(
             image_id in (version.id, version.node_id) for version in history.versions[1:]
@@ -152,6 +156,7 @@ class LiveUpdates:
         """
         for name, patterns in self._patterns.items():
             users = sorted(self._users.get(name, ()))
+            # In a new lab nothing runs the image yet, so no pattern could match.
             if not users and name not in self._pending:
                 continue  # the lab is new
             for pattern in patterns:

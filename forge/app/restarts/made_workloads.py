@@ -14,7 +14,10 @@ from forge.stack.pod_containers import SYSTEM_NAMESPACES
 from forge.stack.rollout import KINDS
 
 _ENTRY = "made by commands"
-"""The key under which these workloads are stored, each as a UID with its step, kind and name."""
+"""The key in the cluster's digest store for the workloads that command steps have created.
+
+Its value maps each workload's UID to its step, kind, namespace and name.
+"""
 
 
 class MadeWorkloads:

@@ -12,14 +12,22 @@ from forge.plan.values import Recorded
 from forge.stack.pod_inputs import PodInput
 
 _ROLLING: Final = "rolling"
-"""A marker among a workload's digests. It means that the workload must become ready, and has not yet."""
+"""A marker key among a workload's stored input digests, set while its rollout is unfinished.
+
+Such a workload must still become ready, even if a later run changes nothing.
+"""
 UNKNOWN_DIGEST: Final = "unknown"
-"""Stored instead of an input's digest while a workload's pods may have different versions of it."""
+"""The placeholder stored as an input's digest while a workload's pods may have mixed versions of it.
+
+It matches no real digest, so the next run restarts the workload.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class ObservedWorkload:
-    """A Deployment, StatefulSet or DaemonSet that a step applied.
+    """A Deployment, StatefulSet or DaemonSet that a step applied, with the digests of its inputs.
+
+    An input is an image, ConfigMap or Secret that its pods read when they start.
 
     Attributes:
         current: The digest of each input now.

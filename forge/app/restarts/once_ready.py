@@ -11,7 +11,10 @@ from forge.stack.readiness import program_of
 from forge.stack.rollout import KINDS
 
 _ENTRY = "owned and ready"
-"""The key under which these workloads are stored, each as a UID with its last ready generation."""
+"""The key in the cluster's digest store for the operator-owned workloads that have been ready.
+
+Its value maps each workload's UID to its last ready generation.
+"""
 
 
 class OnceReady:
@@ -30,9 +33,10 @@ class OnceReady:
         self._store.put(_ENTRY, generations)
 
     def must_become_ready(self, live: Object) -> bool:
-        """Whether an operator's workload must become ready: it was, in this run or before its last edit.
+        """Whether the run must fail if this operator-owned workload does not become ready.
 
-        A workload whose controller deliberately keeps its old pods is exempt.
+        That is so if it was ready earlier in this run, or was ready before its latest edit. A workload whose
+        controller deliberately keeps its old pods is exempt.
         """
         uid = live["metadata"]["uid"]
         ready_generation = self._store.get(_ENTRY).get(uid)

@@ -1,4 +1,4 @@
-"""Bring a live update to running pods without a rollout: by a reload, or by a restart in place."""
+"""Apply a live update to running pods without a rollout, by a reload or by restarting containers."""
 
 from __future__ import annotations
 
@@ -98,7 +98,8 @@ class PodUpdates:
         patches = in_place.pod_patches(workload.live, pods_of(kube, workload.live), image_ids)
         if patches is None:
             return False
-        # If the run ends among the pods, the next one must restart them whichever image it has.
+        # If the run is interrupted while only some pods are patched, they run different images. The unknown
+        # digest makes the next run restart them, whichever image it then has.
         unknown = {one.id: UNKNOWN_DIGEST for one in workload.changed}
         save_digests(self._store, workload.uid, {**workload.started, **unknown}, rolling=True)
         outgoing = []

@@ -1,7 +1,7 @@
-"""Copy a live update into the containers that reload it, before the image has the layer.
+"""Copy a live update's files into running containers that can reload them, before the image is updated.
 
-A service or workload counts as outdated from just before the copy until the image has caught up. So whatever
-ends the run in between, the next run restarts it.
+A service or workload counts as outdated from just before the copy until the image has the new layer. If the
+run is interrupted in between, the next run therefore restarts it.
 """
 
 from __future__ import annotations
@@ -39,16 +39,19 @@ class ReloadTarget:
 def copy_update(
     live: ObservedState, image: ImageResource, targets: Sequence[ReloadTarget], progress: Progress
 ) -> set[Container]:
-    """Copy a live update into the targets' containers, signal them, and return those that got it.
+    """Copy a live update's files into the targets' containers, and send them their reload signals.
 
-    The other containers are restarted later.
+    Return the containers that got the files. The other containers are restarted later.
     """
     if not targets:
         return set()
     try:
         layer = live.lab.images.next_layer(image, live.owner)
+    # The edit needs a full build after all. The image's own action builds it and reports why.
     except NeedsBuild:
         return set()  # the build gives the reason
+    # A copy into a mounted path would change a volume or the user's own files, so such targets restart
+    # instead.
     reachable = [target for target in targets if not _reaches_a_mount(layer, target.mounts)]
     for target in reachable:
         target.mark_outdated([entry.path for entry in layer if not entry.deletes])

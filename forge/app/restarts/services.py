@@ -87,7 +87,7 @@ class ServiceInputs:
                 yield ReloadTarget(str(key), [Container(found.id)], signals, mark, mounts)
 
     def set_image(self, image: Key, image_id: str, copied: Collection[Container]) -> None:
-        """Note an image's new version, and the containers that have a copy of its layer."""
+        """Record an image's new ID, and mark the containers that already got its files as up to date."""
         self._image_ids[image] = image_id
         if not self._live_updates.is_live_update(image.name, image_id):
             return

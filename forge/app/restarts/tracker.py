@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 
 _PROXY_SYNC_S = 1.0
-"""The shortest interval at which kube-proxy updates its rules."""
+"""The seconds to wait until kube-proxy routes to new pods. It is kube-proxy's minimum sync period."""
 
 
 class RestartTracker:
@@ -86,7 +86,10 @@ class RestartTracker:
         return self._clusters[str(key.cluster)]
 
     def triggers(self) -> list[RestartTrigger]:
-        """Return a restart trigger for each start-up input of the running programs. Changes nothing."""
+        """Return a restart trigger for each image, config and file that a running program read at its start.
+
+        Each trigger says whether that input has changed. This method restarts nothing.
+        """
         found = [trigger for desired in self._desired.values() for trigger in self._of_service(desired)]
         with ThreadPoolExecutor() as pool:
             return found + [
@@ -94,7 +97,7 @@ class RestartTracker:
             ]
 
     def hooked_steps(self, changes: Iterable[Change]) -> set[Key]:
-        """Return the steps with a Helm hook that has yet to run the newest version of an image."""
+        """Return the steps whose Helm hooks must run again, because an image of theirs is rebuilt."""
         changing = []
         for change in changes:
             if change.key.kind == "load" and change.verb is not Verb.KEEP and change.key in self._desired:
@@ -131,7 +134,10 @@ class RestartTracker:
         return [key for key in self._built if self.live_updates.is_pending(key.name)]
 
     def reload(self, image: Key, progress: Progress) -> None:
-        """Copy an image's pending live update into the programs that reload. Call it before the build."""
+        """Copy an image's pending live update into the running containers that can reload it.
+
+        Call this before the image itself is updated.
+        """
         targets = list(self.services.reload_targets(image))
         for name, cluster in self._clusters.items():
             if Key("cluster", name) not in self._planned:
@@ -168,7 +174,7 @@ class RestartTracker:
             self.services.record_mounts(self._live_state.host.inspect_service(key, record.name))
 
     def repair(self, step: Key, progress: Progress) -> None:
-        """Restart the broken workloads of a step that has yet to run."""
+        """Before a step runs, restart those of its workloads that are not ready and whose inputs changed."""
         if record := self._live_state.recorded.get(step):
             kube = self._live_state.lab.kube(str(step.cluster))
             self.cluster_of(step).restart_changed(kube, [record], progress, self._cancel, only_broken=True)
@@ -206,7 +212,9 @@ class RestartTracker:
         self._finished = changed
         containers = []
         for name in self._kind_clusters:
-            with suppress(ForgeError):  # the kubelet ends them in any case
+            # Killing early only saves time. The kubelet ends these containers after their grace period in any
+            # case.
+            with suppress(ForgeError):
                 containers += self._clusters[name].outdated_containers(partial(lab.kube, name))
         if containers:
             lab.containers.kill_if_ignoring_sigterm(containers)
@@ -219,9 +227,10 @@ class RestartTracker:
             self._cancel.wait(_PROXY_SYNC_S)
 
     def outdated(self, records: Mapping[Key, Recorded], planned: Iterable[Action] = ()) -> Iterator[str]:
-        """Yield a warning for each program that keeps an outdated image or input.
+        """Yield a warning for each service, Job or pod that keeps an outdated image or input.
 
-        That is judged for now, or for the time after the *planned* actions.
+        These are the programs that Forge does not restart by itself. With *planned*, the warnings describe
+        the state after those actions.
         """
         changes = [action.change for action in planned]
         changing = [change.key.name for change in changes if change.key in self._built]

@@ -56,7 +56,8 @@ class UnrestartedObjects:
             for image, digest in self._started.get(ref.uid, {}).items():
                 if self._is_earlier(image, digest):
                     yield f"{name} started with an earlier version of image {image}; {remedy}"
-                elif image in changing and not is_hook:  # a hook runs if the change upgrades its release
+                # A hook needs no warning here, because it runs again when the change upgrades its release.
+                elif image in changing and not is_hook:
                     yield f"{ref} is not run again if image {image} changes; {remedy}"
 
     def has_outdated_hook(self, record: Recorded, changing: Collection[str]) -> bool:

@@ -73,12 +73,12 @@ class WorkloadRestarts:
         self.pod_updates = PodUpdates(store, self._lock, live_updates, self._image_ids, self._pushed)
 
     def set_image(self, reference: str, image_id: str) -> None:
-        """Note the image that new pods would get for a reference."""
+        """Record the ID of the image that a new pod would get for this image reference."""
         if image_id:
             self._image_ids[short_reference(reference)] = image_id
 
     def set_pushed(self, reference: str, destination: str) -> None:
-        """Note that pods get an image from a registry, where it has a second name."""
+        """Record that the image *reference* is pushed to a registry, from which pods pull *destination*."""
         for name in (reference, destination):
             self._pushed[short_reference(name)] = short_reference(reference)
 
@@ -87,9 +87,10 @@ class WorkloadRestarts:
         return self._pushed.get(name, name)
 
     def observe(self, kube: Kube, records: Iterable[Recorded]) -> list[RestartTrigger]:
-        """Return a trigger for every input of the records' workloads. Changes nothing.
+        """Read the steps' workloads, and return a restart trigger for each image or config that they use.
 
-        The records are in apply order. A workload that several steps write belongs to the last.
+        Each trigger says whether that input has changed; nothing is restarted here. The records are in apply
+        order. A workload that several steps write belongs to the last.
         """
         records = tuple(records)
         self._observed = {one.ref.address: one for one in self._read(kube, records)}
@@ -123,7 +124,7 @@ class WorkloadRestarts:
         return applied or ((workload.step.key,) if workload.step.releases else ())
 
     def save_baseline(self) -> None:
-        """Store the observed inputs that have no digest yet, before a run changes them."""
+        """Store the present digest of each workload input that has none yet, before the run changes it."""
         for workload in self._observed.values():
             save_digests(
                 self._store,
@@ -147,7 +148,7 @@ class WorkloadRestarts:
         return self._unrestarted.has_outdated_hook(record, names | pushed)
 
     def readers_of(self, record: Recorded, *, writes_anything: bool) -> list[Key]:
-        """Return the steps whose workloads read an input that the resource may have written."""
+        """Return the steps whose workloads use an image or config that *record* may have changed."""
         with self._lock:
             anything = writes_anything or record.releases or record.key.kind == "load"
             written = self._readers if anything else [(ref.kind, ref.name) for ref in record.objects]
@@ -188,7 +189,7 @@ class WorkloadRestarts:
                 save_digests(self._store, workload.uid, workload.digests, rolling=rolling)
 
     def _update(self, kube: Kube, workload: ObservedWorkload, progress: Progress) -> Object:
-        """Bring a workload's changed inputs to its pods, and return the workload as it is afterwards."""
+        """Reload or restart a workload's pods for its changed inputs, and return its current object."""
         kind = self.pod_updates.choose(kube, workload)
         if kind is RestartKind.RELOAD:
             self.updated[workload.user] = "reloaded"
@@ -304,9 +305,9 @@ def _all_pods(kube: Kube, workload: ObservedWorkload) -> tuple[Object, ...]:
 
 
 def _unblock(kube: Kube, workload: ObservedWorkload, progress: Progress, cancel: Cancel) -> None:
-    """Delete a StatefulSet's broken old pods.
+    """Delete a StatefulSet's broken old pods, so that its rollout can go on.
 
-    Its controller would wait for them instead of replacing them.
+    The StatefulSet controller would otherwise wait for those pods to become ready instead of replacing them.
     """
     refs = []
     for pod in blocking_pods(workload.live, _all_pods(kube, workload), has_failed=workload.is_rolling):
