@@ -226,7 +226,7 @@ class Timeline:
         return Addresses(self.runner.lab, self.warn)
 
     def forget_runs(self) -> None:
-        """Forget the services' recorded runs, so that replacing them does not count as a crash."""
+        """Forget the services' last observed state, so that replacing them does not count as a crash."""
         with self._lock:
             self._runs = None
 
