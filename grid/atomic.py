@@ -15,10 +15,13 @@ ACL = "system.posix_acl_access"
 
 
 def write(path: Path, data: bytes, mode: int, owner: tuple[int, int] | None = None, acl: bytes = b"") -> None:
-    """Replace a file durably, with exactly this mode. Raises OSError, leaving the old content.
+    """Replace a file atomically and durably, with exactly the permissions *mode*.
 
-    owner: the user and group ID to give it, as far as this process may.
-    acl: on Linux, its access control list, as the extended attribute has it.
+    Raises OSError, leaving the old content.
+
+    Args:
+        owner: The user and group ID to give the file, as far as this process may.
+        acl: On Linux, the file's access control list, in the format of its extended attribute.
     """
     descriptor, temporary = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
     try:
@@ -36,6 +39,7 @@ def write(path: Path, data: bytes, mode: int, owner: tuple[int, int] | None = No
         with contextlib.suppress(OSError):
             Path(temporary).unlink()
         raise
+    # A rename survives a power failure only after the folder itself has been synced.
     folder = os.open(path.parent, os.O_RDONLY)
     try:
         os.fsync(folder)

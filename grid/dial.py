@@ -1,6 +1,7 @@
-"""Connect to a name with several addresses, so that a silent one cannot hide the rest (RFC 8305).
+"""Connect to a host with several IP addresses by racing them (Happy Eyeballs, RFC 8305).
 
-asyncio tries them in turn without a time limit, and uvloop has no option to race them.
+An address that does not respond must not block the others. asyncio tries them in turn without a time limit,
+and uvloop has no option to race them.
 """
 
 from __future__ import annotations

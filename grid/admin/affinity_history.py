@@ -43,7 +43,7 @@ def record_history(folder: GridFolder, history: tuple[bytes, ...]) -> None:
 
 
 def retire_before(folder: GridFolder, key: bytes) -> None:
-    """Drop the affinity keys older than *key* from the history, so later invitations omit them.
+    """Drop the affinity keys older than *key* from the CA's key history, so later invitations omit them.
 
     Does nothing unless the CA's history is in this folder and contains *key*.
     """
@@ -58,7 +58,8 @@ def starting_keys(folder: GridFolder, trust: NetworkTrust, history: tuple[bytes,
         return history
     in_use = set()
     for site in _local_sites(folder, trust):
-        with suppress(AdminError):  # its Secret may be encrypted
+        # The administrator may have encrypted a site's Secret, for example with SOPS. That site is skipped.
+        with suppress(AdminError):
             held = read_held(folder, site)
             if held is not None:
                 in_use.add(held.in_use)
@@ -85,7 +86,8 @@ def _invited_keys(folder: GridFolder, trust: NetworkTrust) -> set[bytes]:
     quiet = replace(folder, report=lambda _: None, warn=lambda _: None)
     found = set()
     for site in _local_sites(folder, trust):
-        with suppress(AdminError):  # it has yet to be invited
+        # A site that has made its request but has not been invited yet has no invitation to read.
+        with suppress(AdminError):
             invitation, issuer = accept_invitation(quiet, site, trust)
             found.add(invitation.shared_keys(issuer[1]).affinity_text)
     return found

@@ -108,7 +108,8 @@ def _write_patch(folder: GridFolder, site: str, keys: AffinityKeys) -> None:
     data = site_secrets.read_secret(folder, site, _SECRET)
     site_secrets.replace_data(folder, site, {_SECRET: data | keys.files()})
     encoded = {name: base64.b64encode(content).decode() for name, content in keys.files().items()}
-    patch = f"{site}/secrets/{_SECRET}.patch"  # `kubectl apply -f FOLDER` skips this suffix
+    # `kubectl apply -f FOLDER` skips files with this suffix, so it does not mistake the patch for a manifest.
+    patch = f"{site}/secrets/{_SECRET}.patch"
     folder.write(patch, json.dumps({"data": encoded}).encode())
     command = f"kubectl patch secret {_SECRET} -n {NAMESPACE} --type merge --patch-file {folder.root / patch}"
     folder.report(f"next: `{command}`")

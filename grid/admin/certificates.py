@@ -48,7 +48,10 @@ def pem(value: Key | x509.Certificate | x509.CertificateSigningRequest) -> bytes
 
 
 def key_id(holder: Key | x509.Certificate | x509.CertificateSigningRequest) -> str:
-    """Return the SHA-256 of a public key, for people to compare."""
+    """Return the SHA-256 fingerprint of the public key in a private key, certificate or request.
+
+    Commands print the fingerprint, so that administrators can compare keys.
+    """
     return fingerprint(holder.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
 
 
@@ -74,7 +77,8 @@ def site_ca(
         [x509.IPAddress(ip_network("0.0.0.0/0")), x509.IPAddress(ip_network("::/0"))],
     )
     subject = [x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, dns_name.partition(".")[0])]
-    # The site keeps its key when the grid's CA rotates. Under one name, its old leaves would stay valid too.
+    # A site keeps its key when the grid's CA rotates. If its CA's name stayed the same too, the certificates
+    # that it issued before the rotation would stay valid under the new grid CA.
     title = f"Praxis Grid site CA under {key_id(issuer[0])[:16]}"
     subject.append(x509.NameAttribute(NameOID.COMMON_NAME, title))
     if grant != NO_GRANT:
@@ -125,6 +129,7 @@ def _builder(
     return (
         x509.CertificateBuilder(issuer[0].subject if issuer else subject, subject, key)
         .serial_number(x509.random_serial_number())
+        # The certificate is backdated, so that a site whose clock is behind accepts it at once.
         .not_valid_before(now - _CLOCK_SKEW)
         .not_valid_after(issuer[0].not_valid_after_utc if issuer else now + _LIFETIME)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)

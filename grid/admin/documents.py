@@ -40,7 +40,12 @@ class HostOptions:
 
 @dataclass(frozen=True, slots=True)
 class SiteOptions:
-    """A site's settings. providers: each InferenceProvider's model and URL, by its name."""
+    """The settings for a new site, from the flags of `grid-admin init` or `join`.
+
+    Attributes:
+        providers: The model name and server URL of each InferenceProvider, by the provider's name.
+        host: The settings of a site without Kubernetes, or None for a site on Kubernetes.
+    """
 
     region: str
     providers: Mapping[str, tuple[str, str]]

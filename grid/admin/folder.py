@@ -1,4 +1,6 @@
-"""The folder that holds a grid's files. Git ignores each `secrets`, and the rest is meant for it.
+"""Read and write the folder that holds a grid's files.
+
+Git ignores each `secrets` folder, and the other files are meant to be committed.
 
 grid.yaml                    chart values of all sites
 _ca/ca-N.crt                 the grid's CAs, numbered from 1
@@ -6,7 +8,7 @@ _ca/issued/SITE.pem          the request that owns each site name
 _ca/issued/SITE.grant        the region, zone and labels that its invitations grant
 _ca/shared-keys.id           identifies the gossip and affinity keys of the latest invitation
 _ca/retired-keys.ids         identifies the earlier ones
-_ca/secrets/                 the CAs' keys, those two, and the earlier affinity keys
+_ca/secrets/                 the CAs' keys, the gossip and affinity keys, and the earlier affinity keys
 SITE/request.pem             the site's public key
 SITE/invitation-N.json       the answer of CA N
 SITE/values.yaml             the site's chart values
@@ -62,6 +64,11 @@ class GridFolder:
         return max((int(number) for number in found if number.isdecimal()), default=0)
 
     def read(self, name: str, parse: Callable[[bytes], T], remedy: str, *, is_text: bool = True) -> T:
+        """Read the file *name* and return the result of *parse* on its content.
+
+        Raises AdminError if the file is unreadable, over 1 MiB or malformed. *remedy* is the advice in that
+        error.
+        """
         path = self.root / name
         try:
             with path.open("rb") as file:

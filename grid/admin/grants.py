@@ -67,7 +67,7 @@ def describe(grant: Grant) -> str:
 
 
 def as_entry(site: str, grant: Grant) -> str:
-    """Write a grant as an entry of `trust.grants`, on one line."""
+    """Return a site's grant as one line of JSON, to paste into the list `trust.grants`."""
     labels = [f"{name}={value}" for name, value in grant.labels]
     entry = {"site": site, "region": grant.region, "zone": grant.zone, "labels": labels}
     return json.dumps({name: value for name, value in entry.items() if value}, ensure_ascii=False)

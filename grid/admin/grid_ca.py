@@ -1,4 +1,4 @@
-"""The grid's CAs in its folder: which are trusted, which one signs, and what is left of a rotation."""
+"""Manage the CAs in a grid's folder: read the trust settings, find the signing CA, guide a rotation."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ def read_trust(folder: GridFolder) -> NetworkTrust:
 
 
 def _refuse_invalid_trust(folder: GridFolder, invalid: ValidationError) -> None:
-    """Raise AdminError if the validation error is about an unknown field or an invalid grant.
+    """Raise AdminError if the `trust` settings have an unknown field or an invalid grant.
 
-    Ignoring either would leave a site trusted.
+    Ignoring such an error, such as a misspelt `revokedSites`, would leave a site trusted by mistake.
     """
     for error in invalid.errors():
         where = f"{folder.root / GRID_VALUES}: trust.{'.'.join(map(str, error['loc']))}"

@@ -58,7 +58,10 @@ def write_files(
 
 
 def _prepare_usage(root: Path) -> None:
-    """Create the usage folder, closed to other users. Git keeps the folder, but not the usage."""
+    """Create the folder for the edge's usage records, closed to other users.
+
+    Its `.gitignore` makes git keep the folder, but not the records.
+    """
     try:
         (root / layout.USAGE).mkdir(0o700, exist_ok=True)
         (root / layout.USAGE / ".gitignore").write_text("*\n!.gitignore\n")
@@ -140,7 +143,8 @@ def _with_trust(text: str, trust: object) -> str:
     """Return the YAML *text* with the lines of `spec.trust` replaced, leaving all other lines alone."""
     _, spec = _entry(yaml.compose(text, yaml.SafeLoader), "spec")
     key, last = _entry(spec, "trust")
-    # A block's own end lies after any comment that follows it.
+    # PyYAML puts the end of a block after any comment that follows it. The end of the block's last value is
+    # used instead, so that such a comment is kept.
     while isinstance(last, yaml.CollectionNode) and not last.flow_style:
         last = last.value[-1][1] if isinstance(last, yaml.MappingNode) else last.value[-1]
     end = last.end_mark

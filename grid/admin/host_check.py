@@ -1,4 +1,7 @@
-"""Check a machine's folder as its operator will, so that no command reports a change that is then refused."""
+"""Validate the folder of a site without Kubernetes, by the same rules as the site's operator.
+
+This keeps `grid-admin` from reporting success for a change that the operator then refuses.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Render the files of a site without Kubernetes: what the chart `helm/site` gives one with it.
+"""Render the configuration files of a site without Kubernetes, matching the chart `helm/site`.
 
 operator.env, resources/     for `grid-operator --dir`
 edge.yaml, provider.yaml     the gateways' configurations

@@ -1,6 +1,7 @@
-"""The grid CA's answer to a site's request. It is of no use without that site's key, so it may be public.
+"""Write and read invitations, which are the grid CA's answers to the requests of sites to join.
 
-The shared keys are encrypted to the site's key (ephemeral ECDH, HKDF, AES-GCM), and the CA signs the whole.
+An invitation is of no use without that site's key, so it may be public. The shared keys are encrypted to the
+site's key (ephemeral ECDH, HKDF, AES-GCM), and the CA signs the whole.
 
 After the affinity key has changed, an invitation also has a keyring. Releases up to 0.6.0 verify only the
 fields that they know, so the signature leaves it out. The signed ephemeral key authenticates it instead.
@@ -56,7 +57,11 @@ class SealedKeyring(msgspec.Struct, frozen=True):
 
 
 class Invitation(msgspec.Struct, frozen=True):
-    """A site's CA certificate in PEM, the gossip addresses to call first, and the encrypted shared keys."""
+    """The signed document with which a site joins the grid.
+
+    It holds the site's CA certificate in PEM, the gossip addresses to call first, and the encrypted shared
+    keys.
+    """
 
     api_version: Literal["invitation.grid.praxis.fast/v1alpha1"]
     site: str
@@ -69,6 +74,7 @@ class Invitation(msgspec.Struct, frozen=True):
     keyring: SealedKeyring | msgspec.UnsetType = msgspec.UNSET
 
     def signer(self, authorities: Iterable[x509.Certificate]) -> x509.Certificate | None:
+        """Return the CA among *authorities* that signed this invitation, or None if none of them did."""
         message = msgspec.json.encode(msgspec.structs.replace(self, signature=b"", keyring=msgspec.UNSET))
         return next((ca for ca in authorities if verify_signature(pem(ca), self.signature, message)), None)
 
@@ -96,9 +102,10 @@ class Invitation(msgspec.Struct, frozen=True):
             raise AdminError(f"the invitation of {self.site} was altered; get it again") from None
 
     def has_keyring(self, keyring: tuple[bytes, ...]) -> bool:
-        """Return whether the invitation was written with *keyring*.
+        """Return whether the invitation carries exactly the affinity keys in *keyring*.
 
-        It compares hashes, because the CA cannot decrypt the invitation's keyring again.
+        It compares hashes, because the CA cannot decrypt the invitation's keyring again. An invitation
+        without a keyring matches any *keyring* of at most one key.
         """
         if self.keyring is msgspec.UNSET:
             return len(keyring) <= 1

@@ -67,6 +67,8 @@ def invite(
     )
     if asked.subject != certificates.common_name(site):
         raise AdminError(f"{folder.root / site}/request.pem was made for another site")
+    # A certificate for the first key stays valid, and revocation works by site name. Inviting a second key
+    # would let two holders act as the same site.
     if folder.has(ledger) and folder.read(ledger, _parse_request, AT_THE_CA)[1] != key:
         raise AdminError(
             f"{site} was invited with another key, which stays valid; revoke it and use a new name"

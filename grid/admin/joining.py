@@ -99,7 +99,11 @@ def warn_of_other_place(folder: GridFolder, site: str, grant: Grant) -> None:
 def identity_secrets(
     site: str, trust: NetworkTrust, issuer: Issuer, now: datetime
 ) -> dict[str, dict[str, bytes]]:
-    """Return the data of two Secrets: the site's CA for cert-manager, and a certificate with a new key."""
+    """Return the data of a site's two identity Secrets, by Secret name.
+
+    `site-ca` holds the site's CA, for cert-manager. `site-tls` holds a newly issued certificate with a new
+    key.
+    """
     key = new_key()
     chain = pem(certificates.leaf(key, f"{site}.{trust.domain}", issuer, now)) + pem(issuer[0])
     return {
@@ -123,7 +127,9 @@ def _write_cluster_files(
 ) -> None:
     site = invitation.site
     name = f"{site}/values.yaml"
-    folder.create(f"{site}/secrets/0-namespace.yaml", documents.namespace())  # kubectl applies files by name
+    # kubectl applies a folder's files in the order of their names, and the namespace must exist before its
+    # Secrets.
+    folder.create(f"{site}/secrets/0-namespace.yaml", documents.namespace())
     for secret, data in _edge_files(folder, site, options, keys, now).items():
         if folder.has(name) and not folder.has(site_secrets.secret_file(site, secret)):
             folder.warn(f"{secret}.yaml is written anew; applying it undoes any change to that Secret")

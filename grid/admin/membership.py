@@ -1,4 +1,4 @@
-"""Where a site stands: whether it has joined or is revoked, and whether its invitation is valid."""
+"""Check whether a site has joined the grid or is revoked, and verify its invitation."""
 
 from __future__ import annotations
 

@@ -99,7 +99,9 @@ def rotate_gossip(folder: GridFolder, site: str, step: str) -> None:
     if step == "retire":
         retire_before(folder, newest.affinity_text)
     elif step != "finish":
-        wait_s = 90 if rotates_affinity else 30  # a mounted Secret is slower than the API
+        # An edge reads its affinity keys from a mounted Secret, which the kubelet updates with a delay. The
+        # operator reads the gossip key from the API, which is faster.
+        wait_s = 90 if rotates_affinity else 30
         following = GOSSIP_STEPS[GOSSIP_STEPS.index(step) + 1]
         folder.report(f"{wait_s} s after every site has done this, run --step {following}")
     elif affinity is not None and len(affinity.accepted) > 1:
@@ -120,7 +122,11 @@ def _gossip_after(held: dict[str, bytes], new: bytes, step: str) -> dict[str, by
 
 
 def new_ca(folder: GridFolder, now: datetime) -> None:
-    """Create the CA that follows the one in use. It signs invitations once the bundle has it."""
+    """Create the grid's next CA, as the first step of a CA rotation.
+
+    The new CA signs invitations only after the administrator has added it to `trust.caBundle`. Raises
+    AdminError if the previous rotation is not finished.
+    """
     trust = read_trust(folder)
     number = signing_ca(folder, trust)[0]
     if trusts_older_ca(folder, trust, number):

@@ -44,6 +44,7 @@ def record_keys(folder: GridFolder, keys: SharedKeys) -> None:
 
 
 def current_keys(folder: GridFolder, invitation: Invitation, key: Key) -> SharedKeys:
+    """Decrypt an invitation's shared keys. Raises AdminError if they are not the grid's current keys."""
     is_retired = invitation.keys_id in _retired_keys(folder)
     if is_retired or (folder.has(_KEYS_ID) and _keys_id(folder) != invitation.keys_id):
         raise AdminError(

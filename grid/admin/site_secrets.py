@@ -27,7 +27,10 @@ def read_secret(folder: GridFolder, site: str, secret: str) -> dict[str, bytes]:
 
 
 def replace_data(folder: GridFolder, site: str, secrets: Mapping[str, Mapping[str, bytes]]) -> None:
-    """Give Secrets new data and keep the rest of them. Every file is checked before the first is written."""
+    """Replace the `data` of Secret manifests in a site's folder, keeping their other fields.
+
+    Every file is checked before the first is written.
+    """
     changed = {}
     for secret, data in secrets.items():
         name = secret_file(site, secret)

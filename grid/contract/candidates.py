@@ -88,7 +88,10 @@ def lenient(item: fields.Json, place: int) -> Candidate:
 
 
 def not_empty(found: tuple[Candidate, ...]) -> tuple[Candidate, ...]:
-    """Reject an empty candidate list, which in formats before v1alpha2 indicates a writer bug."""
+    """Return the candidates unchanged, or raise OverlayRejected if there are none.
+
+    In overlay formats before v1alpha2, an empty list indicates a bug in the writer.
+    """
     if not found:
         raise OverlayRejected(RejectReason.NO_CANDIDATES)
     return found

@@ -46,7 +46,10 @@ def identifier(owner: Json, field: str) -> str:
 
 
 def optional_identifier(owner: Json, field: str) -> str:
-    """Read an identifier, or return "" for anything else, as a reader that does not know the field would."""
+    """Read an optional identifier field. Returns "" if the field is missing or invalid.
+
+    An invalid value is ignored, as it is by an older gateway that does not know the field.
+    """
     value = owner.get(field)
     return value if isinstance(value, str) and is_identifier(value) else ""
 

@@ -130,9 +130,10 @@ def _payload_digest(payload: fields.Json) -> str:
 
 
 def _refuse_selection_policy(payload: fields.Json, stated_digest: str) -> None:
-    """Reject an intact envelope that uses `selection_policy`, with an error that names that field.
+    """Raise OverlayRejected if an envelope's digest is valid only with `selection_policy` included.
 
-    To ignore a policy would send all traffic to the first candidate.
+    The error then names that unsupported field instead of a digest mismatch. To ignore a policy would send
+    all traffic to the first candidate.
     """
     covered = {name: payload[name] for name in (*_ENVELOPE_COVERED, "selection_policy") if name in payload}
     if sha256(canonical(covered)) == stated_digest:

@@ -12,7 +12,8 @@ PASTED_ENDPOINT = re.compile(r"/(chat/completions|completions|embeddings|message
 TIMEOUT_S = 600  # as the OpenAI and Anthropic SDKs wait
 STREAM_KEEPALIVE_S = 15
 MAX_REQUEST_BYTES = 50 * 1024 * 1024
-# Other paths would lend the upstream's key for fine-tuning, batches or loading adapters.
+# A gateway adds the upstream's API key to the requests that it forwards. Allowing other paths would let
+# clients use that key for fine-tuning, batches or loading adapters.
 INFERENCE_PATHS = (
     "/v1/chat/completions",
     "/v1/completions",

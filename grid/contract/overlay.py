@@ -165,7 +165,7 @@ class Overlay:
     how to treat an expired overlay.
     unavailable_models: declared models without a candidate, which get 503 instead of 404. Not in the digest.
     exhausted_tenants: tenants that have used up their budgets. Not in the digest.
-    packed: the last of `candidates`, if they are too many to list.
+    packed: the trailing `candidates` that are stored compressed, if there are too many to list.
     unavailable_routes: the (model, cluster, is external) of the providers that are down while others serve
     their model. Not in the digest.
     budget_resets: when the period of an exhausted tenant ends, in Unix seconds. Not in the digest.
@@ -190,7 +190,10 @@ class Overlay:
 
     @property
     def listed(self) -> tuple[Candidate, ...]:
-        """The candidates in the document's plain list, without the packed ones that old readers ignore."""
+        """The candidates that the overlay document stores in its plain `candidates` list.
+
+        This leaves out the candidates that did not fit and are stored compressed, which old readers ignore.
+        """
         return self.candidates[: len(self.candidates) - len(self.packed.candidates if self.packed else ())]
 
     @property

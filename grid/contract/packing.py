@@ -13,9 +13,9 @@ def pack(data: bytes) -> str:
 
 
 def unpack(text: str) -> bytes:
-    """Decode and decompress the output of `pack`. Raises ValueError if it is invalid or too large.
+    """Decode base64 text and decompress it with zlib. Raises ValueError if it is invalid or too large.
 
-    It never expands much more than `MAX_UNPACKED_BYTES`.
+    Decompression stops at about `MAX_UNPACKED_BYTES`, so a small document cannot exhaust memory.
     """
     inflater = zlib.decompressobj()
     try:

@@ -63,7 +63,11 @@ def _check_clock(overlay: Overlay, now: float | None) -> None:
 
 
 def _check_history(overlay: Overlay, previous: Overlay | None) -> None:
-    """Reject replayed documents, but allow a newer document whose writer restarted its revisions."""
+    """Raise OverlayRejected if *overlay* rolls back, or conflicts with, the accepted overlay *previous*.
+
+    A lower or equal revision is allowed if the document is newer, because an operator that lost its state
+    starts counting revisions again.
+    """
     if previous is None or previous.revision is None or overlay.revision is None:
         return
     newer = (overlay.generated_at or 0) > (previous.generated_at or 0)

@@ -17,7 +17,8 @@ from typing import Final
 
 HEADER: Final = b"praxis-probe"
 _PURPOSE: Final = b"praxis-probe-v1 "
-_LIFETIME_S: Final = 300  # allows for clocks that differ
+# A ticket is used at once, but the edge's clock may differ from that of the administrator's machine.
+_LIFETIME_S: Final = 300
 
 
 def write_ticket(key: bytes, stable_id: str, now: float) -> bytes:

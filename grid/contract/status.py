@@ -79,7 +79,10 @@ class Coverage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class Covered(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Candidate counts for one capability: those with a configured cluster, and those open to new work."""
+    """The number of candidates that a gateway has for one model or tool, in its `/status` response.
+
+    `candidates` counts those with a configured upstream cluster, and `open` those that accept new sessions.
+    """
 
     kind: str
     name: str
@@ -139,7 +142,9 @@ def latest_outcomes(outcomes: Iterable[Outcome]) -> tuple[Outcome, ...]:
 
 
 class LimitReport(msgspec.Struct, frozen=True, kw_only=True):
-    """The reasons why a gateway's spending limits may not apply. Each list has at most 20 entries.
+    """A gateway's report of the reasons why its spending limits may not apply.
+
+    Each list has at most 20 entries.
 
     Attributes:
         unpriced: The models that tenants can use without a price.
@@ -153,7 +158,7 @@ class LimitReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def merge_limits(reports: Sequence[LimitReport]) -> LimitReport:
-    """Combine the reports of several listeners, workers or replicas."""
+    """Combine the spending limit reports of several listeners, workers or replicas into one report."""
     unpriced: set[str] = set()
     idle_caps: set[str] = set()
     for report in reports:

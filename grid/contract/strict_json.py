@@ -36,6 +36,8 @@ def decode(data: bytes) -> object:
             parse_constant=_reject_constant,
         )
         if _SURROGATE_ESCAPE.search(data):
+            # Python's parser accepts an escaped lone surrogate, which would fail later, wherever the string
+            # is encoded as UTF-8. Encoding the document here raises that error early.
             json.dumps(value, ensure_ascii=False).encode()
     except ValueError as error:
         # Covers JSONDecodeError, UnicodeError and Python's limit on integer digits.
@@ -69,10 +71,10 @@ def _check_brackets(data: bytes) -> None:
 
 
 def _outside_strings(data: bytes) -> bytes:
-    """Remove JSON strings from *data*. The result is accurate up to the first syntax error.
+    """Return the JSON text *data* with all of its string literals removed.
 
-    Each step takes under a millisecond. One regular expression would hold the GIL, and stall a gateway's
-    requests, for 4 ms on a large document.
+    The result is accurate up to the first syntax error. It is built in steps of under a millisecond each. One
+    regular expression would hold the GIL, and stall a gateway's requests, for 4 ms on a large document.
     """
     unescaped = data.replace(b"\\\\", b"").replace(b'\\"', b"") if b"\\" in data else data
     return b"".join(unescaped.split(b'"')[::2])

@@ -22,7 +22,10 @@ MAX_BYTES: Final = 1 << 20  # the size limit of a ConfigMap
 _MAX_WRITTEN_BYTES = MAX_BYTES - 1024  # leaves room for the key
 
 SHARED_ROUTE: Final = "shared:"
-"""The prefix of a route's candidate id for edges that treat a site's server and paid API as one."""
+"""A prefix for the candidate id of a provider gateway's route.
+
+It marks the route for older edges, which treat a site's own server and its paid API as one candidate.
+"""
 
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 _HOST = rf"{_LABEL}(?:\.{_LABEL})*"
@@ -95,10 +98,13 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
 
 
 class ProviderRoute(Struct, frozen=True, omit_defaults=True):
-    """The cluster to which a provider gateway forwards one candidate. `model` may be a tool's name.
+    """A provider gateway's route: the upstream cluster to which it forwards one candidate's requests.
 
-    candidate_id: a stable id. If another network has the same one, it follows the topology's grid id and a
-    slash, so that a gateway that does not tell networks apart matches neither.
+    Attributes:
+        candidate_id: The candidate's stable ID. If another network has the same ID, it is prefixed with the
+            topology's grid id and a slash, so that a gateway that does not tell networks apart matches
+            neither.
+        model: The name of a model or a tool.
     """
 
     candidate_id: str
@@ -120,9 +126,13 @@ class Peer(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
 
 
 class Topology(Struct, frozen=True):
-    """A gateway's clusters. Only a provider gateway has peers and routes, which serve `grid_id` if set.
+    """The upstream clusters, provider routes and allowed peers that the operator renders for a gateway.
 
-    callers: the certificates of the sites in the clusters' `allowed_sites`. Unlike `peers`, it admits nobody.
+    Only a provider gateway has `peers` and `routes`. If `grid_id` is set, they serve that grid.
+
+    Attributes:
+        callers: The certificates of the sites in the clusters' `allowed_sites`. Unlike `peers`, this list
+            admits nobody.
     """
 
     api_version: Literal["topology.grid.praxis.fast/v1alpha1"]

@@ -1,6 +1,7 @@
 """The conditions of a GridNetwork that say whether its gateways can apply their limits.
 
-They are absent where they have nothing to judge. Neither affects `Ready`, because the gateways still route.
+They are `LimitsApplied` and `StoresReachable`, and each is omitted if it does not apply to the network.
+Neither affects `Ready`, because the gateways still route.
 """
 
 from __future__ import annotations

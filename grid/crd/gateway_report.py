@@ -1,4 +1,4 @@
-"""What a gateway says about itself and its latest requests, as a GridNetwork's status keeps it."""
+"""Summarise a gateway's readiness and latest request outcomes for its GridNetwork's status."""
 
 from __future__ import annotations
 
@@ -53,6 +53,8 @@ def gateway_report(status: GatewayStatus | None, offered: Sequence[Candidate]) -
     if status is None:
         return GatewayReport(answers=False)
     is_open = {(each.kind, each.name): each.open > 0 for each in status.covered}
+    # A gateway lists at most 1,024 models and tools in its status. If the list was cut short, an absent model
+    # is assumed to be open.
     is_partial = len(is_open) < status.coverage.routes
     closed = {each.name for each in offered if not is_open.get((each.kind, each.name), is_partial)}
     outcomes = None

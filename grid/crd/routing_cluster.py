@@ -1,4 +1,4 @@
-"""Name the cluster through which gateways reach a provider."""
+"""Choose the name of the upstream cluster through which gateways reach a provider."""
 
 from __future__ import annotations
 

@@ -78,7 +78,7 @@ class OrSet(Generic[T]):
         return OrSet({**self.dots, item: frozenset({dot})}, self.context.with_dots({dot}))
 
     def remove(self, item: T) -> OrSet[T]:
-        """Remove the observed adds of *item*. Concurrent adds survive a merge."""
+        """Return a copy of the set without *item*. A concurrent add at another replica survives a merge."""
         return OrSet({i: dots for i, dots in self.dots.items() if i != item}, self.context)
 
     def merge(self, other: OrSet[T]) -> OrSet[T]:
@@ -91,9 +91,10 @@ class OrSet(Generic[T]):
         return OrSet(merged, self.context.merge(other.context))
 
     def forget(self, origins: Collection[str]) -> OrSet[T]:
-        """Return a copy without the adds, and the record of adds, of origins that have permanently left.
+        """Return a copy of the set without anything added by *origins*, which have permanently left.
 
-        Merging with a replica that has not dropped them restores them.
+        The record of which of their adds were seen is dropped too. Merging with a replica that has not
+        dropped them restores them.
         """
         kept = {i: frozenset(d for d in dots if d[0] not in origins) for i, dots in self.dots.items()}
         return OrSet({i: dots for i, dots in kept.items() if dots}, self.context.without(origins))

@@ -39,7 +39,10 @@ class Capability:
 
 @dataclass(frozen=True, slots=True)
 class Share(Generic[P]):
-    """One origin's replicated state. A provider's value is None once removed; spend is in cents."""
+    """The providers, capabilities and tenant spend that one site replicates to the other sites.
+
+    A provider's value is None once it is removed. Spend is in cents.
+    """
 
     providers: Mapping[str, Lww[P | None]] = field(default_factory=dict)
     capabilities: OrSet[Capability] = field(default_factory=OrSet)
@@ -78,7 +81,10 @@ class Snapshot(Generic[P]):
         return self.merge(Snapshot({(network, origin): share}))
 
     def with_instead(self, network: str, origin: str, share: Share[P]) -> Snapshot[P]:
-        """Return a copy in which *share*, a complete newer state, replaces the origin's share."""
+        """Return a copy in which the replicated state of the site *origin* is replaced by *share*.
+
+        Nothing is merged, so *share* must be that site's complete, newer state.
+        """
         shares = {**self.shares, (network, origin): share}
         if len(shares) > MAX_SHARES:
             shares = {key: shares[key] for key in sorted(shares)[:MAX_SHARES]}

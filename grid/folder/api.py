@@ -195,7 +195,11 @@ class FolderApi:
             raise KubeError(409, "Conflict")
 
     async def _write(self, kind: ResourceKind, document: Document) -> Document:
-        """Replace the operator's fields of an object."""
+        """Replace the operator's fields of an object with those in *document*, and return the object.
+
+        The fields from the administrator's files are kept. Raises KubeError if the uid differs or immutable
+        data would change.
+        """
         key = key_of(kind, document)
         before = self._current(key)
         if document["metadata"].get("uid", before.uid) != before.uid:

@@ -61,7 +61,7 @@ class FolderFollower:
         self.report(problems)
 
     def report(self, problems: tuple[str, ...]) -> None:
-        """Make *problems* the current ones, and log those that are new."""
+        """Store *problems* as the current problems of the site's files, and log those that are new."""
         for problem in problems:
             if problem not in self.problems:
                 log.error("edit refused, the resources in use stay", extra={"error": problem})

@@ -1,4 +1,4 @@
-"""Where things are in a site's folder.
+"""The file paths in the folder of a site without Kubernetes, and the errors for an unusable folder.
 
 operator.env                         the operator's settings
 resources/*.yaml, secrets/*.yaml     what an administrator declares

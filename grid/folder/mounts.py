@@ -27,7 +27,9 @@ def mount_secrets(root: Path, documents: Collection[Document], namespace: str) -
             secrets[secret["metadata"]["name"]] = files
     identity = dict(secrets.get(SITE_SECRET, {}))
     if not _of_kind(documents, GRID_NETWORK.name):
-        identity.pop("ca.crt", None)  # it dates from the last renewal, and may have a CA that was removed
+        # The Secret's own `ca.crt` dates from the last renewal, so it may contain a CA that has been removed
+        # from the grid since.
+        identity.pop("ca.crt", None)
     _mount(root / TLS, identity | _ca_file(documents))
 
     names = _credential_names(documents) & secrets.keys()
@@ -78,9 +80,10 @@ def _credential_names(documents: Collection[Document]) -> set[str]:
 
 
 def _mount(folder: Path, files: Files) -> None:
-    """Replace all of a folder's files in one step, so that a key never meets the wrong certificate.
+    """Replace all of a folder's files atomically, so that no reader sees a key with the wrong certificate.
 
-    Each file is a link into `..data`, which is a link to the current version.
+    As in a kubelet's Secret volume, each file is a link into `..data`, which is a link to the current
+    version.
     """
     folder.mkdir(exist_ok=True)
     current = folder / _CURRENT

@@ -93,10 +93,13 @@ def without_broken_references(
     pending: list[tuple[ObjectKey | None, Reference]] = [(None, each) for each in needed]
     for key, document in edited.items():
         pending += [(key, each) for each in references(document)]
-    for holder, reference in pending:  # what is restored appends its own references
+    # The list grows during the loop, because a restored resource has references of its own.
+    for holder, reference in pending:
         if reference.is_met(documents):
             continue
         unmet.append((holder, reference))
+        # A resource that was deleted while it is still needed is restored. A provider's token is the
+        # exception, because deleting a credential must take effect at once.
         if reference.is_met(before) and not reference.is_token:
             restored = reference.key
         elif holder is not None and holder in before and reference not in references(before[holder]):

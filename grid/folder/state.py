@@ -100,7 +100,8 @@ def show_configmap(root: Path, key: ObjectKey, stored: StoredObject) -> None:
     data = stored.content().get("data") or {}
     for name, text in data.items():
         path = folder / name
-        if not path.is_file() or path.read_bytes() != text.encode():  # a restart must work on a full disk
+        # An unchanged file is not written again, so that the operator can restart on a full disk.
+        if not path.is_file() or path.read_bytes() != text.encode():
             atomic.write(path, text.encode(), 0o600)
     for path in folder.iterdir():
         if path.name not in data:

@@ -61,7 +61,9 @@ class KubeClient:
                 api = await self._reload()
         except (KubeError, TimeoutError):
             return
-        if api.configuration.host == self._api.configuration.host:  # never follow a context switch
+        # The kubeconfig's current context may have been switched to another cluster since the start. The
+        # client must stay with its own API server, so credentials for another one are discarded.
+        if api.configuration.host == self._api.configuration.host:
             api, self._api = self._api, api
         self._retired.append((now, api))
 
@@ -196,6 +198,8 @@ class KubeClient:
             raise KubeError(0, type(error).__name__) from None
         if response.status >= 400:
             failure = await _api_error(response)
+            # Tokens and client certificates expire, and a newer one may be on disk or come from an exec
+            # plugin.
             if failure.status == 401:
                 await self._reload_credentials()
             raise failure

@@ -91,6 +91,8 @@ class LeaderElector:
             log.info("lease not released", extra={"reason": error.reason})
 
     async def _acquire_or_renew(self) -> None:
+        # The renewal counts from before the request. Another replica can observe it no earlier, so a slow
+        # response cannot make this replica lead past the Lease's expiry.
         began = self.clock()
         try:
             lease = await self.kube.get(LEASE, self.name, self.namespace)

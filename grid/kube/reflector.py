@@ -57,6 +57,9 @@ class Reflector:
                 continue
             except KubeError as error:
                 retry_after_s = error.retry_after_s
+                # A 410 after a long watch is the normal expiry of a resourceVersion, so the objects are
+                # listed again at once. A 410 right after a list needs a backoff, or this loop would flood the
+                # server.
                 if error.is_gone and loop.time() - began >= SHORT_STREAM_S:
                     continue  # normal expiry; a 410 right after a list needs backoff
                 self._record_error(error)
@@ -78,7 +81,9 @@ class Reflector:
         self._put(document)
         if cached is not None and self.objects[name] is cached and not _is_newer(cached, document):
             self.objects[name] = document
-            self.count += 1  # without `on_change`, or a write that changes nothing could cause the next
+            # `on_change` is not called here. Otherwise a write that changes nothing could trigger another
+            # reconcile, and with it the next write.
+            self.count += 1
 
     def record_delete(self, namespace: str, name: str) -> None:
         """Evict an object that we deleted."""

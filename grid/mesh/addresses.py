@@ -66,7 +66,10 @@ class AddressResolver:
         self._cache: dict[str, tuple[float, tuple[HostPort, ...]]] = {}
 
     def cached(self, address: str) -> tuple[HostPort, ...]:
-        """Return a literal address or the cached ones, without a DNS lookup."""
+        """Return the (IP, port) pairs for a `host:port` address, without making a DNS lookup.
+
+        An IP address is returned as it is. A host name gives its cached records, or () if none are fresh.
+        """
         if literal := parse_literal(address):
             return (literal,)
         until, records = self._cache.get(address, (0.0, ()))

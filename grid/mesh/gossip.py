@@ -127,7 +127,9 @@ class GossipReceiver:
         applied, result = verifier.accepted, verifier.result
         verifier.update(self.policy(site), now)
         changed = verifier.result is not result or bool(applied.keys() - verifier.accepted.keys())
-        if changed:  # start over, so that nothing accepted under a weaker policy remains
+        # The site's stored values are dropped and applied again, so that nothing remains that was accepted
+        # under a weaker signature policy.
+        if changed:
             self._forget_facts(site)
             applied = {}
         for lane, fact in verifier.accepted.items():

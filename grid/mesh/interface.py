@@ -77,5 +77,8 @@ class GossipMesh(Protocol):
         ...
 
     def publish(self, capacities: tuple[ProviderCapacity, ...], own: LocalSiteInfo) -> None:
-        """Publish the local site's full state. Cheap if nothing changed."""
+        """Gossip this site's providers, metadata, gateway address and certificate to the other sites.
+
+        The arguments are the site's full state. The call is cheap if nothing changed.
+        """
         ...

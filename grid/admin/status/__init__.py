@@ -1,1 +1,4 @@
-"""`grid-admin status`: what is up, as one site sees it, and the first cause of what is not."""
+"""`grid-admin status`: report the health of all sites and models, as one site sees them.
+
+Each unhealthy site or model is shown with the first cause of its fault.
+"""

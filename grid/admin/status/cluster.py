@@ -55,7 +55,8 @@ def _default_kubeconfig() -> str:
 
 async def _fill(snapshot: Snapshot, kube: KubeApi, namespace: str, now: datetime) -> None:
     lists = {kind: await kube.list(kind) for kind in (GRID_NETWORK, GRID_SITE, INFERENCE_PROVIDER)}
-    if not await _has_leader(kube, namespace, now):  # what it last recorded may no longer be true
+    # Without a running operator, the statuses in the cluster may be outdated, so none of them is shown.
+    if not await _has_leader(kube, namespace, now):
         snapshot.problems.append(
             f"the operator is not running: nothing renews the Lease {namespace}/{OPERATOR_LEASE}; "
             "check its pods and --namespace"

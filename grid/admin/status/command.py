@@ -39,7 +39,12 @@ class StatusOptions:
 
 @dataclass(frozen=True, slots=True)
 class _Source:
-    """A site to report on. root: its folder, if it runs on this machine."""
+    """A site that `grid-admin status` reports on.
+
+    Attributes:
+        read: Reads a fresh snapshot of the site.
+        root: The site's folder if the site runs on this machine, or None for a cluster.
+    """
 
     read: Callable[[], Snapshot]
     root: Path | None = None

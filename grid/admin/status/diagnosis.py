@@ -1,4 +1,4 @@
-"""Turn a snapshot's conditions into a row for each site and model, with its first cause."""
+"""Turn a status snapshot into table rows: each site's and model's state, and the cause of any fault."""
 
 from __future__ import annotations
 
@@ -72,7 +72,9 @@ def _site_verdict(site: GridSite) -> Verdict:
     failing = false_conditions(status.conditions)
     if status.reason == "Revoked":
         return Verdict("revoked", failing.get("Ready", ""))
-    if status.reason == "AwaitingAddress":  # an edge, which has no gateway to probe
+    # A site that runs only an edge has no provider gateway to probe, so it is not down for lacking an
+    # address.
+    if status.reason == "AwaitingAddress":
         failing.pop("Ready", None)
     if status.reason in _NO_CONNECTION:
         return Verdict("down", _connection_cause(site, status.conditions))
@@ -115,7 +117,8 @@ def _network_causes(network: GridNetwork) -> Iterator[str]:
         yield UNSEEN.cause
         return
     failing = false_conditions(network.status.conditions)
-    failing.pop("PeersKnown", None)  # a grid's first site is alone
+    # A grid's first site has no peers yet, which is not a fault.
+    failing.pop("PeersKnown", None)
     yield from failing.values()
     yield from (
         f"gateway {each.gateway_name}: {each.message}"

@@ -51,7 +51,8 @@ def read_machine(root: Path, now: datetime) -> Snapshot:
         )
     address = variables.get("GRID_ADMIN_ADDR", _DEFAULT_ADMIN_ADDRESS)
     reasons = _unready_reasons(address)
-    if reasons is None:  # what it last recorded may no longer be true
+    # Without a running operator, the statuses in the folder may be outdated, so none of them is shown.
+    if reasons is None:
         snapshot.problems.append(
             f"the operator is not running: nothing answers at {address}; start it, or read its log"
         )
@@ -89,7 +90,8 @@ def _ask_gateway(snapshot: Snapshot, name: str, config: Path, now: datetime) -> 
     except (OSError, AttributeError, TypeError, ValueError, IndexError, RecursionError, yaml.YAMLError):
         snapshot.problems.append(f"{config} cannot be read; `praxis-edge -t -c {config}` says why")
         return
-    if "${" in address:  # only the gateway's own environment has the value
+    # The address refers to an environment variable, and only the gateway's own process has its value.
+    if "${" in address:
         return
     status = _read_status(address)
     if_silent = f"nothing answers at {address}; start it, or read its log"

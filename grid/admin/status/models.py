@@ -120,6 +120,10 @@ def _with_failed_probe(verdict: Verdict, failure: ProbeFailure) -> Verdict:
 
 
 def _verdict(offer: Offer, snapshot: Snapshot, site: Verdict | None) -> Verdict:
+    """Decide the state and cause to show for one provider's model, before any probe results.
+
+    Faults of the site or of the provider come first. Otherwise the worst verdict among the gateways decides.
+    """
     if site is not None and site.state == "revoked":
         return Verdict("revoked")
     if offer.verdict.state not in ("ok", "degraded"):

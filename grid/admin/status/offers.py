@@ -16,13 +16,14 @@ _NO_MODEL = "this provider has no model yet"
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """A model, tool or agent of one provider.
+    """A model, tool or agent of one provider, as `grid-admin status` lists it.
 
-    verdict: by the provider's settings and health alone. If it is `ok`, its cause is a remark.
-    why_closed: why gateways may send it no new sessions.
-    unlisted: set if its server does not list this model, which the server may still know by an alias.
-    not_routed: why no request can name it, or "".
-    provider: the name of its InferenceProvider, if that is known.
+    Attributes:
+        verdict: The state by the provider's settings and health alone. If it is `ok`, its cause is a remark.
+        why_closed: Why gateways may send the provider no new sessions.
+        unlisted: A message if the server does not list this model. The server may still know it by an alias.
+        not_routed: Why no request can name this offer, or "".
+        provider: The name of the InferenceProvider, if that is known.
     """
 
     name: str
@@ -86,7 +87,10 @@ def _own_offers(provider: InferenceProvider, snapshot: Snapshot) -> Iterator[Off
 
 
 def _has_former_route(snapshot: Snapshot, names: list[str], site: str, former: str) -> bool:
-    """Return whether a paid API is still routed by its site's cluster, as under an operator up to 0.9.0."""
+    """Return whether a gateway still routes one of the models *names* to a paid API via cluster *former*.
+
+    Operators up to 0.9.0 put a paid API in its site's shared upstream cluster, not in one of its own.
+    """
     for gateway in snapshot.gateways:
         for name in names:
             candidate = gateway.candidates.get((name, site, former))

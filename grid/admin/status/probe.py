@@ -118,6 +118,8 @@ class EdgeClient:
         *candidate* is the stable ID of the provider to ask. Without it, the edge chooses.
         """
         failures = []
+        # Nothing tells which API a model serves, and an embedding model refuses a chat request. The APIs are
+        # tried in turn for as long as the server answers that it lacks the API.
         for path, request in _REQUESTS.items():
             status, failure = self._post(path, {"model": model, **request}, candidate)
             if failure is None or failure.is_callers_fault or failure.is_held_back:

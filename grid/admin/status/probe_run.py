@@ -46,7 +46,9 @@ def run_probes(client: EdgeClient, snapshot: Snapshot, models: list[str]) -> Pro
                 results.offers[key] = client.failure(model, stable_id)
             tried = [results.offers[key] for key in of_model]
             if failure is not None and all(each is None or each.is_held_back for each in tried):
-                results.offers.update(dict.fromkeys(of_model, failure))  # no provider explains it
+                # The ordinary request failed, but no provider failed when asked directly. Clients would see
+                # that failure, so it is shown for all of the providers.
+                results.offers.update(dict.fromkeys(of_model, failure))
     return results
 
 

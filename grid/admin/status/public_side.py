@@ -41,6 +41,8 @@ def add_certificate(snapshot: Snapshot, where: str, pem: bytes, now: datetime) -
         snapshot.problems.append(f"the public certificate {where} is no certificate in PEM; replace it")
         return
     end = certificate.not_valid_after_utc
+    # A certificate that lasts only days is always close to its expiry, so the usual warning period would
+    # report it most of the time.
     is_short_lived = end - certificate.not_valid_before_utc < 4 * _WARNING
     if end - now < (_SHORT_LIVED_WARNING if is_short_lived else _WARNING):
         snapshot.problems.append(

@@ -1,4 +1,4 @@
-"""What one site's operator and gateways report, from a machine's folder or from a cluster."""
+"""The data that `grid-admin status` collects about a site: its resources, gateways and problems."""
 
 from __future__ import annotations
 
