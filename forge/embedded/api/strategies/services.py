@@ -76,11 +76,7 @@ def _address(cluster: Cluster, document: Json) -> None:
     if given == "None":
         spec["clusterIP"], spec["clusterIPs"] = "None", ["None"]
         return
-    taken = {
-        dig(r.object, "spec", "clusterIP")
-        for r in cluster.store.records("services")
-        if r.key.name != _own_name(document)
-    }
+    taken = {other.get("clusterIP") for other in _other_specs(cluster, document)}
     network = ipaddress.ip_network(cluster.service_cidr)
     if given:
         why = ""
@@ -101,12 +97,14 @@ def _address(cluster: Cluster, document: Json) -> None:
     spec["clusterIP"], spec["clusterIPs"] = given, [given]
 
 
-def _own_name(document: Json) -> str:
-    """Return the Service's name on update, or "" on create.
-
-    Allocation skips the stored Service of that name, so that its own address and ports do not count as taken.
-    """
-    return document["metadata"]["name"] if document["metadata"].get("resourceVersion") else ""
+def _other_specs(cluster: Cluster, document: Json) -> Iterator[Json]:
+    """Yield the spec of every stored Service, except the one that *document* updates."""
+    metadata = document["metadata"]
+    is_update = bool(metadata.get("resourceVersion"))
+    own_key = (metadata.get("namespace"), metadata.get("name"))
+    for record in cluster.store.records("services"):
+        if not (is_update and (record.key.namespace, record.key.name) == own_key):
+            yield record.object.get("spec") or {}
 
 
 def _free_addresses(
@@ -123,13 +121,14 @@ def _free_addresses(
 
 def _node_ports(cluster: Cluster, document: Json) -> None:
     spec = document["spec"]
-    taken = {
-        (port.get("nodePort"), port.get("protocol"))
-        for record in cluster.store.records("services")
-        if record.key.name != _own_name(document)
-        for port in dig(record.object, "spec", "ports") or []
-    }
+    taken: set[tuple[int | None, str | None]] = set()
+    for other in _other_specs(cluster, document):
+        taken.update((port.get("nodePort"), port.get("protocol")) for port in other.get("ports") or [])
+        taken.add((other.get("healthCheckNodePort"), "TCP"))
     used = {number for number, _ in taken}
+    # The numbers that this Service already has or asks for must not be chosen for another of its ports.
+    used.update(port.get("nodePort") for port in spec.get("ports") or [])
+    used.add(spec.get("healthCheckNodePort"))
     wanted = spec["type"] == "NodePort" or spec.get("allocateLoadBalancerNodePorts")
     for index, port in enumerate(spec.get("ports") or []):
         given = port.get("nodePort")
