@@ -6,6 +6,7 @@ import io
 import re
 import tarfile
 import zlib
+from collections.abc import Mapping
 
 from forge.errors import ForgeError
 from forge.plan.interfaces.files import Files
@@ -19,12 +20,12 @@ _READS_THE_CLUSTER = re.compile(rb"\blookup\s+[\"`\\$.(]|\.Capabilities\.APIVers
 
 
 def is_reproducible(options: ChartOptions, files: Files) -> bool:
-    """Return False if helm may find a newer chart, or if a local chart or a values file reads the cluster.
+    """Return False if helm may find a newer chart, or if a local chart or the values read the cluster.
 
     Such a release may see what an earlier step has just changed. A remote chart's templates are not read,
     because planning must work without a network.
     """
-    if "{{" in options.chart:
+    if "{{" in options.chart or _value_reads_the_cluster(options.values):
         return False
     try:
         if any(_reads_the_cluster(path, files.read(path)) for path in _existing(options.values_files, files)):
@@ -51,6 +52,15 @@ def _is_fixed(chart: LocalChart) -> bool:
 def _existing(paths: tuple[str, ...], files: Files) -> list[str]:
     """Leave out the files that an earlier step has yet to write, and paths that are still templates."""
     return [path for path in paths if "{{" not in path and files.exists(path)]
+
+
+def _value_reads_the_cluster(value: object) -> bool:
+    """Return True if an inline value holds a template that reads the cluster, for a chart's `tpl`."""
+    if isinstance(value, str):
+        return "{{" in value and bool(_READS_THE_CLUSTER.search(value.encode(errors="replace")))
+    if isinstance(value, Mapping):
+        return any(map(_value_reads_the_cluster, value.values()))
+    return isinstance(value, (list, tuple)) and any(map(_value_reads_the_cluster, value))
 
 
 def _reads_the_cluster(name: str, content: bytes) -> bool:

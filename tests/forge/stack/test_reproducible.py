@@ -47,3 +47,20 @@ def test_only_a_release_that_ignores_the_cluster_may_be_skipped(tmp_path, name, 
     chart = name if name == "web.tgz" else "web"
     options = ChartOptions(chart, None, None, {}, ("values.yaml",), plain_http=False, skip_crds=False)
     assert is_reproducible(options, LabFiles(tmp_path, tmp_path / "state")) is may_skip
+
+
+@pytest.mark.parametrize(
+    ("text", "may_skip"),
+    [
+        pytest.param('{{ "{{" }} lookup "v1" "Secret" "default" "db" }}', False, id="a lookup for tpl"),
+        pytest.param('{{ "{{" }} .Capabilities.APIVersions.Has "a/v1" }}', False, id="the served APIs"),
+        pytest.param('{{ "{{" }} .Release.Name }}', True, id="another template for tpl"),
+        pytest.param("DNS lookup (seconds)", True, id="plain text"),
+    ],
+)
+def test_inline_values_can_read_the_cluster_too(tmp_path, text, may_skip):
+    values = {"extraObjects": [{"data": text, "replicas": 1}]}
+    options = ChartOptions(
+        "web", "https://charts.test", "1.0.0", values, (), plain_http=False, skip_crds=False
+    )
+    assert is_reproducible(options, LabFiles(tmp_path, tmp_path / "state")) is may_skip
