@@ -39,9 +39,21 @@ def test_a_command_that_ends_by_itself_may_leave_a_program_running(tmp_path):
     assert answer == b"still here\n"
 
 
+# On a busy machine, the command can run and receive Ctrl-C before `Popen` has returned to Forge.
+_POPEN_RETURNS_LATE = """
+import subprocess
+class LatePopen(subprocess.Popen):
+    def __init__(self, *args, **kwargs):
+        super().__init__(*args, **kwargs)
+        self.wait()
+subprocess.Popen = LatePopen
+"""
+
+
+@pytest.mark.parametrize("prelude", ["", _POPEN_RETURNS_LATE], ids=["after the start", "during the start"])
 @pytest.mark.parametrize(("is_interactive", "code"), [(True, 0), (False, 130)])
-def test_ctrl_c_cuts_a_command_short_unless_it_is_interactive(is_interactive, code):
-    program = (
+def test_ctrl_c_cuts_a_command_short_unless_it_is_interactive(prelude, is_interactive, code):
+    program = prelude + (
         "import fcntl, sys, termios; from forge.host.foreground import run_to_end; "
         "fcntl.ioctl(0, termios.TIOCSCTTY, 0); "
         f"sys.exit(run_to_end(sys.argv[1:], is_interactive={is_interactive}).strict_code)"

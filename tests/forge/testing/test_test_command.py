@@ -122,14 +122,20 @@ def test_a_runners_sigterm_reaches_the_command_once_and_the_lab_goes(lab, send):
 
 
 def test_after_a_second_signal_during_up_the_lab_still_goes(lab):
-    slow_seed = SPEC.replace("echo ran >>seeds", "touch began; exec sleep 900")
+    # The job ignores SIGTERM until the test releases it, so the first signal alone cannot end the command.
+    held = "trap '' TERM; touch began; until [ -e released ]; do sleep 0.1; done"
+    slow_seed = SPEC.replace("echo ran >>seeds", held).replace(
+        "job: true", "job: true, stopGracePeriod: 200s"
+    )
     write_files(lab.folder, {"forge.yaml": HEAD % new_name() + slow_seed})
-    with start(lab, "test", "true", stderr=subprocess.DEVNULL) as test:
+    with start(lab, "test", "true", stderr=subprocess.PIPE) as test:
         eventually((lab.folder / "began").exists)
         test.send_signal(signal.SIGINT)
+        read_until(test.stderr, "interrupt again to kill")
         test.send_signal(signal.SIGTERM)
-        # Two signals that are pending together may be handled in either order, and the later sets the code.
-        assert test.wait() in (130, 143)
+        code = test.wait()
+        (lab.folder / "released").touch()
+    assert code == 143
     eventually(lambda: not (lab.folder / ".forge").exists())
 
 
