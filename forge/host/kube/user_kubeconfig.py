@@ -11,7 +11,7 @@ import os
 import re
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 
@@ -44,7 +44,7 @@ def change(
     path = Path(os.path.realpath(file))  # keep a symlink intact
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with _lock(path, wait_s):
+        with _lock_of_link(file, wait_s), _lock(path, wait_s):
             before = read(path)
             after = transform(before)
             if is_empty(after) and not is_empty(before):
@@ -99,6 +99,16 @@ def _write(path: Path, data: bytes, mode: int | None = None) -> None:
     if mode is None:
         mode = path.stat().st_mode & 0o777 if path.exists() else 0o600
     atomic.write(path, data, mode)
+
+
+def _lock_of_link(file: Path, wait_s: float) -> AbstractContextManager[None]:
+    """Return the lock beside a symlink to the kubeconfig, because kubectl locks the path that it was given.
+
+    If the link's folder is read-only, kubectl cannot lock or write through the link, so no lock is needed.
+    """
+    if file.is_symlink() and os.access(file.parent, os.W_OK):
+        return _lock(file, wait_s)
+    return nullcontext()
 
 
 @contextmanager

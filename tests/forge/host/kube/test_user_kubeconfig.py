@@ -84,6 +84,17 @@ def test_a_lock_is_waited_for(tmp_path: Path) -> None:
     assert not lock.exists()
 
 
+@pytest.mark.parametrize("lock", ["config.lock", "real.lock"])
+def test_a_linked_kubeconfig_is_locked_under_either_name(tmp_path: Path, lock: str) -> None:
+    (tmp_path / "real").write_text("")
+    (tmp_path / "config").symlink_to("real")
+    (tmp_path / lock).touch()
+    with pytest.raises(OperationFailed, match="FG0778"):
+        change(tmp_path / "config", put(ONE), wait_s=0)
+    assert (tmp_path / "real").read_text() == ""
+    assert [path.name for path in tmp_path.glob("*.lock")] == [lock]
+
+
 def test_a_stale_lock_is_reported_and_kept(tmp_path: Path) -> None:
     file, lock = tmp_path / "config", tmp_path / "config.lock"
     lock.touch()
