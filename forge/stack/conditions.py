@@ -92,13 +92,33 @@ def _jsonpath(text: str) -> WaitCondition:
     with IMPORT_LOCK:
         from forge.jsonpath import InvalidJsonPath, parse
 
-    end = text.rfind("}") + 1 if "{" in text else text.rfind("]") + 1
-    sign = text.find("=", end)
+    sign = _comparison_sign(text)
     path, value = (text, None) if sign < 0 else (text[:sign], text[sign + 1 :])
     try:
         return WaitCondition("jsonpath", None if value is None else _unquote(value), parse(_unquote(path)))
     except InvalidJsonPath as broken:
         raise InvalidCondition(f"invalid JSONPath: {broken}") from None
+
+
+def _comparison_sign(text: str) -> int:
+    """Return the index of the `=` between a JSONPath and its expected value, or -1 if there is no value.
+
+    A filter in the path may contain `==` and quoted text, and the value may contain anything.
+    """
+    depth, quote = 0, ""
+    for index, character in enumerate(text):
+        if quote:
+            quote = "" if character == quote else quote
+        elif character in "'\"" and depth:
+            quote = character
+        elif character in "{[":
+            depth += 1
+        elif character in "}]":
+            depth -= 1
+        elif character == "=" and not depth:
+            return index
+    # An escaped quote in a filter hides the end of the path from the loop above.
+    return text.find("=", text.rfind("}" if "{" in text else "]") + 1)
 
 
 def _unquote(text: str) -> str:

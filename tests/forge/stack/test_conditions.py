@@ -215,6 +215,10 @@ ROWS = [
     pytest.param("jsonpath={.status.phase}=Running", [GATEWAY], [], HOLDS, "", id="value"),
     pytest.param("jsonpath='{.status.phase}'='Running'", [GATEWAY], [], HOLDS, "", id="value in quotes"),
     pytest.param("jsonpath={.status.phase}", [GATEWAY], [], HOLDS, "", id="any value"),
+    pytest.param('jsonpath={.a}={"x":1}', [{"kind": "X", "a": '{"x":1}'}], [], HOLDS, "", id="JSON value"),
+    pytest.param(
+        "jsonpath=.a=b[0]=c", [{"kind": "X", "a": "b[0]=c"}], [], HOLDS, "", id="brackets in a value"
+    ),
     pytest.param("jsonpath={.status.n}=3", [GATEWAY], [], HOLDS, "", id="number"),
     pytest.param("jsonpath=.status.ok=true", [GATEWAY], [], HOLDS, "", id="without braces"),
     pytest.param(
