@@ -61,7 +61,8 @@ def write_corefile(corefile: str, kube: Kube, time_s: float) -> None:
     kube.patch("v1", "ConfigMap", "kube-system", "coredns", {"data": {_KEY: corefile}})
     if kube.get(*_DEPLOYMENT.address) is None:
         return
-    stamp = {_RESTART_ANNOTATION: f"{time_s:.0f}"}
+    # Two steps may edit the Corefile within one second, and each edit must start a rollout.
+    stamp = {_RESTART_ANNOTATION: f"{time_s:.6f}"}
     change = {"spec": {"template": {"metadata": {"annotations": stamp}}}}
     kube.patch(*_DEPLOYMENT.address, change)
 
