@@ -49,7 +49,7 @@ def build_kustomized(
             changed=False,
             detail=tuple(_QUOTED_CONTENT.sub(rf"\1{MASK}", "\n".join(result.lines)).splitlines()[-20:]),
         )
-    return result.output
+    return result.whole_output("kubectl kustomize")
 
 
 def unused_images(images: Iterable[ImageOverride], built: Sequence[Object]) -> Iterator[str]:

@@ -36,9 +36,12 @@ def follow(
     redactor = LogRedactor(secret.encode(errors="replace") for secret in secrets)
     tail: deque[str] = deque(maxlen=KEPT_LINES)
     output, is_line_start = bytearray(), {"stdout": True, "stderr": True}
+    is_truncated = False
     for stream, line in _lines(running, program, cancel):
         if stream == "stdout" and len(output) < MAX_OUTPUT:
             output += line
+        elif stream == "stdout":
+            is_truncated = True
         if stream == "stdout" and hide_stdout:
             continue
         # A very long line arrives in parts, and only the first is shown. A later part may begin in the middle
@@ -47,7 +50,7 @@ def follow(
             tail.append(redactor.text(text, patterns=False)[:MAX_LINE])
             progress(tail[-1])
         is_line_start[stream] = line.endswith(b"\n")
-    return CommandResult(running.code or 0, tuple(tail), bytes(output))
+    return CommandResult(running.code or 0, tuple(tail), bytes(output), is_truncated)
 
 
 def _lines(running: RunningCommand, program: str, cancel: Cancel) -> Iterator[tuple[str, bytes]]:

@@ -13,6 +13,10 @@ from forge.plan.interfaces.progress import Cancel
 MAX_DOWNLOAD = 64 * 1024 * 1024
 
 
+class _InsecureRedirect(Exception):
+    """Raised when a download is redirected to a URL that is not HTTPS."""
+
+
 def download(url: str, sha256: str, cache: Path, cancel: Cancel) -> bytes:
     """Return the verified content. Raises OperationFailed FG0738 or FG0739, Interrupted."""
     expected = sha256.lower()
@@ -55,7 +59,9 @@ def _fetch(url: str, cancel: Cancel) -> bytes:
     except httpx.HTTPStatusError as error:
         status = error.response.status_code
         raise _download_failed(url, f"HTTP {status}", may_pass=status >= 500 or status == 429) from None
-    except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
+    except (_InsecureRedirect, httpx.InvalidURL, httpx.TooManyRedirects) as error:
+        raise _download_failed(url, str(error), may_pass=False) from None
+    except (httpx.HTTPError, OSError) as error:
         raise _download_failed(url, str(error) or type(error).__name__, may_pass=True) from None
     return bytes(data)
 
@@ -63,7 +69,7 @@ def _fetch(url: str, cancel: Cancel) -> bytes:
 def _https_only(request: object) -> None:
     url = str(getattr(request, "url", ""))
     if not url.startswith("https://"):
-        raise OSError(f"it redirects to {url}, and only https is followed")
+        raise _InsecureRedirect(f"it redirects to {url}, and only https is followed")
 
 
 def _download_failed(url: str, why: str, *, may_pass: bool) -> OperationFailed:

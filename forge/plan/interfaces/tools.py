@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
+from forge.errors import OperationFailed
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.progress import Cancel, Progress
 
@@ -17,12 +18,28 @@ class CommandResult:
 
     Attributes:
         lines: The tail of stdout and stderr, secrets masked.
-        output: All of stdout.
+        output: The command's stdout, up to a limit.
+        is_truncated: The command printed more than `output` holds.
     """
 
     exit_code: int
     lines: tuple[str, ...] = ()
     output: bytes = b""
+    is_truncated: bool = False
+
+    def whole_output(self, command: str) -> bytes:
+        """Return all of stdout. Raises OperationFailed FG0740, naming *command*, if its end is missing.
+
+        The first part of a YAML stream is valid too, so applying it would prune the objects of the rest.
+        """
+        if self.is_truncated:
+            raise OperationFailed(
+                "FG0740",
+                f"{command} printed more than {len(self.output) // 2**20} MiB",
+                hint="split the manifests over several steps",
+                changed=False,
+            )
+        return self.output
 
 
 @dataclass(frozen=True, slots=True)

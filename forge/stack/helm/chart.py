@@ -105,7 +105,7 @@ def render(options: ChartOptions, release: HelmRelease, sources: StepSources) ->
         )
         if result.exit_code:
             raise command_failed(f"release {release.name}", "helm template", result.exit_code, ())
-        return split_crds(result.output.decode("utf-8", "replace"), release.namespace)
+        return split_crds(result.whole_output("helm template").decode("utf-8", "replace"), release.namespace)
 
     # Helm 3 reads the cluster's capabilities only with --validate, which helm 4 refuses beside --dry-run.
     for flags in (["--validate"], []):

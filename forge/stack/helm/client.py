@@ -41,7 +41,7 @@ class HelmClient:
         )
         if result.exit_code and not _is_not_found(result):
             raise command_failed(self.name, " ".join(argv[:3]), result.exit_code, result.lines)
-        return None if result.exit_code else result.output
+        return None if result.exit_code else result.whole_output(f"helm {verb}")
 
     def status(self) -> Object | None:
         output = self.run("status", "--output", "json")

@@ -50,7 +50,7 @@ class KustomizeStep(ManifestFilesStep):
         result = sources.lab.tools.run(argv, progress=lambda _: None, cancel=sources.cancel)
         if result.exit_code:
             raise command_failed(sources.name, "kubectl kustomize", result.exit_code, result.lines)
-        yield f"{self.path} (built)", result.output
+        yield f"{self.path} (built)", result.whole_output("kubectl kustomize")
 
     def kustomized(self, sources: StepSources) -> bytes:
         """Return the built kustomization with the step's `images` and `patches` applied.

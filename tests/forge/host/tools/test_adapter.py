@@ -16,6 +16,7 @@ import pytest
 
 from forge.errors import Interrupted, OperationFailed, ToolMissing
 from forge.host.tools.adapter import LabTools
+from forge.host.tools.command_output import MAX_OUTPUT
 from forge.plan.interfaces.clusters import ClusterAccess
 from tests.kit.certs import Authority
 from tests.kit.eventually import eventually
@@ -53,6 +54,16 @@ def test_full_output_and_last_lines_are_kept(tools: LabTools) -> None:
     assert ran.output == b"".join(b"%d\n" % n for n in range(1, 20001))
     assert ran.lines == tuple(str(n) for n in range(19961, 20001))
     assert told[0] == "1"
+
+
+def test_output_past_the_limit_is_never_taken_for_the_whole(tools: LabTools) -> None:
+    def printing(size):
+        argv = ("head", "-c", str(size), "/dev/zero")
+        return tools.run(argv, hide_stdout=True, progress=lambda _: None, cancel=never())
+
+    assert len(printing(MAX_OUTPUT).whole_output("head")) == MAX_OUTPUT
+    with pytest.raises(OperationFailed, match=r"head printed more than 6\d MiB"):
+        printing(MAX_OUTPUT + 3 * 2**20).whole_output("head")
 
 
 def test_an_unterminated_line_is_bounded(tools: LabTools) -> None:
@@ -227,7 +238,7 @@ def test_a_download_is_verified_and_cached(tools: LabTools, trusted: Any, tmp_pa
         pytest.param((200, {}, b"other"), "FG0739", False, id="other bytes"),
         pytest.param((404, {}, b""), "FG0738", False, id="not there"),
         pytest.param((503, {}, b""), "FG0738", True, id="not now"),
-        pytest.param((302, {"Location": "http://127.0.0.1:9/"}, b""), "FG0738", True, id="to plain http"),
+        pytest.param((302, {"Location": "http://127.0.0.1:9/"}, b""), "FG0738", False, id="to plain http"),
     ],
 )
 def test_an_invalid_download_is_refused(
