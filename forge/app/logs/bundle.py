@@ -19,7 +19,7 @@ from forge.app.live_services import observe_services
 from forge.app.secrets import add_cluster_secrets, add_service_values, lab_secrets, local_secrets
 from forge.app.status import status
 from forge.errors import ForgeError, OperationFailed, UsageError
-from forge.plan.faults import parse
+from forge.plan.faults import POD, FaultTarget, parse
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.reports.status import ResourceStatus
@@ -31,6 +31,7 @@ from forge.render.style import Style
 from forge.spec.redaction.origins import KnownValues
 from forge.spec.redaction.values import without_secrets
 from forge.spec.show import config
+from forge.stack.pod_containers import workload_of
 from forge.state.model import State, to_json
 from forge.threads import parallel_map
 
@@ -104,11 +105,18 @@ def workload_logs(lab: LocatedLab, name: str) -> dict[str, object]:
             for namespace in spaces:
                 folder = f"removed/{target.cluster}/{namespace}"
                 for pod in kube.find("pods", namespace):
-                    if pod["metadata"]["name"].startswith(f"{target.name}-"):
+                    if _belongs_to(pod, target):
                         _collect_pod(bundle, kube, pod, folder, _REMOVED_TAIL)
         masker = bundle.known.redactor()
         return {path: masker.document(content) for path, content in bundle.files.items()}
     return {}
+
+
+def _belongs_to(pod: Object, target: FaultTarget) -> bool:
+    """Return True if a pod is the fault's target, or one of the pods of the targeted workload."""
+    if target.kind == POD:
+        return bool(pod["metadata"]["name"] == target.name)
+    return workload_of(pod) == (target.kind, target.name)
 
 
 def _write(bundle: LogBundle, directory: Path) -> tuple[list[str], list[str]]:

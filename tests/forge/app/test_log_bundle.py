@@ -53,14 +53,19 @@ def test_a_bundle_masks_current_secrets_and_has_no_log_of_a_service_with_older_o
     assert (tmp_path / "bundle/earlier.log").read_text() == "got ***\n"
 
 
-def test_a_pods_log_is_masked_before_a_fault_removes_the_pod_and_its_secrets(tmp_path, monkeypatch):
-    pod = {
-        "metadata": {"name": "web-1", "namespace": "shop"},
+def pod_of(deployment):
+    owner = {"kind": "ReplicaSet", "name": f"{deployment}-5d8"}
+    metadata = {"name": f"{deployment}-1", "namespace": "shop", "labels": {"pod-template-hash": "5d8"}}
+    return manifest("v1", "Pod", "shop", metadata["name"]) | {
+        "metadata": metadata | {"ownerReferences": [owner]},
         "spec": {"containers": [{"image": "app:1", "env": [{"name": "TOKEN", "value": "canary"}]}]},
         "status": {"containerStatuses": [{"name": "app"}]},
     }
 
-    kube = kube_with(manifest("v1", "Pod", "shop", "web-1") | pod)
+
+@pytest.mark.parametrize("target", ["east/shop/deployment/web", "east/shop/pod/web-1"])
+def test_only_the_targets_pods_have_their_logs_kept_and_masked_before_a_fault(tmp_path, monkeypatch, target):
+    kube = kube_with(pod_of("web"), pod_of("web-admin"))
     kube.cluster.logs["shop", "web-1"] = ["got canary"]
     monkeypatch.setattr(bundle.Adapters, "kube", lambda *_: kube)
     lab = FakeLab(tmp_path)
@@ -69,9 +74,10 @@ def test_a_pods_log_is_masked_before_a_fault_removes_the_pod_and_its_secrets(tmp
     state = State(Owner("", ""), resources={east: Recorded(east, RecordPhase.CREATED)})
     monkeypatch.setattr(bundle.LocatedLab, "state", lambda _: state)
 
-    files = workload_logs(lab.lab, "east/shop/deployment/web")
+    files = workload_logs(lab.lab, target)
 
     assert files["removed/east/shop/web-1/app.log"] == "got ***"
+    assert not [name for name in files if "web-admin" in name]
 
 
 def adapters_of(folder, driver, api):
