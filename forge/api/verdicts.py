@@ -11,6 +11,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from fractions import Fraction
 
 from forge.api.bounds import MeasuredTime
 from forge.api.evidence import (
@@ -217,7 +218,9 @@ def slowness(recording: Recording, bound_s: float, percentile: float) -> str:
     if not succeeded:
         return "no request has succeeded, so there is nothing to judge"
     times = sorted(request.took_s for request in requests if request.ok or request.took_s > bound_s)
-    took_s = times[math.ceil(len(times) * percentile / 100) - 1]
+    # With floats, 99.9% of 41,000 is a little over 40,959, which would round up to the next rank.
+    rank = math.ceil(len(times) * Fraction(str(percentile)) / 100)
+    took_s = times[rank - 1]
     violation = MeasuredTime(f"p{percentile:g} of {len(times)} requests", took_s, bound_s).violation
     problem = violation or missing_evidence(recording) or missed_rate(recording)
     if problem:

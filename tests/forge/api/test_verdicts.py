@@ -71,6 +71,12 @@ def test_latency_is_the_nearest_rank_of_the_successes(percentile, holds):
     assert "nothing to judge" in verdicts.slowness(Recording([bad(0)]), 9, percentile)
 
 
+@pytest.mark.parametrize(("slow", "holds"), [(41, True), (42, False)])
+def test_exactly_one_request_in_a_thousand_may_exceed_the_bound_of_p99_9(slow, holds):
+    requests = [ok(0, 10)] * slow + [ok(0, 1)] * (41_000 - slow)
+    assert (verdicts.slowness(Recording(requests), 9, 99.9) == "") is holds
+
+
 @pytest.mark.parametrize(
     ("requests", "problem"),
     [
