@@ -24,9 +24,10 @@ from forge.api.waiting import poll
 from forge.app.faults import inject as use_case
 from forge.app.faults.kind import FaultKind
 from forge.app.faults.kinds import KINDS as REGISTRY
+from forge.app.faults.targets import parse_target
 from forge.app.logs.bundle import workload_logs
 from forge.errors import LockHeld, UsageError
-from forge.plan.faults import Fault, FaultMode, matching_faults, parse
+from forge.plan.faults import Fault, FaultMode, matching_faults
 
 Way = Literal["both", "out", "in"]
 """The traffic that a fault affects: what its targets send (`out`), what they receive (`in`), or both."""
@@ -413,8 +414,8 @@ def _seed(given: int | None) -> int:
 
 def _names(target: str, fault: Fault) -> bool:
     """Whether an argument of `restore` selects a fault."""
-    with suppress(ValueError):
-        return target == fault.name or bool(matching_faults([fault], parse(target)))
+    with suppress(UsageError):
+        return target == fault.name or bool(matching_faults([fault], parse_target(target)))
     return False
 
 

@@ -123,8 +123,7 @@ def reaches_through_relay(
     """Whether any of this machine's connections goes to a port that Forge relays to the named service.
 
     That is a published port, or a localhost port that the embedded runtime has borrowed for the service.
-    Unlike
-    the service's own address, such a port is used neither by other services nor by health checks.
+    Unlike the service's own address, such a port is used neither by other services nor by health checks.
     """
     entrances = [_listening_at(*one.entrance) for one in listeners if one.entrance != one.address]
     for service in spec.services:

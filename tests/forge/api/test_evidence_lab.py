@@ -24,6 +24,7 @@ SPEC = {
         {"name": "db", **SERVICE},
         {"name": "web", **SERVICE, "dependsOn": ["db"]},
         {"name": "cache", **SERVICE, "restart": "always"},
+        {"name": "my-queue", **SERVICE},
     ],
 }
 CRASHING = """
@@ -79,6 +80,12 @@ def test_a_block_fails_if_another_command_ends_its_fault(lab):
         subprocess.run(lab.command("fault", "restore", "db"), check=True, capture_output=True)
     with lab.fault.kill("db"):
         lab.fault.restore("db")
+
+
+def test_a_block_accepts_a_restore_under_the_services_compose_name(lab):
+    with lab.fault.kill("my_queue"):
+        lab.fault.restore("my_queue")
+    assert lab.fault.active() == ()
 
 
 def test_a_block_and_status_fail_if_the_fault_loses_its_effect(lab):
