@@ -59,12 +59,21 @@ class ForgeError(Exception):
 class OperationFailed(ForgeError):
     """An action failed; earlier progress is saved in the state.
 
-    Set `may_pass` for a transient cause, such as an engine restart, to have the action retried. Set `log`
+    Set `is_transient` for a transient cause, such as an engine restart, to have the action retried. Set `log`
     to a name and a tool's whole output, to have that masked and saved in the state directory.
     """
 
-    may_pass: bool = False
+    is_transient: bool = False
     log: tuple[str, str] | None = None
+
+    @property
+    def may_pass(self) -> bool:
+        """An alias of `is_transient`, kept for programs written against earlier releases."""
+        return self.is_transient
+
+    @may_pass.setter
+    def may_pass(self, is_transient: bool) -> None:
+        self.is_transient = is_transient
 
 
 class UsageError(ForgeError):

@@ -98,7 +98,7 @@ def poll_until(
         try:
             reason = pending()
         except OperationFailed as error:
-            if not error.may_pass:
+            if not error.is_transient:
                 raise
             reason = error.why or error.what
         if reason and reason != reported:

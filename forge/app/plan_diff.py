@@ -163,7 +163,7 @@ class _ClusterPreview:
         try:
             result = self._kube.dry_run(write.manifest, _manager(write, view))
         except OperationFailed as error:
-            if error.may_pass:
+            if error.is_transient:
                 raise
             fields = tuple(f for f in field_changes(live, write.manifest, secrets) if f.after is not None)
             note = "" if replaced else _rejection(error, write.key)

@@ -54,7 +54,7 @@ def unless_refused(read: Callable[[], T]) -> T | None:
     try:
         return read()
     except OperationFailed as error:
-        if error.may_pass:
+        if error.is_transient:
             raise
         return None
 

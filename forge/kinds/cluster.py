@@ -127,7 +127,7 @@ def _connect(desired: Desired, resource: ClusterResource, context: ApplyContext)
                 desired.key, resource, context.owner, desired.fingerprint, context.progress, context.cancel
             )
         except OperationFailed as error:
-            if not error.may_pass:
+            if not error.is_transient:
                 raise
             context.progress(f"waiting: {error.why or error.what}")
             if deadline.wait(1.0):

@@ -17,6 +17,7 @@ from packaging.version import Version
 
 import forge
 from forge import moved
+from forge.errors import OperationFailed
 from tests.kit import release
 
 ALWAYS = (
@@ -186,3 +187,11 @@ def test_every_command_prints_its_version(name: str) -> None:
 @pytest.mark.parametrize("module", PROGRAMS)
 def test_released_modules_still_run(module: str) -> None:
     assert "usage" in subprocess.check_output([sys.executable, "-m", module, "--help"], text=True).lower()
+
+
+def test_a_transient_failure_can_be_marked_and_recognized_under_the_released_name():
+    error = OperationFailed("FG0302", "the engine is restarting")
+    assert not error.may_pass
+    error.may_pass = True
+    assert error.is_transient
+    assert error.may_pass

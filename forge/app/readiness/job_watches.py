@@ -67,7 +67,7 @@ class JobWatches:
             except ForgeError as error:
                 # A permanent error, such as a missing RBAC permission, ends this watch. The readiness waits
                 # still poll the Jobs and read their Events.
-                if not (isinstance(error, OperationFailed) and error.may_pass):
+                if not (isinstance(error, OperationFailed) and error.is_transient):
                     return  # such as a missing right; the waits still poll, and read the Events
             self._closed.wait(_RETRY_S)
 

@@ -101,8 +101,8 @@ class ResourceTarget:
             reason = reason.removeprefix(f"{self.ref}: ")
             return Program() if state.is_ok else Program(controller=Verdict(Cause.STARTING, reason))
         is_final = reports_generation(live) and (says_ready(live) or not self.has_parts())
-        may_pass = self.wait is not None and not self.wait.state.is_lasting
-        if time.time() < self.settled_at() and (may_pass or not is_final):
+        may_still_change = self.wait is not None and not self.wait.state.is_lasting
+        if time.time() < self.settled_at() and (may_still_change or not is_final):
             return Program(controller=Verdict(Cause.TOO_NEW, "its operator may not have acted yet"))
         if self.wait is None:
             return Program(controller=judge_resource(live))

@@ -243,7 +243,7 @@ def _observe(one: Awaited) -> Program:
     try:
         return one.target.observe()
     except OperationFailed as error:
-        if not error.may_pass:
+        if not error.is_transient:
             raise
         return Program(controller=Verdict(Cause.STARTING, error.why or error.what))
 

@@ -286,7 +286,7 @@ def retry_transient(call: Callable[[], T], context: ApplyContext) -> T:
         call,
         retries=_RETRIES,
         cancel=context.cancel,
-        is_retriable=lambda error: isinstance(error, OperationFailed) and error.may_pass,
+        is_retriable=lambda error: isinstance(error, OperationFailed) and error.is_transient,
         on_retry=lambda reason, _: context.progress(f"{reason}; retrying"),
     )
 

@@ -106,7 +106,7 @@ class Operands:
         try:
             by_cluster = parallel_map(OwnedWorkloads.find, self._searches, 4)
         except OperationFailed as error:
-            if not error.may_pass:
+            if not error.is_transient:
                 raise
             return None
         new = []

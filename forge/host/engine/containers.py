@@ -325,7 +325,7 @@ def _cannot_create(engine: Engine, service: ServiceResource, raw: EngineError) -
     if name_taken and (holder := engine.container(service.container)):
         return errors.name_conflict(engine.runtime, "container", holder.name, holder.labels)
     failed = errors.operation_failed(f"cannot create service {service.name!r}", error)
-    failed.may_pass = name_taken  # the holder of the name is gone again
+    failed.is_transient = name_taken  # the holder of the name is gone again
     return failed
 
 

@@ -68,7 +68,7 @@ def operation_failed(what: str, error: EngineError) -> OperationFailed:
     """Wrap an engine error that has no more specific code."""
     hint = "this message comes from the container engine; check its log for details"
     failed = OperationFailed("FG0310", what, why=error.reason, hint=hint, changed=False)
-    failed.may_pass = bool(_TRANSIENT.search(error.message))
+    failed.is_transient = bool(_TRANSIENT.search(error.message))
     return failed
 
 
@@ -104,7 +104,7 @@ def connection_lost(endpoint: str, why: str) -> OperationFailed:
         why=why,
         hint="run the same command again; completed changes are kept",
     )
-    failed.may_pass = True
+    failed.is_transient = True
     return failed
 
 

@@ -124,7 +124,7 @@ class _ContainerLog:
                     yield from self._with_runs(self._new_entries(cursor))
                 previous = current
             except OperationFailed as error:
-                if not error.may_pass:
+                if not error.is_transient:
                     raise
                 previous = None
             self._cancel.wait(0 if self._is_behind else _POLL_S)

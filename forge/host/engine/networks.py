@@ -130,7 +130,7 @@ def _cannot_create(engine: Engine, network: NetworkResource, error: EngineError)
     if "already exists" in error.message:
         if others := _find_by_name(engine, network.name):
             return _name_conflict(engine, others[0])
-        failed.may_pass = True  # the holder of the name is gone again
+        failed.is_transient = True  # the holder of the name is gone again
     return failed
 
 
@@ -177,5 +177,5 @@ def _in_use(engine: Engine, name: str, foreign: Iterable[str], error: EngineErro
         why=f"containers from outside this environment are attached: {names}" if names else error.reason,
         hint=f"detach them (`{engine.runtime} network disconnect`), then run the command again",
     )
-    failed.may_pass = not names
+    failed.is_transient = not names
     return failed

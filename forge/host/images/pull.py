@@ -46,7 +46,7 @@ def ensure_image(engine: Engine, image: ImageResource, progress: Progress, cance
         raise Interrupted("FG0308", f"the pull of {reference!r} was interrupted", signal_number=2)
     if failure:
         error = image_missing(engine, reference, f"{absent} and cannot be pulled: {failure}")
-        error.may_pass = any(text in failure for text in _TRANSIENT)
+        error.is_transient = any(text in failure for text in _TRANSIENT)
         raise error
     if image_id := engine.image_id(reference):
         return image_id

@@ -29,7 +29,7 @@ def unreachable(cluster: str, why: str) -> OperationFailed:
         why=why,
         hint="check the cluster with `praxis-forge status`",
     )
-    error.may_pass = True
+    error.is_transient = True
     return error
 
 
@@ -51,14 +51,16 @@ def unknown_kind(api_version: str, kind: str, source: str = "", served: str = ""
     )
 
 
-def rejected(verb: str, what: str, why: str, *, source: str = "", may_pass: bool = False) -> OperationFailed:
+def rejected(
+    verb: str, what: str, why: str, *, source: str = "", is_transient: bool = False
+) -> OperationFailed:
     """Build the error for a request that the server rejected. *why* is the server's message."""
     no_namespace = 'namespaces "' in why and "not found" in why
     hint = "apply its namespace in the same step, or in an earlier one" if no_namespace else ""
     error = OperationFailed(
         "FG0735", f"cannot {verb} {what}" + (f" ({source})" if source else ""), why=why, hint=hint
     )
-    error.may_pass = may_pass
+    error.is_transient = is_transient
     return error
 
 
@@ -76,7 +78,7 @@ def request_failed(cluster: str, action: str, failure: ApiFailure, source: str =
             "for an existing cluster, first check that kubectl has this access",
         )
     verb, _, target = action.partition(" ")
-    return rejected(verb, target, failure.message, source=source, may_pass=failure.is_transient)
+    return rejected(verb, target, failure.message, source=source, is_transient=failure.is_transient)
 
 
 def unusable_kubeconfig(path: Path, why: str) -> OperationFailed:
@@ -97,7 +99,7 @@ def still_terminating(what: str, live: Object, after_s: float) -> OperationFaile
         hint="check that the controller for each finalizer is running",
         changed=True,
     )
-    error.may_pass = True
+    error.is_transient = True
     return error
 
 
@@ -117,5 +119,5 @@ def combine(errors: list[OperationFailed], total: int, changed: bool) -> Operati
         detail=(*shown, *more),
         changed=changed,
     )
-    error.may_pass = all(e.may_pass for e in errors)
+    error.is_transient = all(e.is_transient for e in errors)
     return error

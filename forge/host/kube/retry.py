@@ -63,8 +63,8 @@ class ApiFailure:
             return not any(text in self.message for text in _SCHEMA_ERRORS)
         if self.status == 409:  # a concurrent write, unless a delete's precondition failed
             return self.reason in ("Conflict", "AlreadyExists") and "Precondition" not in self.message
-        passing = ("being terminated", _ADMIN_REFUSED, _NO_DEFAULT_ACCOUNT)
-        return self.status == 403 and any(text in self.message for text in passing)
+        transient = ("being terminated", _ADMIN_REFUSED, _NO_DEFAULT_ACCOUNT)
+        return self.status == 403 and any(text in self.message for text in transient)
 
 
 class RetryBudget:

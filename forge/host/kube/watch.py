@@ -61,7 +61,7 @@ class ObjectWatch:
                         last = version
                         yield state
             except OperationFailed as error:
-                if not error.may_pass:
+                if not error.is_transient:
                     raise
                 self._sleep(_RECONNECT_S)
 

@@ -185,7 +185,7 @@ class MetalLB:
                 )
                 return tuple(ref for ref in refs if ref.kind in metallb.KINDS)
             except OperationFailed as error:
-                if not (error.may_pass and "webhook" in error.why):
+                if not (error.is_transient and "webhook" in error.why):
                     raise
                 if cancel.is_set():
                     raise _interrupted(wanted.cluster) from error

@@ -75,7 +75,7 @@ def _download(url: str, progress: Progress) -> bytes:
     except httpx.HTTPError as error:
         hint = "check the network, or download it elsewhere and name it with manifest.path"
         failed = _cannot_get(url, str(error) or type(error).__name__, hint)
-        failed.may_pass = isinstance(error, httpx.TransportError)
+        failed.is_transient = isinstance(error, httpx.TransportError)
         raise failed from error
 
 

@@ -54,15 +54,15 @@ def _fetch(url: str, cancel: Cancel) -> bytes:
                     raise Interrupted("FG0757", f"the download of {url} was stopped", signal_number=2)
                 if len(data) > MAX_DOWNLOAD:
                     raise _download_failed(
-                        url, f"it is larger than {MAX_DOWNLOAD // 2**20} MiB", may_pass=False
+                        url, f"it is larger than {MAX_DOWNLOAD // 2**20} MiB", is_transient=False
                     )
     except httpx.HTTPStatusError as error:
         status = error.response.status_code
-        raise _download_failed(url, f"HTTP {status}", may_pass=status >= 500 or status == 429) from None
+        raise _download_failed(url, f"HTTP {status}", is_transient=status >= 500 or status == 429) from None
     except (_InsecureRedirect, httpx.InvalidURL, httpx.TooManyRedirects) as error:
-        raise _download_failed(url, str(error), may_pass=False) from None
+        raise _download_failed(url, str(error), is_transient=False) from None
     except (httpx.HTTPError, OSError) as error:
-        raise _download_failed(url, str(error) or type(error).__name__, may_pass=True) from None
+        raise _download_failed(url, str(error) or type(error).__name__, is_transient=True) from None
     return bytes(data)
 
 
@@ -72,7 +72,7 @@ def _https_only(request: object) -> None:
         raise _InsecureRedirect(f"it redirects to {url}, and only https is followed")
 
 
-def _download_failed(url: str, why: str, *, may_pass: bool) -> OperationFailed:
+def _download_failed(url: str, why: str, *, is_transient: bool) -> OperationFailed:
     error = OperationFailed(
         "FG0738",
         f"cannot download {url}",
@@ -80,7 +80,7 @@ def _download_failed(url: str, why: str, *, may_pass: bool) -> OperationFailed:
         hint="check the URL and the network, or apply a local copy with a `manifest` step",
         changed=False,
     )
-    error.may_pass = may_pass
+    error.is_transient = is_transient
     return error
 
 

@@ -83,7 +83,7 @@ def _differs(crd: ChartCrd, kube: Kube) -> bool:
     try:
         return kube.dry_run(crd.body, HELM_MANAGER).get("spec") != crd.live.get("spec")
     except OperationFailed as error:
-        if error.may_pass:
+        if error.is_transient:
             raise
         return error.code != FORBIDDEN
 

@@ -38,7 +38,7 @@ def reapply(
     try:
         live = kube.apply_as(with_metadata(body, helm_marks(release)), HELM_MANAGER)
     except OperationFailed as error:
-        if error.may_pass:
+        if error.is_transient:
             raise
         # Helm 3 accepts manifests that a server-side apply rejects, such as those with unknown fields. The
         # release has succeeded, so this must not fail the step.

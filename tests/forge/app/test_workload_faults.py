@@ -213,7 +213,7 @@ def test_an_unreachable_cluster_is_a_retryable_error(place: Place) -> None:
     place.cluster.down = True
     with pytest.raises(OperationFailed) as raised:
         place.inject(fault)
-    assert raised.value.may_pass
+    assert raised.value.is_transient
 
 
 @pytest.mark.parametrize(

@@ -153,7 +153,7 @@ def test_an_unreachable_cluster_is_reported(place: Place) -> None:
     place.cluster.down = True
     with pytest.raises(OperationFailed) as raised:
         place.apply()
-    assert raised.value.may_pass
+    assert raised.value.is_transient
 
 
 def test_the_result_contains_no_private_key(place: Place) -> None:

@@ -366,7 +366,7 @@ def _write_marker(api: ClusterApi, metadata: ClusterMetadata) -> str:
             why=str(error),
             hint="run `up` again",
         )
-        failed.may_pass = True
+        failed.is_transient = True
         raise failed from error
 
 

@@ -43,7 +43,7 @@ def creation_error(cluster: str, ended: CommandResult, why: str = "") -> Operati
         changed=False,
         detail=(ended.pasteable, *list(said.values())[-_SHOWN_LINES:]),
     )
-    error.may_pass = any(map(_ENGINE_UNREACHABLE.search, said.values()))
+    error.is_transient = any(map(_ENGINE_UNREACHABLE.search, said.values()))
     error.log = f"kind-{cluster}", "\n".join((ended.pasteable, *ended.lines, ""))
     return error
 

@@ -103,7 +103,7 @@ def test_a_call_that_hangs_times_out_and_leaves_no_process(scripted, tmp_path):
     with pytest.raises(OperationFailed, match="no response within") as failed:
         scripted(f"/bin/sh -c '/bin/sleep 600; : {tmp_path}/child'").run("info", timeout_s=0.3)
     eventually(lambda: processes_with(f"{tmp_path}/child"), lambda left: not left)
-    assert (failed.value.code, failed.value.may_pass) == ("FG0302", True)
+    assert (failed.value.code, failed.value.is_transient) == ("FG0302", True)
 
 
 @pytest.mark.docker

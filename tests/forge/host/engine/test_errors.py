@@ -56,10 +56,10 @@ def test_an_ownership_error_names_the_owner(found: dict[str, str] | None, why: s
     assert (refused.exit_code, refused.why, refused.changed) == (8, why, False)
 
 
-@pytest.mark.parametrize(("message", "may_pass"), [("no", False), ("503 Service Unavailable", True)])
-def test_only_transient_errors_are_retried(message: str, may_pass: bool) -> None:
+@pytest.mark.parametrize(("message", "is_transient"), [("no", False), ("503 Service Unavailable", True)])
+def test_only_transient_errors_are_retried(message: str, is_transient: bool) -> None:
     failed = errors.operation_failed("cannot", EngineError(f"Error response from daemon: {message}\n"))
-    assert (failed.why, failed.may_pass) == (message, may_pass)
+    assert (failed.why, failed.is_transient) == (message, is_transient)
 
 
 @pytest.mark.parametrize(

@@ -193,7 +193,7 @@ def make_network(lab: Lab, whose: Owner, wanted: NetworkResource, made: list[Own
     except NotOurs:
         return
     except OperationFailed as failed:
-        if failed.may_pass:
+        if failed.is_transient:
             return
         raise
     made.append(whose)
@@ -209,7 +209,7 @@ def test_a_network_with_a_foreign_endpoint_is_kept_and_the_endpoint_named(
         docker.post(f"/containers/{guest}/start")
         with pytest.raises(OperationFailed, match="guest") as failed:
             lab.host.remove_network(seen)
-        assert (failed.value.code, failed.value.may_pass) == ("FG0306", False)
+        assert (failed.value.code, failed.value.is_transient) == ("FG0306", False)
         assert docker.get(f"/containers/{guest}/json")["State"]["Running"]
         assert lab_network.name in docker.get(f"/containers/{guest}/json")["NetworkSettings"]["Networks"]
     lab.host.remove_network(seen)

@@ -111,7 +111,7 @@ def test_an_action_interrupted_by_an_engine_crash_is_retryable(
     stopping.join(60)
     (failed,) = outcome
     assert isinstance(failed, OperationFailed)
-    assert (failed.code, failed.may_pass) == ("FG0302", True)
+    assert (failed.code, failed.is_transient) == ("FG0302", True)
     launch(home)
     lab.host.stop_service(lab.look(web), 0)
     assert lab.look(web).phase is Phase.STOPPED

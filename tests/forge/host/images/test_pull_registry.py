@@ -100,7 +100,7 @@ def test_a_failure_in_mid_pull_is_reported(host: ContainerHost, shop: Registry) 
 def test_an_unknown_image_says_so(host: ContainerHost, shop: Registry) -> None:
     with pytest.raises(OperationFailed, match="cannot be pulled") as failed:
         pull(host, shop.reference.replace("v1", "v2"))
-    assert (failed.value.code, failed.value.may_pass) == ("FG0307", False)
+    assert (failed.value.code, failed.value.is_transient) == ("FG0307", False)
 
 
 def test_an_unreachable_registry_is_reported(host: ContainerHost) -> None:

@@ -97,7 +97,7 @@ def test_requests_are_retried_until_the_server_is_back(tmp_path_factory: pytest.
         cluster.kill()
         with pytest.raises(OperationFailed, match="API of cluster east is unreachable") as caught:
             kube.identity()
-        assert caught.value.may_pass
+        assert caught.value.is_transient
         restart = threading.Timer(0.3, cluster.start)
         restart.start()
         refs = apply(kube, thing("ConfigMap", "after"))

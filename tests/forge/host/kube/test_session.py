@@ -112,7 +112,7 @@ def test_a_permanent_rejection_is_reported_immediately(refusal: tuple[Any, ...],
     with speaking(refusing(1000, *refusal)) as (kube, api):
         with pytest.raises(OperationFailed) as caught:
             apply(kube, thing("ConfigMap", "a", "shop"), places=["cm.yaml, document 1"])
-        assert (caught.value.code, caught.value.may_pass, len(sent(api))) == (code, False, 1)
+        assert (caught.value.code, caught.value.is_transient, len(sent(api))) == (code, False, 1)
         assert caught.value.why == refusal[1]
         assert "ConfigMap shop/a" in caught.value.what
 
@@ -396,7 +396,7 @@ def test_an_overloaded_server_is_retried_past_the_budget_and_a_stopped_one_is_no
     (tmp_path / "config").write_text(KUBECONFIG)
     with pytest.raises(OperationFailed) as caught:
         ApiSession("east", tmp_path / "config", "a").call("read it", operation, RetryBudget(1e-9))
-    assert (len(calls), caught.value.may_pass) == (attempts, True)
+    assert (len(calls), caught.value.is_transient) == (attempts, True)
 
 
 def test_a_read_succeeds_after_a_timeout():

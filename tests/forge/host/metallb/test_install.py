@@ -53,7 +53,7 @@ def install(cluster: FakeCluster, told: list[str]) -> Callable[..., Any]:
     return install
 
 
-def refusing(cluster: FakeCluster, times: int, *, may_pass: bool = True) -> None:
+def refusing(cluster: FakeCluster, times: int, *, is_transient: bool = True) -> None:
     """Make the webhook reject the pool a given number of times."""
     left = [times]
 
@@ -61,7 +61,7 @@ def refusing(cluster: FakeCluster, times: int, *, may_pass: bool = True) -> None
         if what.startswith("apply IPAddressPool") and left[0]:
             left[0] -= 1
             error = OperationFailed("FG0735", f"cannot {what}", why=WEBHOOK)
-            error.may_pass = may_pass
+            error.is_transient = is_transient
             raise error
 
     cluster.before = before
@@ -105,7 +105,7 @@ def test_a_persistent_webhook_rejection_is_reported_with_its_message(
 def test_a_permanent_rejection_is_raised_immediately(
     install: Any, wanted: BalancerResource, cluster: FakeCluster
 ) -> None:
-    refusing(cluster, 1000, may_pass=False)
+    refusing(cluster, 1000, is_transient=False)
     with pytest.raises(OperationFailed) as failed:
         install(wanted)
     assert failed.value.code == "FG0735"
@@ -277,7 +277,7 @@ class TestDownload:
     def test_a_network_failure_is_transient(self, install: Any, wanted: BalancerResource, url: str) -> None:
         with pytest.raises(OperationFailed) as failed:
             install(replace(wanted, manifest=PinnedFile(url="http://127.0.0.1:9/", sha256="0" * 64)))
-        assert (failed.value.code, failed.value.may_pass) == ("FG0714", True)
+        assert (failed.value.code, failed.value.is_transient) == ("FG0714", True)
 
 
 def test_only_a_new_webhook_is_given_time_before_its_first_call(install, wanted, cluster):

@@ -233,7 +233,7 @@ def test_a_download_is_verified_and_cached(tools: LabTools, trusted: Any, tmp_pa
 
 
 @pytest.mark.parametrize(
-    ("reply", "code", "may_pass"),
+    ("reply", "code", "is_transient"),
     [
         pytest.param((200, {}, b"other"), "FG0739", False, id="other bytes"),
         pytest.param((404, {}, b""), "FG0738", False, id="not there"),
@@ -242,11 +242,11 @@ def test_a_download_is_verified_and_cached(tools: LabTools, trusted: Any, tmp_pa
     ],
 )
 def test_an_invalid_download_is_refused(
-    tools: LabTools, trusted: Any, tmp_path: Path, reply: Any, code: str, may_pass: bool
+    tools: LabTools, trusted: Any, tmp_path: Path, reply: Any, code: str, is_transient: bool
 ) -> None:
     with serving(lambda _: reply, trusted[0]) as url, pytest.raises(OperationFailed) as caught:
         tools.download(url, SHA, cancel=never())
-    assert (caught.value.code, caught.value.may_pass) == (code, may_pass)
+    assert (caught.value.code, caught.value.is_transient) == (code, is_transient)
     assert not (tmp_path / "cache" / SHA).exists()
 
 

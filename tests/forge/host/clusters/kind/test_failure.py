@@ -19,7 +19,7 @@ DAEMON = "Cannot connect to the Docker daemon at unix:///x"
 
 
 @pytest.mark.parametrize(
-    ("lines", "why", "may_pass"),
+    ("lines", "why", "is_transient"),
     [
         pytest.param((), "kind exited with 1", False, id="silent"),
         pytest.param(("a", "only this"), "only this", False, id="its last line"),
@@ -59,9 +59,14 @@ DAEMON = "Cannot connect to the Docker daemon at unix:///x"
         ),
     ],
 )  # fmt: skip
-def test_a_failure_gives_the_cause_and_keeps_the_whole_output(lines, why, may_pass):
+def test_a_failure_gives_the_cause_and_keeps_the_whole_output(lines, why, is_transient):
     failed = creation_error("east", CommandResult(("kind", "create", "a b"), 1, lines))
-    assert (failed.code, failed.why, failed.may_pass, failed.changed) == ("FG0702", why, may_pass, False)
+    assert (failed.code, failed.why, failed.is_transient, failed.changed) == (
+        "FG0702",
+        why,
+        is_transient,
+        False,
+    )
     assert failed.detail[0] == "$ kind create 'a b'"
     assert not {LOG, *map(str.strip, FRAMES)} & set(failed.detail)
     assert failed.log[1].splitlines()[1:] == list(lines)
