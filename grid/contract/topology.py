@@ -22,9 +22,10 @@ MAX_BYTES: Final = 1 << 20  # the size limit of a ConfigMap
 _MAX_WRITTEN_BYTES = MAX_BYTES - 1024  # leaves room for the key
 
 SHARED_ROUTE: Final = "shared:"
-"""A prefix for the candidate id of a provider gateway's route.
+"""The prefix of the candidate id of a provider gateway's extra route to a paid API, for older edges.
 
-It marks the route for older edges, which treat a site's own server and its paid API as one candidate.
+Those edges treat a site's own server and its paid API as one candidate. The route exists while that server is
+down or drained.
 """
 
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"

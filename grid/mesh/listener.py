@@ -1,4 +1,4 @@
-"""Accept TCP connections, and close every one of them at the end.
+"""A TCP accept loop that closes every accepted connection when it shuts down.
 
 Closing an `asyncio.Server` leaks the connections that it has accepted but not yet handed to its callback.
 """
@@ -36,7 +36,9 @@ async def _serve_all(listener: socket.socket, handler: Handler) -> None:
         while True:
             connection = await _accept(listener)
             task = connections.create_task(_serve(connection, handler))
-            task.add_done_callback(partial(_close, connection))  # also if it never starts
+            # A task that is cancelled before its first step runs none of its code, so a callback closes the
+            # socket.
+            task.add_done_callback(partial(_close, connection))
 
 
 async def _accept(listener: socket.socket) -> socket.socket:
@@ -56,7 +58,9 @@ async def _accept(listener: socket.socket) -> socket.socket:
             connection, _ = listener.accept()
         except (BlockingIOError, ConnectionError):  # the client has left
             continue
-        except OSError:  # such as too many open files
+        # With an error such as too many open files, the listener stays readable. Without a pause, this loop
+        # would spin.
+        except OSError:
             await asyncio.sleep(_ACCEPT_AGAIN_S)
         else:
             return connection

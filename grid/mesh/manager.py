@@ -246,7 +246,11 @@ class MeshManager:
             self._marked_at = 0.0
 
     async def _supervise(self, mesh: MeshTransport) -> None:
-        """Run the networks until the advertised address changes; `sync` then starts over."""
+        """Keep each network's SWIM node and the leader's Pod label up to date, in a loop.
+
+        Returns when the load balancer address that this site advertises changes. `sync` then restarts the
+        mesh.
+        """
         service = AdvertisedAddress(self.kube, self.namespace, self.settings.service)
         address = await self._await_address(service) if service.service else self._address(mesh)
         log.info("mesh opened", extra={"address": address})
@@ -267,7 +271,9 @@ class MeshManager:
         waiting = MeshStatus(running=False, reason="AwaitingAddress", message=why)
         while not (address := await service.refresh(self.now())):
             self._statuses = {name: waiting for name, each in self._configs.items() if each.key}
-            await self._label()  # some load balancers wait for an endpoint
+            # The gossip Service selects the labelled Pod, and some load balancers assign no address until the
+            # Service has an endpoint.
+            await self._label()
             await asyncio.sleep(PASS_S)
         self._statuses = {}
         return address

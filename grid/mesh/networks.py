@@ -191,7 +191,11 @@ class NetworkSupervisor:
         return running_status(config)
 
     def _key_problem_status(self, session: NetworkSession | None, problem: KeyProblem) -> MeshStatus:
-        """Report an unusable key. A running node keeps its last good key; a new node does not start."""
+        """Return the mesh status for a network whose gossip key is unusable.
+
+        A running node keeps its last good key, and waits a polling interval before the next read. A new node
+        does not start.
+        """
         if session is None:
             return MeshStatus(running=False, reason=problem.reason, message=problem.message)
         session.keys_at = self.site.now()
@@ -202,6 +206,8 @@ class NetworkSupervisor:
         try:
             return read_keys(await self.kube.get(SECRET, ref.name, ref.namespace), ref)
         except KubeError as error:
+            # An outage of the API server says nothing about the key, so it is retried without changing the
+            # status.
             if not error.status or error.status >= 500:
                 raise
             return KeyProblem("SwimKeyUnreadable", f"Secret {ref.namespace}/{ref.name}: {error.reason}")

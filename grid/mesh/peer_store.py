@@ -17,13 +17,19 @@ from grid.swim.codec import MAX_COUNT
 from grid.swim.node import EMPTY_CHECKPOINT, NodeCheckpoint
 
 RESERVED_REVISIONS: Final = 1000
-"""The gossip revisions that one checkpoint reserves: nearly three hours at one in ten seconds."""
+"""How many gossip revision numbers a saved checkpoint reserves, so that a restart never reuses one.
+
+At one revision in ten seconds, they last nearly three hours.
+"""
 EVERY_S: Final = 10.0
 
 
 @dataclass(slots=True)
 class PeerStore:
-    """One network's checkpoint ConfigMap. `owner` is the GridNetwork's (name, uid)."""
+    """Loads and saves a network's SWIM checkpoint (known peers and counters) in a ConfigMap.
+
+    `owner` is the GridNetwork's (name, uid).
+    """
 
     kube: KubeApi
     namespace: str

@@ -171,7 +171,9 @@ class OriginVerifier:
         if (fact := self.received.get(Lane.CERT)) is None:
             return
         known = self._certificates
-        if policy.identity is not None or policy != self._policy:  # pins do not expire
+        # Certificates that a CA vouches for expire, so they are checked on every update. Pinned ones do not
+        # expire, and need checking only when the policy changes.
+        if policy.identity is not None or policy != self._policy:
             known = [pem for pem in known if policy.trusts(fact.origin, pem, now)]
         if fact.payload not in known and policy.trusts(fact.origin, fact.payload, now):
             known = [fact.payload, *known][:_KEPT_CERTIFICATES]

@@ -25,7 +25,7 @@ _ALL_TIME_FIELD: Final = 5
 
 
 class Stamp(msgspec.Struct, frozen=True, order=True, array_like=True):
-    """Identifies one version of a site's totals, by that site's own clock.
+    """Identifies one version of a site's gossiped spend totals, by that site's own clock.
 
     leader_since: when the leader that counted them started, in Unix seconds.
     counted_at_ms: when they last changed. They include no later spend.
@@ -41,7 +41,10 @@ class Stamp(msgspec.Struct, frozen=True, order=True, array_like=True):
 
 @dataclass(frozen=True, slots=True)
 class Receipt:
-    """The last totals that a peer heard from one leader of a site."""
+    """The last spend totals that a peer received from one leader of a site, with their version.
+
+    The peer sends them back to the site's next leader, which may have lost its ledger.
+    """
 
     stamp: Stamp
     cents: Amounts
@@ -49,15 +52,16 @@ class Receipt:
 
 @dataclass(frozen=True, slots=True)
 class SpendGossip:
-    """What one site says about spend, in cents.
+    """The tenant spend that one site gossips to the others, in cents.
 
-    cents: what was spent at the site.
-    held: its copy of other sites' spend, for peers that may have lost or missed it.
-    is_recovering: it has a new ledger, and withholds `cents` until a peer answers in `held`.
-    extended: False for an operator that knows only all-time `cents`, or tracks no spend.
-    stamp: the version of `cents`. None for an operator of 0.3.0 or earlier.
-    receipts: by site, what that site's earlier leaders last said.
-    taken: the receipts that peers offer to this site, and that `cents` now includes.
+    Attributes:
+        cents: The spend at this site.
+        held: This site's copy of other sites' spend, for peers that may have lost or missed it.
+        is_recovering: The site has a new ledger, and withholds `cents` until a peer answers in `held`.
+        extended: False for an operator that knows only all-time `cents`, or tracks no spend.
+        stamp: The version of `cents`. None for an operator of 0.3.0 or earlier.
+        receipts: For each other site, the last totals that its earlier leaders gossiped.
+        taken: The stamps of the receipts that peers offered to this site, and that `cents` includes.
     """
 
     cents: Amounts = field(default_factory=dict)

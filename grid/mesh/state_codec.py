@@ -30,7 +30,8 @@ MAX_STATE = MAX_PAYLOAD - 8 * 1024
 _RECORD_OVERHEAD = 92
 _MAX_NAMES = 256
 _Names = Annotated[list[str], msgspec.Meta(max_length=_MAX_NAMES)]
-# No resource name contains it, and it sorts before every character that they do contain.
+# This character separates a provider's name from the number of a part. No resource name contains it, and it
+# sorts before every character that they do contain.
 _PART = "#"
 _NAMES_PER_PART = 128  # the longest names fill half a record
 _Place = Annotated[str, msgspec.Meta(max_length=256)]
@@ -135,7 +136,7 @@ def is_publishable(capacity: ProviderCapacity) -> bool:
 
 
 def whole_provider(name: str) -> str:
-    """Return the provider that a record of `split_provider` belongs to."""
+    """Return a provider's name without the `#N` suffix that `split_provider` gives to its parts."""
     return name.partition(_PART)[0]
 
 

@@ -142,6 +142,8 @@ class MeshTransport(asyncio.DatagramProtocol):
         before = view.facts.get(lane, view.me.site)
         self._perform(hosted, hosted.node.publish(lane, payload, self._loop.time()))
         is_new = before is None or before.payload != payload
+        # Peers normally fetch a value that is too large for a datagram over TCP. If no peer has connected
+        # yet, this site may be behind NAT, so it pushes the value itself.
         if is_new and len(payload) > MAX_INLINE and not hosted.was_called:
             self._perform(hosted, hosted.node.push(self._loop.time()))
 
@@ -163,6 +165,7 @@ class MeshTransport(asyncio.DatagramProtocol):
     # Inbound
 
     def datagram_received(self, data: bytes, _addr: object) -> None:
+        # A peer sends each datagram to every address of this site's host name, so several copies may arrive.
         if data in self._recent:
             self.counts["duplicate"] += 1
             return
@@ -366,6 +369,8 @@ def _bind(host: str, port: int) -> tuple[socket.socket, socket.socket]:
         except OSError:
             tcp.close()
             udp.close()
+            # With port 0, the kernel picks a free TCP port, whose UDP twin may be in use. Another port is
+            # then tried.
             if port or not tries_left:
                 raise
         else:

@@ -322,6 +322,8 @@ def _previous_orders(previous: Overlay | None) -> dict[Capability, PreviousOrder
 def _candidate(scored: ScoredOffer, place: int) -> Candidate:
     offer, region = scored.offer, scored.offer.runs_at.region
     region = region if is_identifier(region) else ""
+    # Readers infer that a candidate with a region and a known tier is inside the grid (see
+    # `Candidate.may_be_external`), so the field is omitted for it.
     is_implied = offer.external is False and region and scored.tier is not Tier.UNKNOWN
     return Candidate(
         kind=offer.kind,

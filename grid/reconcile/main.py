@@ -214,7 +214,9 @@ async def _run_in_folder(settings: OperatorSettings, root: Path, declared: Decla
         follower.report(declared.problems)
         try:
             await follower.publish()
-        except FolderError as error:  # such as a full disk; the follower tries again
+        # A write may fail, for example on a full disk. The operator starts anyway, and the follower tries
+        # again.
+        except FolderError as error:
             follower.report(declared.problems + error.problems)
         async with session() as http:
             return await _operate(settings, api, http, follower)

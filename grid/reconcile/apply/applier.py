@@ -117,6 +117,8 @@ class ActionApplier:
             await self._execute(action)
         except KubeError as error:
             backoff = self._waits.get(backoff_key, (Backoff(self.random), 0.0))[0]
+            # A conflict only means that the cached object was out of date. The next reconcile may retry at
+            # once.
             wait_s = 0.0 if error.is_conflict else backoff.next_delay(error.retry_after_s)
             self._waits[backoff_key] = (backoff, self.now() + wait_s)
             self.on_result(verb, "failed")

@@ -26,7 +26,8 @@ _OLD_CRDS: Final = "the status is stored without its newest fields: apply the cu
 Status = Mapping[str, Any]
 
 
-# The fields to give up in turn, by the warning for them. Only `grid-admin status` reads the first ones.
+# The fields to drop, in this order, from a status that is too large, keyed by the warning to log. The first
+# group is read only by `grid-admin status`.
 _OPTIONAL: Final = {
     "the status is too large, and is stored without its reports": (
         "overlayStatus.report",

@@ -75,11 +75,10 @@ def _is_isolated(context: NetworkContext) -> bool:
 def _suspect_if_isolated(
     site: SiteContext, last: ProviderAdmission | None, now: float, *, isolated: bool
 ) -> SiteContext:
-    """Treat a site as suspect, not dead, if it was declared dead while this operator was cut off.
+    """Return *site* marked suspect instead of dead, if it was declared dead while we were cut off.
 
-    This holds for as long as a report stays fresh.
-
-    It continues after the isolation ends, because peers return one at a time.
+    An operator that hears none of its peers is probably isolated itself. The site stays suspect for as long
+    as a provider report stays fresh, even after the isolation ends, because peers return one at a time.
     """
     member = site.member
     if member is None or member.state is not Membership.DEAD or now > member.since + FRESH_FOR_S or not last:
@@ -93,7 +92,10 @@ def _suspect_if_isolated(
 def _reuse_rules(
     context: NetworkContext, previous: Mapping[ProviderKey, ProviderAdmission]
 ) -> AdmissionRules:
-    """Return the previous rules object if it is equal, because the fast path compares by identity."""
+    """Return the network's admission rules, reusing the last reconcile's object if it is equal.
+
+    The fast path for unchanged providers compares the rules by identity.
+    """
     name = context.network.metadata.name
     rules = next((each.rules for key, each in previous.items() if key[0] == name), context.rules)
     return rules if rules == context.rules else context.rules

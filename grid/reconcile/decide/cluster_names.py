@@ -131,13 +131,13 @@ def _known_owners(
 
 
 def _site_in_name(name: str, sites: Collection[str]) -> str:
-    """Return the site for which *name* is reserved, or ""."""
+    """Return SITE if the cluster name is `gateway-SITE` for one of *sites*, and "" otherwise."""
     site = name.removeprefix("gateway-")
     return site if site != name and site in sites else ""
 
 
 def _strictest(users: Sequence[Offer]) -> Offer:
-    """Return an offer with the constraints of all *users*."""
+    """Return the first of the offers *users*, with the residency and access constraints of them all."""
     strictest = users[0]
     for offer in users[1:]:
         strictest = _with_constraints_of(strictest, offer)

@@ -50,7 +50,8 @@ def site_writes(observed: ObservedState) -> Iterator[WriteSite]:
         if network.metadata.labels.get(LABEL_AUTO_DISCOVER) == "true"
     }
     with_ca = {network.metadata.name for network in observed.networks if network.spec.trust}
-    with_ca |= {name.removeprefix("GridNetwork ") for name in observed.unreadable}  # it may have one
+    # A GridNetwork that cannot be parsed may have a CA, so it is treated as if it required signatures.
+    with_ca |= {name.removeprefix("GridNetwork ") for name in observed.unreadable}
     created = {name.removeprefix("GridSite ") for name in observed.unreadable}
     listed = _listed_grants(observed)
     regranted = {write.name: write for write in _grant_writes(observed, listed)}
@@ -144,7 +145,9 @@ def _update_site(
         if is_trusted:
             wanted = _bound(site, member.grant or NO_GRANT, wanted)
     else:
-        return  # until a member's facts are accepted, a write would remove the stored ones
+        # The member's gossiped role and location have not been accepted yet. A write now would remove the
+        # ones that the GridSite already stores.
+        return
     if site.spec.egress is not None:
         wanted = {path: value for path, value in wanted.items() if "gatewayEndpoint" not in path}
     yield from fields.site_update(site, wanted)

@@ -57,7 +57,7 @@ def _is_open(admission: ProviderAdmission) -> bool:
 
 
 def _stored_percentages(context: NetworkContext) -> dict[tuple[str, str], int]:
-    """Return the highest percentage of each open (site, cluster) in the previous overlays."""
+    """Return the highest `ramp_percent` of each open (site, cluster) in the previous overlays."""
     found: dict[tuple[str, str], int] = {}
     for state in context.overlay_states.values():
         for candidate in state.overlay.candidates if state.overlay else ():

@@ -1,4 +1,4 @@
-"""Give each provider's offers a `load_percent`, by comparing its load with that of its equals.
+"""Set each provider's `load_percent`, by comparing its load with other providers of the same models.
 
 The overlays are the only persistent state: a new leader continues from their percentages.
 """

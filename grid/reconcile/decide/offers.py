@@ -121,7 +121,9 @@ def admit_provider(
     freshness = _FRESH if site_context.grace else report_freshness(capacity, site_context, rules.ttl_s, now)
     is_last_resort = rules.resorts_to_healthy and _is_healthy(capacity, site_context, now)
     if is_last_resort and freshness is _IS_EXPIRED:
-        freshness = _IS_STALE  # only its metrics are old
+        # The provider passes its health check and only its metrics are old. It must not expire, so that it
+        # can still serve as a last resort.
+        freshness = _IS_STALE
     sample = _sample(capacity, rules.strategy, now)
     admitted = admit(admitted, sample, limit(capacity, site_context, freshness), rules.admission, now)
     offers = None
@@ -251,7 +253,8 @@ def _offers(
         # Workload gateways open a provider that only lacks a sample, so a drain must not look like that.
         limited = limit(capacity, site_context, freshness)
         reason = reason if limited is None else limited.reason
-    # The start-up grace period lifts the limits of ill health.
+    # The start-up grace period lifts the admission limits for ill health, so an unhealthy provider can have
+    # the reason "overloaded" too. It must not be offered for overflow.
     overflow = reason is _OVERLOADED and capacity.phase is _AVAILABLE
     return [
         Offer(

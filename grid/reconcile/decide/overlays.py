@@ -72,6 +72,9 @@ def render_overlays(
     for gateway in context.gateways:
         offers = on_site if gateway.target.site == observed.site else off_site
         previous = context.overlay_states[gateway.key]
+        # An overlay is not renewed while it has overdue candidates from before the restart, so it would
+        # expire. Providers that are confirmed need a valid overlay, so the unconfirmed candidates are dropped
+        # instead.
         if previous.retained.overdue and _any_eligible(offers, gateway.target.view):
             # Local providers need a valid overlay, so only the unconfirmed candidates expire.
             previous = replace(previous, retained=RetainedCandidates())
@@ -132,7 +135,8 @@ def _with_unconfirmed(
         routable = routable_sites(previous.retained, context.site_states) & sites.keys()
         offers = add_stored_offers(offers, previous.retained.candidates, sites, ranking, view, routable)
     if context.grace and previous.overlay is not None:
-        # The grace period excuses silence, but not a revocation.
+        # The start-up grace period keeps the candidates of a site that has not reported yet, but not those of
+        # a site that is no longer trusted.
         routable = {name for name in sites if not context.site_states[name].is_distrusted}
         offers = add_stored_offers(offers, previous.overlay.candidates, sites, ranking, view, routable)
     return offers

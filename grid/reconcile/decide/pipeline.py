@@ -97,7 +97,8 @@ def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Dec
         admissions |= admitted
         outcomes[network.metadata.name] = overlays
 
-    # These depend on the resourceVersion that was observed, so they precede the status write that changes it.
+    # Writes to a GridSite's spec require the resourceVersion that was observed. They must precede the status
+    # write, which changes that version.
     actions += site_writes(observed)
     actions += site_removals(observed, now)
     site_actions, site_cache = site_statuses(observed, sites, local, previous.site_statuses, wall_time)

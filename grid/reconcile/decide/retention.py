@@ -46,9 +46,10 @@ def update(
     ttl_s: float,
     now: float,
 ) -> RetainedCandidates:
-    """Return the candidates kept from before a restart, without the superseded or expired ones.
+    """Return the routing candidates kept from before an operator restart, updated for the time *now*.
 
-    Stale ones are closed to new sessions.
+    Candidates are dropped once their site has reported or left, or once they expire. Stale ones are closed to
+    new sessions.
     """
     if not before.candidates or not observed.has_mesh(network):
         return RetainedCandidates()
@@ -78,10 +79,11 @@ def update(
 
 
 def routable_sites(retained: RetainedCandidates, site_states: Mapping[str, SiteState]) -> set[str]:
-    """Return the retained sites whose gateway probes allow routing to them.
+    """Return the sites whose candidates from before a restart may still get traffic.
 
-    An operator that hears no peer and reaches no gateway may be the one that is cut off, so it keeps the
-    unreachable sites. A site with a wrong certificate is always excluded.
+    Normally these are the sites that a gateway probe has verified. An operator that hears no peer and reaches
+    no gateway may be the one that is cut off, so it keeps the unreachable sites. A site with a wrong
+    certificate is always excluded.
     """
     sites = {candidate.site for candidate in retained.candidates} & site_states.keys()
     verified = {site for site in sites if site_states[site].verified}
@@ -106,9 +108,10 @@ def add_stored_offers(
     view: GatewayView,
     routable: Container[str],
 ) -> Offers:
-    """Add offers for stored candidates whose providers have not reported since the operator started.
+    """Return *offers* plus an offer for each stored overlay candidate whose provider has not reported.
 
-    routable: the sites that pass the trust constraint.
+    This keeps those routes alive after the operator restarts. Offers at sites outside *routable* are marked
+    untrusted.
     """
     known = {(offer.place.site, offer.cluster) for same in offers.values() for offer in same}
     found = {capability: list(same) for capability, same in offers.items()}

@@ -89,7 +89,10 @@ def routable_capacities(
 
 
 def with_shared_constraints(offers: Sequence[Offer]) -> tuple[Offer, ...]:
-    """Give each offer of one capability the constraints of every provider behind its candidate."""
+    """Return a model's or tool's offers, with the strictest constraints on those that share a candidate.
+
+    The constraints are access labels, residency and whether a provider is outside the grid.
+    """
     if len(offers) == len({offer.stable_id for offer in offers}):
         return tuple(offers)
     by_id = defaultdict(list)
@@ -134,7 +137,11 @@ def serving_order(offer: Offer) -> tuple[int, bool, bool, bool, str]:
 
 
 def _with_served_load(same: Sequence[Offer]) -> Sequence[Offer]:
-    """Give the offers of one candidate the load and ceilings of the provider that gets its requests."""
+    """Return the offers that share one candidate, each with the load of the provider that serves it.
+
+    The concurrency limits are copied from that provider too, because the site's gateway sends it all of the
+    candidate's requests.
+    """
     if len(same) == 1:
         return same
     routed = [offer for offer in same if not offer.access]

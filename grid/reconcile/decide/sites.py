@@ -167,7 +167,10 @@ def _is_local_gateway_down(site: GridSite, probe: SiteProbe | None) -> bool:
 
 
 def _check_endpoint(site: GridSite, member: SiteMember | None) -> SiteState | None:
-    """Return the state of a site whose endpoint does not allow a probe, or None if it does."""
+    """Return the not-Active state of a site whose gateway endpoint is missing, malformed or plaintext.
+
+    Returns None if the endpoint is no obstacle to probing the site.
+    """
     endpoint = site.endpoint
     if endpoint is None and site.spec.role != "edge":
         if member is None:
@@ -185,7 +188,10 @@ def _check_endpoint(site: GridSite, member: SiteMember | None) -> SiteState | No
 
 
 def _check_pins(site: GridSite) -> SiteState | None:
-    """Return the state of a site whose pin settings do not allow a probe, or None if they do."""
+    """Return a Connecting state if a site's certificate pins or server name are missing or unsupported.
+
+    Returns None if these settings allow a probe to verify the site.
+    """
     trust, endpoint = site.spec.trust, site.endpoint
     if trust is not None and trust.cert_fingerprint is not None:
         return SiteState(
@@ -231,11 +237,19 @@ def _state_without_probe(site: GridSite, before: str, member: SiteMember | None,
 
 
 def _status_is_current(site: GridSite) -> bool:
-    """Check that the status is for the current generation, since edited pins have not been verified."""
+    """Return whether a GridSite's status was written for its current spec (`metadata.generation`).
+
+    An older status proves nothing, because the pins may have been edited since the site was verified.
+    """
     return site.status is not None and site.status.observed_generation == site.metadata.generation
 
 
 def _state_from_probe(before: str, probe: SiteProbe | None, member: SiteMember | None) -> SiteState:
+    """Derive another site's state from its latest gateway probe and its previous phase, *before*.
+
+    A wrong certificate ends the Active phase at once. Connection errors do so only after several failures in
+    a row, or if gossip has declared the site dead.
+    """
     if probe is None:
         # A restarted operator keeps the stored phase until its first probe.
         if before == "Unreachable":

@@ -91,7 +91,7 @@ class _Budgets:
 
 @dataclass(frozen=True, slots=True)
 class _OpenLedger:
-    """A spend ledger in mutable form, which one reconcile updates."""
+    """The mutable form of a network's spend ledger, which one reconcile updates and then stores."""
 
     table: SlotTable
     sources: SourceTable
@@ -234,7 +234,10 @@ def _merge_peers(
 def _live(
     peers: Mapping[str, SpendGossip], network: GridNetwork, observed: ObservedState
 ) -> dict[str, SpendGossip]:
-    """Return *peers* without the dead or departed sites, whose last gossip may not reach every peer."""
+    """Return *peers* without the sites that are dead or have left.
+
+    The last gossip of such a site may not have reached every peer, so the live sites must relay its totals.
+    """
     live = {}
     for site, gossip in peers.items():
         member = observed.members.get((network.metadata.name, site))
@@ -266,7 +269,7 @@ def _stamp(previous: SpendGossip, cents: Amounts, history: SpendHistory, unix_no
 
 
 def _close(ledger: _OpenLedger, reports: list[SpendReport], *, is_recovering: bool) -> SpendLedger:
-    """Return the ledger as the status stores it."""
+    """Convert the mutable spend ledger back to the form that the GridNetwork's status stores."""
     running = {report.source for report in reports}
     return SpendLedger(
         sites=ledger.table.stored(),
@@ -344,7 +347,10 @@ def _gossiped(network: GridNetwork, observed: ObservedState) -> Iterator[tuple[s
 
 
 def _fitting(tenants: set[str]) -> Iterator[str]:
-    """Yield as many tenant names as fit in a ConfigMap beside the largest overlay."""
+    """Yield the names of *tenants* in sorted order, until they fill the overlay's 64,000-byte allowance.
+
+    That much fits in a ConfigMap beside the largest overlay.
+    """
     size = 0
     for tenant in sorted(tenants):
         size += len(f'"{tenant}", '.encode())

@@ -45,12 +45,14 @@ _VERIFY = {
 
 @dataclass(frozen=True, slots=True)
 class ProbeTarget:
-    """A gateway address to probe.
+    """A gateway address that the operator probes over mutual TLS, and the identity that it must present.
 
-    name: the expected DNS name; empty skips host name verification.
-    proves: the result determines the site's phase. At most one target per site does.
-    gateway: the (namespace, name) whose status is read at `path`; None for a handshake only.
-    ca: what the certificate must prove, if there are no pins.
+    Attributes:
+        name: The expected DNS name. If it is empty, host name verification is skipped.
+        proves: The result determines the site's phase. At most one target per site does.
+        gateway: The (namespace, name) of the gateway whose status is read at `path`; None for a handshake
+            only.
+        ca: The CA and DNS name that the certificate must match, if there are no pins.
     """
 
     site: str

@@ -111,7 +111,10 @@ class SiteIdentity:
         return IdentityCheck(TlsResult.VERIFIED) if refused is None else _UNVERIFIED[refused]
 
     def signing_key(self) -> SigningKey | None:
-        """Return the last usable key, so that a broken Secret does not make peers reject our state."""
+        """Return the site's private key and certificate for signing gossip, or None if none was ever valid.
+
+        The last usable key is kept, so that a broken Secret does not make peers reject this site's state.
+        """
         self._refresh()
         return self._key
 

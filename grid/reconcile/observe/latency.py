@@ -52,7 +52,10 @@ def combined_p99(windows: Sequence[LatencyWindow]) -> float | None:
 
 
 def _recent(scrapes: Sequence[tuple[float, Buckets]]) -> Buckets:
-    """Return the requests between the first and last scrape. A lone scrape gives its lifetime totals."""
+    """Return the latency histogram of the requests between the first and the last of *scrapes*.
+
+    A lone scrape gives its lifetime totals.
+    """
     return _since(scrapes[-1][1], scrapes[0][1]) if len(scrapes) > 1 else scrapes[0][1]
 
 

@@ -1,4 +1,7 @@
-"""The metrics of known engines, in order of preference. An entry may select by label."""
+"""The Prometheus metric names that known inference engines use for each load signal.
+
+Each list is in order of preference. An entry may select by label.
+"""
 
 from __future__ import annotations
 
@@ -79,7 +82,8 @@ DURATIONS = (
 )
 ERRORS = ("praxis_sim_error_ratio",)
 READY = ("llm_d_epp_ready_endpoints", "llm_d_router_epp_ready_endpoints", "inference_pool_ready_pods")
-# trtllm-serve shows the first from its start, but its load gauges only once it has run a request.
+# trtllm-serve shows the metric STARTED from its start, but SERVED and its load gauges only once it has run a
+# request. A page with STARTED and without SERVED therefore means an idle server.
 STARTED, SERVED = "trtllm_model_config_info", "trtllm_request_success_total"
 BUILT_IN = (
     STARTED,

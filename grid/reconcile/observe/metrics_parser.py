@@ -148,7 +148,10 @@ def read_exposition(data: bytes, config: MetricsConfig) -> ScrapeResult:
 
 
 def _merge_repeats(samples: Iterable[_Sample]) -> list[_Sample]:
-    """Keep the largest of the series that describe the same SGLang scheduler."""
+    """Return *samples* with each SGLang scheduler's repeated series reduced to the largest one.
+
+    SGLang repeats a gauge for each model shard and priority. Samples of other engines are unchanged.
+    """
     others: list[_Sample] = []
     merged: dict[object, _Sample] = {}
     for each in samples:

@@ -57,7 +57,8 @@ class _ServerError(ScrapeRejected):
 def session() -> aiohttp.ClientSession:
     """Create the HTTP session for probes, without cookies, proxies or decompression.
 
-    A Service picks a pod for each connection, so a connection that was kept would always reach the same one.
+    Connections are not reused. A Service picks a pod for each connection, so a kept one would always reach
+    the same pod.
     """
     return aiohttp.ClientSession(
         connector=aiohttp.TCPConnector(limit=256, force_close=True),
@@ -205,6 +206,8 @@ class ProviderScraper:
         if missing := len(replicas.addresses) - len(pages):
             note = f"{missing} of {len(replicas.addresses)} replicas cannot be read at their pod addresses"
         try:
+            # If no replica was found, or none can be read at its pod address, the provider's URL is scraped
+            # as a single server.
             pages = pages or {"": await self._read(probe, config)}
         except ScrapeRejected as refused:
             self._record_failure(name, refused.reason)

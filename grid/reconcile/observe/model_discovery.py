@@ -121,7 +121,8 @@ class ModelDiscoverer:
         before = self.found.get(provider)
         try:
             found = DiscoveredModels(offered_names(await self._read(source)))
-        except ListUnreadable as error:  # a server that is down still has its models
+        # A server that is down still has its models, so the last known names are kept.
+        except ListUnreadable as error:
             found = DiscoveredModels(before.names if before else None, str(error))
         self.found[provider] = found
         if found != before:

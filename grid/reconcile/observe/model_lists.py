@@ -79,7 +79,8 @@ def parse_list(body: bytes) -> list[ListedModel]:
 
 def served_names(models: Sequence[ListedModel]) -> frozenset[str] | None:
     """Return the model names that a server with this list accepts, or None if it accepts any name."""
-    if len(models) == 1 and models[0].owned_by in ("llamacpp", "sglang"):  # these ignore a request's model
+    # llama.cpp and SGLang with a single model ignore the model name in a request, so any name works.
+    if len(models) == 1 and models[0].owned_by in ("llamacpp", "sglang"):
         return None
     return listed_names(models)
 

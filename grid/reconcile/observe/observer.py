@@ -67,7 +67,9 @@ class ResourceCache:
         self.broken = {}
         found: dict[str, tuple[Document, Any]] = {}
         for (_, name), document in sorted(self.reflector.objects.items()):
-            known = self._read.get(name)  # not by resourceVersion, which a restored etcd issues again
+            # An unchanged object is recognised by identity. Its resourceVersion is not enough, because an
+            # etcd that was restored from a backup issues the same versions again.
+            known = self._read.get(name)
             try:
                 resource = known[1] if known and known[0] is document else self.read(document)
             except ResourceInvalid as invalid:
@@ -161,7 +163,9 @@ class Observer:
         self._refresh()
         wanted = self._namespaces()
         for namespace in [name for name, reflector in self.configmaps.items() if reflector.forbidden]:
-            if namespace not in wanted:  # readable namespaces stay watched for orphaned overlays
+            # Only an unreadable namespace is dropped when no gateway uses it. A readable one stays watched,
+            # so that its orphaned overlays can be deleted.
+            if namespace not in wanted:
                 del self.configmaps[namespace]
                 self._watch_tasks.pop(namespace).cancel()
         for namespace in wanted - self.configmaps.keys():

@@ -74,12 +74,13 @@ class ProbeSchedule:
 
 @dataclass(slots=True)
 class Verification:
-    """Probes one target, and skips the full TLS handshake while its certificates stay the same.
+    """Probes one gateway, and skips the full TLS handshake while its certificates stay the same.
 
-    A target with new pins needs a new instance.
+    A gateway with new pins needs a new instance.
 
-    phase: 0..1, which spreads the periodic handshakes of all targets over REVERIFY_S.
-    bundle: the PEM of the CAs that it trusts instead of the local one, if any.
+    Attributes:
+        phase: A number from 0 to 1, which spreads the periodic handshakes of all gateways over REVERIFY_S.
+        bundle: The PEM of the CAs to trust instead of the local one, if any.
     """
 
     schedule: ProbeSchedule
@@ -127,7 +128,8 @@ class Verification:
         now = self.schedule.now()
         due = now + REVERIFY_S - (now - self.phase * REVERIFY_S) % REVERIFY_S
         if isinstance(chain, TlsResult) or chain[:1] != (leaf,):
-            # It requires TLS 1.3, or its replicas have different certificates.
+            # The chain cannot be compared: the gateway requires TLS 1.3, which encrypts certificates, or its
+            # replicas have different ones. Every probe does a full handshake until the next periodic check.
             self._handshake_until = due
             return
         expiries = [

@@ -38,7 +38,10 @@ class ProviderProbe:
 
     @property
     def source(self) -> tuple[object, ...]:
-        """The settings that determine what is measured. Results are kept if only other settings change."""
+        """The probe's URL, TLS settings and metric selection, which together determine what it measures.
+
+        Earlier results are discarded when these change, and kept when other settings do.
+        """
         series = (self.config.pool_name, self.config.signal_names) if self.config else None
         return self.url, self.tls, series
 

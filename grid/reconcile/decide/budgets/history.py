@@ -76,7 +76,10 @@ class SpendHistory:
         return self.read_since.get(source) == self.leader_since
 
     def stored_spend(self, counters: Container[SpendKey]) -> tuple[RecentSpend, ...]:
-        """Return the latest spend on *counters* that fits in the status."""
+        """Return this site's most recent spend entries, as many as fit in the GridNetwork's status.
+
+        Only the (period, tenant) keys in *counters* are included.
+        """
         kept: list[RecentSpend] = []
         room = MAX_AMOUNTS
         for since in sorted(self.spent, reverse=True):
@@ -89,7 +92,10 @@ class SpendHistory:
         return tuple(kept)
 
     def stored_reads(self, running: Container[str]) -> dict[str, int]:
-        """Return the `read_since` entries that fit in the status, preferring *running* sources."""
+        """Return, by gateway process, the start time of the last leader that read its spend report.
+
+        Only as many entries as fit in the status are returned, and the *running* processes are preferred.
+        """
 
         def priority(source: str) -> tuple[bool, int, str]:
             return source in running, self.read_since[source], source

@@ -68,7 +68,10 @@ class ReceiptTable:
         return offered
 
     def stored(self) -> tuple[SpendReceipt, ...]:
-        """Return the other sites' gossiped totals that fit in the status, oldest first by site."""
+        """Return the spend totals received from other sites' leaders, to store in the GridNetwork's status.
+
+        They are sorted by site and then oldest first. Those that exceed the size limit are left out.
+        """
         kept = []
         room = MAX_AMOUNTS
         for site, receipts in sorted(self._receipts.items()):

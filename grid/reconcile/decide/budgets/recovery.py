@@ -55,11 +55,13 @@ def _is_from_recent_rival(stamp: Stamp, leader_since: int, unix_now: float) -> b
 def take_back(
     table: SlotTable, sources: SourceTable, history: SpendHistory, answers: Answers, *, is_recovering: bool
 ) -> int:
-    """Raise this site's spend totals to the amounts that *answers* prove.
+    """Restore this site's lost spend, by raising its totals to the copies that peers have sent back.
 
-    Returns the increase in all-time spend, in millionths of a dollar.
+    Spend that certainly happened after a copy was made is added on top of it. Returns the increase in
+    all-time spend, in millionths of a dollar.
 
-    is_recovering: this leader has gossiped no spend yet.
+    Args:
+        is_recovering: This leader has gossiped no spend yet.
     """
     before = dict(table.slots[table.site])
     # Echoes come first: a slot that a receipt has raised could hide that an echo is not our own.
@@ -100,10 +102,10 @@ def _take_echoes(
 
 
 def _forget_unread_sources(sources: SourceTable, history: SpendHistory) -> None:
-    """Forget the baselines of the gateways that this leader has not read yet.
+    """Forget the last stored spend report of each gateway process that this leader has not read yet.
 
-    Spend that was recovered from peers may already include what those gateways spent. Without a baseline,
-    their next report only sets a new one, so nothing counts twice.
+    Spend that was recovered from peers may already include what those gateways spent. Their next report then
+    only sets a new baseline, so nothing counts twice.
     """
     for source in list(sources.sources):
         if not history.is_read_by_leader(source):

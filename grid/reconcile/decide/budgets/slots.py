@@ -54,6 +54,8 @@ class SlotTable:
                     self.raise_to(origin, key, micro_usd)
         if gossip.extended:
             return
+        # An older operator gossips only all-time totals. Its spend in the current period is estimated as the
+        # growth since the first total that it published in that period.
         for (_, tenant), micro_usd in self.in_use(gossip.cents):
             if (period := self.current.get(tenant)) and published_at - LAG_S in period:
                 key = (period.name, tenant)

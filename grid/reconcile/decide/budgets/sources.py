@@ -85,7 +85,9 @@ class SourceTable:
             tenants_hash=self._stamp[1],
         )
         if may_be_forgotten:
-            return {}  # it may have been counted before, so its report is only a baseline
+            # This process may have been counted and then dropped from the ledger. Its report only sets a
+            # baseline, so that no spend counts twice.
+            return {}
         return {
             (period, tenant): amount - seen.get(tenant, 0)
             for tenant, amount in grown.items()
@@ -110,7 +112,11 @@ class SourceTable:
 
     @cached_property
     def _stamp(self) -> tuple[int | None, str | None]:
-        """The `read_on` and `tenants_hash` of a report read now. Whole days keep status writes rare."""
+        """The UTC day and the hash of the tenants with budget periods, to store with a report read now.
+
+        They become the report's `read_on` and `tenants_hash`, and both are None if no tenant has a period.
+        Recording only the day keeps status writes rare.
+        """
         if not self.periods:
             return None, None
         return period_at("daily", self.now - LAG_S).start, hash_tenants(self.periods)

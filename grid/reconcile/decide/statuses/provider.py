@@ -54,7 +54,9 @@ def provider_status(
         )
     )
     unlisted = _unlisted_models(state)
-    if unlisted:  # it closes nothing, as a server may have aliases
+    # This only sets a condition, and the provider stays open, because a server may accept aliases that it
+    # does not list.
+    if unlisted:
         listed = join_names(sorted(state.served_models or ())) or "none"
         why = f"the server has no model {join_names(unlisted)}; it lists {listed}"
         updates.append(ConditionUpdate("ModelsListed", holds=False, reason="ModelNotListed", message=why))

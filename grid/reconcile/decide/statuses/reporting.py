@@ -1,4 +1,4 @@
-"""Conditions, Events and message text that all three statuses share."""
+"""Helpers for the conditions, Events and messages of GridNetworks, GridSites and InferenceProviders."""
 
 from __future__ import annotations
 

@@ -34,7 +34,7 @@ def providers_by_site(capacities: Iterable[ProviderCapacity]) -> dict[str, list[
 
 
 def provider_entries(providers: Iterable[ListedProvider]) -> list[dict[str, Any]]:
-    """Return the entries of `status.providers`, as many as fit."""
+    """Return the entries of a GridSite's `status.providers`, up to 256 KiB of names in total."""
     entries = []
     size = 0
     for each in sorted(providers):

@@ -70,6 +70,8 @@ class NetworkTopologies:
             problems = [(RENDER_FAILED, f"{dropped} routes dropped: a ConfigMap holds 1 MiB"), *problems]
         data = {TOPOLOGY_KEY: text, **extra}
         stored = observed.topologies.get(target.configmap)
+        # Only the operator's own keys are compared. Server-side apply keeps a key that someone else added, so
+        # comparing for equality would cause a write in every reconcile.
         if stored is None or not stored.data.items() >= data.items():
             owner = (target.network, self.context.network.metadata.uid)
             self.writes.append(WriteTopology(*target.configmap, target.gateway, owner, data))

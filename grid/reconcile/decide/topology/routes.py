@@ -66,7 +66,8 @@ def _serving_offers(served: Iterable[Offer], offered: Iterable[Offer]) -> dict[s
     unrestricted = {offer.stable_id for offer in offered if not offer.access}
     chosen: dict[str, Offer] = {}
     for offer in sorted(served, key=serving_order):
-        # Older operators give every edge a candidate that has an unrestricted provider.
+        # If a candidate has an unrestricted provider, older operators give it to every edge. A provider with
+        # an access policy must then not serve it, or those edges would bypass the policy.
         if not offer.access or offer.stable_id not in unrestricted:
             chosen.setdefault(offer.stable_id, offer)
     return chosen
