@@ -43,7 +43,11 @@ def main() -> int:
 
 @contextlib.contextmanager
 def _hide_system_cas() -> Iterator[None]:
-    """Hide the system CA bundle, which aiohttp spends 50 ms loading at import for clients we never create."""
+    """Point SSL_CERT_FILE at /dev/null for the duration of the block.
+
+    Importing aiohttp otherwise spends 50 ms loading the system CA bundle, for HTTP clients that we never
+    create.
+    """
     name = "SSL_CERT_FILE"
     before = os.environ.get(name)
     os.environ[name] = os.devnull

@@ -49,7 +49,10 @@ def wall_clock() -> datetime:
 
 @dataclass(slots=True)
 class Cluster:
-    """The store, registry and watch hub of a cluster. `address` is the server's `host:port`."""
+    """The state of one embedded API server: its object store, resource registry and open watches.
+
+    `address` is the server's `host:port`.
+    """
 
     store: ObjectStore
     registry: ResourceRegistry = field(default_factory=ResourceRegistry)
@@ -72,7 +75,10 @@ class Cluster:
         self.store.subscribe(self._remember)
 
     def history_start(self, storage: str) -> int:
-        """Return the oldest resource version from which *storage* can be watched."""
+        """Return the oldest resourceVersion from which a watch can start.
+
+        *storage* is the resource's name in the store, such as `deployments.apps`.
+        """
         return max(self.store.compacted, self.first_served.get(storage, 0))
 
     def owner_was_deleted(self, document: Json) -> bool:

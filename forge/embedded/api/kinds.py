@@ -1,4 +1,4 @@
-"""The list of built-in strategies and controllers."""
+"""Register the validation and defaulting strategies of built-in kinds, and create the API's controllers."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from forge.embedded.api.strategies import access, config, definitions, others, p
 
 
 def load() -> None:
-    """Ensure that every strategy is registered, which happens on import."""
+    """Ensure that the strategy of every built-in kind is registered.
+
+    Importing this module already registers them, so the call itself does nothing.
+    """
     _ = (access, config, definitions, others, pods, services, workloads)
 
 

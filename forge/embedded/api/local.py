@@ -93,7 +93,10 @@ class LocalClient:
         ).copy()
 
     def apply(self, resource: Resource, document: Json, namespace: str = "") -> Json:
-        """Force a server-side apply on an existing object. Raises 404."""
+        """Server-side apply *document* to an existing object, taking over any conflicting fields.
+
+        Returns the updated object. Raises 404 if the object does not exist.
+        """
         key = ObjectKey(resource.storage, namespace, document["metadata"]["name"])
         opts = replace(self._options, force=True)
 

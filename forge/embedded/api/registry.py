@@ -21,9 +21,9 @@ class ResourceRegistry:
         return self._lookup.get((group, version, plural))
 
     def is_builtin_version(self, group: str, version: str) -> bool:
-        """Return whether the group version is built in.
+        """Return whether an API group version is built in, as opposed to defined by a CRD or unknown.
 
-        If so, its 404s are a Status instead of plain text.
+        An unknown resource in a built-in group version gets its 404 as a Status object instead of plain text.
         """
         return (group, version) in self._versions
 

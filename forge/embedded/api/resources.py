@@ -75,7 +75,7 @@ class Resource:
 
     @property
     def storage(self) -> str:
-        """The storage name, `plural.group`."""
+        """The resource's name in the object store, such as `pods` or `deployments.apps`."""
         group = self.group if self.storage_group is None else self.storage_group
         return status.qualified_name(self.plural, group)
 

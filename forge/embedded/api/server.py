@@ -183,7 +183,10 @@ class ApiServer:
 
 
 def _is_server_error(record: logging.LogRecord) -> bool:
-    """Filter out tracebacks for malformed HTTP requests, which are client errors."""
+    """Return False for a log record about a malformed HTTP request, and True for any other.
+
+    As a logging filter, this keeps the tracebacks of client errors out of the server's log.
+    """
     error = record.exc_info[1] if record.exc_info else None
     return not isinstance(error, HttpProcessingError)
 
@@ -204,7 +207,10 @@ async def _body(request: web.BaseRequest) -> bytes:
 
 
 def _sink(request: web.BaseRequest) -> Sink:
-    """Return a function that writes chunks straight to the transport and returns False under backpressure."""
+    """Return a function that writes a watch event straight to the client's connection as an HTTP chunk.
+
+    The function writes nothing and returns False if the connection is closing or its buffer is full.
+    """
     protocol = request.protocol
 
     def write(frame: bytes) -> bool:

@@ -15,7 +15,7 @@ ADVERTISEMENTS = "l2advertisements.metallb.io"
 
 
 def all_pools(cluster: Cluster, start: pools.AddressPool | None) -> tuple[pools.AddressPool, ...]:
-    """List the IPAddressPool pools, followed by the `--lb-pool` pool."""
+    """List the load-balancer address pools: those of IPAddressPool objects, then *start* from `--lb-pool`."""
     objects = ObjectClient(cluster, "metallb-controller")
     result = pools.of_objects(objects.all(POOLS), objects.all(ADVERTISEMENTS))
     return (*result, start) if start is not None else result

@@ -1,6 +1,7 @@
-"""Record that a partition or a link has applied to a connection, which shows that a fault met traffic.
+"""Record when a partition or an impaired link last affected a connection to an embedded cluster.
 
-Each has a file in the cluster's directory, with the Unix time at which that last happened.
+This is the evidence that a network fault met traffic. The partition and each link have a file in the
+cluster's directory, which holds that Unix time.
 """
 
 from __future__ import annotations
@@ -13,21 +14,25 @@ PARTITION = "partition"
 
 
 def record(folder: Path, cause: str) -> None:
-    """Save the current time as the last at which traffic met a partition or a link.
+    """Save the current time as the last at which a partition or an impaired link affected a connection.
 
     Args:
         cause: PARTITION, or the peer of a link.
     """
-    with suppress(OSError):  # a relay must go on, even on a full disk
+    # The relay that calls this must keep forwarding traffic, even on a full disk.
+    with suppress(OSError):
         _path(folder, cause).write_text(f"{time.time()}", encoding="utf-8")
 
 
 def has_happened(folder: Path, cause: str, since: float) -> bool:
+    """Return whether the partition or link *cause* affected a connection at or after Unix time *since*."""
     try:
         text = _path(folder, cause).read_text(encoding="utf-8")
     except FileNotFoundError:
         return False
-    return not text or float(text) >= since  # it is empty while it is being written
+    # The file is empty only while the daemon is rewriting it, which means that traffic is being affected at
+    # this moment.
+    return not text or float(text) >= since
 
 
 def _path(folder: Path, cause: str) -> Path:

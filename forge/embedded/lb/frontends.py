@@ -24,7 +24,11 @@ class Frontend(NamedTuple):
 def frontends(
     services: Sequence[Json], slices: Sequence[Json], known: Sequence[AddressPool], node: str
 ) -> Mapping[Frontend, tuple[tuple[Address, ...], Json]]:
-    """Map each listener to its ready endpoints and Service. *node* is the address for node ports."""
+    """Map each address on which a Service must listen to its ready endpoints and the Service object.
+
+    *node* is the address for node ports. A load-balancer address counts only if a pool in *known* advertises
+    it.
+    """
     ends = _endpoints(slices)
     wanted: dict[Frontend, tuple[tuple[Address, ...], Json]] = {}
     for service in services:

@@ -1,7 +1,8 @@
-"""Links and network faults between an embedded cluster and its clients, enforced by its Service relays.
+"""Shape the traffic between an embedded cluster and its clients, for links and network faults.
 
-`links.json` maps each impaired peer to where its processes are recorded, and to a shaper in each direction.
-It is reloaded and confirmed like the file of partition.py.
+The cluster's Service relays enforce the shaping. `links.json` maps each impaired peer to the folder with its
+process records, and to the shaper settings of each direction. The daemon reads that file at start-up and on
+SIGWINCH, and confirms by copying it to `links.applied`.
 """
 
 from __future__ import annotations
@@ -27,7 +28,8 @@ class _Peer:
     """The processes at the other end of an impaired link, and the shaping of their traffic.
 
     Attributes:
-        process: The name of a service in *records*, or empty for all of them.
+        records: The folder with the records of the peer's supervised processes.
+        process: The name of one service in *records*, or empty for all of them.
     """
 
     records: Path
@@ -70,6 +72,8 @@ class Links:
             # An unchanged peer keeps its shapers, with the traffic that they have counted.
             self._peers = {n: self._peers[n] if self._peers.get(n) == p else p for n, p in peers.items()}
             tables: dict[str, list[str]] = {}
+            # All open connections are rechecked against one snapshot of the peers' sockets. Reading /proc for
+            # each connection would stall the daemon.
             self._snapshot = [peer.sockets(tables) for peer in self._peers.values()]
             try:
                 recheck()
@@ -78,6 +82,10 @@ class Links:
         confirm(self.folder / APPLIED, text)
 
     def route(self, protocol: str, client: tuple[str, int], service: tuple[str, int]) -> Route:
+        """Return the shaping for a connection from *client*, found by the process that owns its socket.
+
+        A client that belongs to no impaired peer gets DIRECT.
+        """
         tables: dict[str, list[str]] = {}
         owned = self._snapshot or (peer.sockets(tables) for peer in self._peers.values())
         for (name, peer), sockets in zip(self._peers.items(), owned, strict=True):

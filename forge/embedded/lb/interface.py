@@ -47,7 +47,8 @@ def _send(kind: int, flags: int, interface: str, address: str) -> str:
     """Send one netlink request and return its error message, or ""."""
     try:
         index = socket.if_nametoindex(interface)
-    except OSError:  # the message depends on the version of Python
+    except OSError:
+        # Python's own message for this error differs between versions.
         return f"{interface}: no interface with this name"
     try:
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:

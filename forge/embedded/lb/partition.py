@@ -25,15 +25,16 @@ RELOAD_SIGNAL = signal.SIGWINCH
 
 
 def pod_processes(folder: Path) -> list[ProcessStatus]:
-    """Return the running containers of the cluster with this directory."""
+    """Return the status of each running container process of the cluster whose directory is *folder*."""
     return [found.status for found in record.load(folder / PROCESSES) if found.status.pid]
 
 
 def confirm(receipt: Path, text: str) -> None:
-    """Write *text* to the receipt file, which confirms a reload, unless the file already has it.
+    """Confirm a reload of network rules by writing their *text* to the file *receipt*, if it differs.
 
-    Its reader repeats the signal until it sees the text. On a slow disk, a daemon that rewrote the file for
-    each signal would fall behind, and the reader would only ever find it truncated.
+    The Forge command that waits for the confirmation repeats its reload signal until it reads the text. On a
+    slow disk, a daemon that rewrote the file for each signal would fall behind, and the command would only
+    ever find the file truncated.
     """
     if not receipt.exists() or receipt.read_text(encoding="utf-8") != text:
         receipt.write_text(text, encoding="utf-8")
@@ -60,7 +61,9 @@ class Partition:
         isolated = tuple(map(Path, json.loads(text)))
         if isolated != self._isolated:
             self._isolated = isolated
-            self._snapshot = self._sockets()  # one for all open connections, or the daemon would stall
+            # All open connections are rechecked against one snapshot of the pods' sockets. Reading /proc for
+            # each connection would stall the daemon.
+            self._snapshot = self._sockets()
             try:
                 recheck()
             finally:

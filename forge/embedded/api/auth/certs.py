@@ -87,6 +87,8 @@ def _ensure_leaf(
     hosts: tuple[str, ...] = (),
 ) -> KeyPair:
     identity = KeyPair(folder / f"{name}.crt", folder / f"{name}.key")
+    # A cluster may be restarted on another address. Clients would reject the old server certificate, so it is
+    # issued again if it lacks one of the hosts.
     if identity.certificate.exists() and identity.key.exists() and _covers(identity.certificate, hosts):
         return identity
     key = ec.generate_private_key(ec.SECP256R1())
@@ -132,6 +134,7 @@ def _builder(
         .issuer_name(issuer)
         .public_key(key)
         .serial_number(x509.random_serial_number())
+        # The certificate is backdated so that a client whose clock is slightly behind accepts it.
         .not_valid_before(now - timedelta(hours=1))
         .not_valid_after(now + _LIFETIME)
     )

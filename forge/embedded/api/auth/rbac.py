@@ -66,6 +66,10 @@ class Authorizer:
             self._grants = None
 
     def decide(self, user: User, access: AccessRequest) -> AccessDecision:
+        """Decide whether a role bound to *user* allows the action.
+
+        Members of system:masters may do anything.
+        """
         if user.is_admin:
             return AccessDecision(allowed=True)
         for grant in self.grants(user, access.namespace):

@@ -20,7 +20,7 @@ _MIN_LIFETIME_S = 600
 
 @dataclass(frozen=True, slots=True)
 class AuthServices:
-    """The cluster's authorizer, token authenticator and token signer."""
+    """The cluster's RBAC authorizer, and the authenticator and signer of service account tokens."""
 
     authorizer: Authorizer
     reader: TokenAuthenticator

@@ -125,13 +125,16 @@ _BINDINGS = {
 
 
 def ensure(cluster: Cluster) -> None:
-    """Create all missing bootstrap objects."""
+    """Create any missing default RBAC roles and bindings, system namespaces and `kubernetes` Service."""
     _ensure_roles(LocalClient(cluster, _MANAGER))
     ensure_system_objects(cluster)
 
 
 def ensure_system_objects(cluster: Cluster) -> None:
-    """Recreate missing system namespaces and the `kubernetes` Service. Roles return only on restart."""
+    """Create any missing system namespaces, and the `kubernetes` Service and its EndpointSlice.
+
+    Deleted default RBAC roles are not recreated here. They return only when the server restarts.
+    """
     client = LocalClient(cluster, _MANAGER)
     namespaces = client.resource("namespaces")
     for name in NAMESPACES:

@@ -40,6 +40,7 @@ class CrdController:
 
     def step(self) -> float | None:
         records = self.cluster.store.records(STORAGE)
+        # When two CRDs claim the same name, the older one must be reconciled first to get it.
         records.sort(key=lambda r: (dig(r.object, "metadata", "creationTimestamp") or "", r.key.name))
         for record in records:
             self._reconcile(record.key)
@@ -59,6 +60,8 @@ class CrdController:
 
     def _reconcile(self, key: ObjectKey) -> None:
         """Update a CRD's accepted names and conditions, or finalize the CRD if it is being deleted."""
+        # kube-apiserver sets NamesAccepted in one status write and Established in the next, so a new CRD
+        # takes two passes.
         for _ in ("names", "established"):
             found = self.cluster.store.get(key)
             if found is None:
@@ -101,7 +104,10 @@ class CrdController:
         }
 
     def _register(self, document: Json) -> None:
-        """Register the versions of an established CRD if it has changed."""
+        """Start serving the versions of an established CRD, or update them if the CRD has changed.
+
+        If a version stops being served, the open watches on the CRD's objects are closed.
+        """
         name = document["metadata"]["name"]
         if _condition(document.get("status") or {}, "Established") != "True":
             return

@@ -77,6 +77,8 @@ class GarbageCollector:
             return None
         references = record.object["metadata"].get("ownerReferences") or []
         states = [graph.state(record, reference) for reference in references]
+        # An owner of a kind that is not served, for example because its CRD is not installed yet, cannot be
+        # shown to be gone. Its dependents are kept.
         if any(state in ("present", "unknown") for state in states):
             self._drop_dangling(graph, record, references, states)
             return None
@@ -167,6 +169,7 @@ class _OwnerGraph:
     def state(self, record: Record, reference: Json) -> str:
         """Classify an owner as present, waiting (for dependents), absent or unknown (kind not served)."""
         owner = self._by_uid.get(reference.get("uid", ""))
+        # Kubernetes does not allow owner references across namespaces, and treats such an owner as absent.
         if owner is not None and owner.key.namespace in ("", record.key.namespace):
             meta = owner.object["metadata"]
             waits = meta.get("deletionTimestamp") and FOREGROUND in (meta.get("finalizers") or [])

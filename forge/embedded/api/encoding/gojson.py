@@ -36,6 +36,7 @@ def _pairs(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     return doubled
 
 
+# Python's decoder accepts NaN and Infinity, which are not JSON and which Go rejects.
 def _refuse_constant(name: str) -> Any:
     raise ValueError(name)
 
@@ -81,9 +82,10 @@ def _go_message(error: json.JSONDecodeError, text: str) -> str:
 
 
 def _literal(text: str, position: int, where: str) -> tuple[int, str]:
-    """Return the position and Go's context text for an error in a broken literal.
+    """Locate the error in a misspelled `null`, `true` or `false`, as Go's JSON decoder does.
 
-    Go reads `nope` as `null` with a bad second letter.
+    Go reads `nope` as `null` with a bad second letter. Returns the position of the bad letter and Go's
+    description of it, or *position* and *where* unchanged if the text starts like none of the three.
     """
     for word in ("null", "true", "false"):
         if text[position] == word[0]:

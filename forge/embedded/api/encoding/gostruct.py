@@ -55,9 +55,10 @@ Decoder = Callable[[Any, _DecodeState, str], Any]
 
 
 def read(name: str, document: Json) -> tuple[Json, list[str]]:
-    """Decode *document* as the packaged type *name*.
+    """Decode *document* as kube-apiserver would into the Go struct *name*, and encode it again.
 
-    Returns the normalized document and the paths of unknown fields. Raises GoTypeError.
+    *name* is an OpenAPI definition name, such as `io.k8s.api.core.v1.Pod`. Returns the normalized document
+    and the paths of unknown fields. Raises GoTypeError.
     """
     state = _DecodeState(name.rsplit(".", 1)[-1])
     found: Json = _struct(name)(document, state, "")
@@ -169,6 +170,7 @@ def _members(name: str) -> dict[str, tuple[str, bool]]:
 
 
 def _may_omit(go_type: str) -> bool:
+    # Go's `omitempty` never omits a struct value, which is why objects show `status: {}`.
     return go_type.startswith(("*", "[]", "map[")) or go_type in _SCALARS
 
 

@@ -1,4 +1,4 @@
-"""YAML bodies, with kube-apiserver's errors and output style."""
+"""Parse and write YAML request and response bodies, with kube-apiserver's errors and output style."""
 
 from __future__ import annotations
 

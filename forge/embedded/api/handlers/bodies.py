@@ -170,7 +170,11 @@ def decode_error(kind: str, version: str, expected: str, message: str) -> status
 
 
 def normalize(document: Json, expected: ExpectedKind, strict_errors: list[str]) -> DecodedBody:
-    """Normalize *document* to its Go type. Raises 400 for a type mismatch."""
+    """Type-check *document* and drop its unknown fields, as decoding into its Go struct would.
+
+    The result holds *strict_errors* plus one for each unknown field. For a custom resource only the metadata
+    is checked. Raises 400 for a value of the wrong type.
+    """
     try:
         if expected.custom:
             return _custom(document, strict_errors)
@@ -196,7 +200,10 @@ def _unknown(paths: list[str]) -> list[str]:
 
 
 def apply_field_validation(strict_errors: list[str], validation: str, expected: ExpectedKind) -> list[str]:
-    """Apply the fieldValidation mode: return warnings, or raise 400 if it is Strict."""
+    """Handle the errors for unknown and duplicate fields as the `fieldValidation` mode asks.
+
+    Warn returns them as warnings, Ignore returns [], and Strict raises 400 if there are any.
+    """
     if validation == "Ignore" or not strict_errors:
         return []
     if validation == "Strict":

@@ -86,6 +86,8 @@ class Dispatcher:
     def _find(self, target: RequestInfo) -> Resource:
         registry = self.cluster.registry
         found = registry.find(target.group, target.version, target.resource)
+        # A cluster-scoped resource has no path under a namespace. Namespaces are the exception, because
+        # `/namespaces/NAME` is parsed as a request in the namespace NAME.
         fits = found is not None and (
             found.namespaced or not target.namespace or target.resource == "namespaces"
         )

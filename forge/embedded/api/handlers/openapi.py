@@ -60,6 +60,8 @@ def handle(cluster: Cluster, request: ApiRequest, rest: list[str]) -> ApiRespons
     if path not in paths(cluster.registry):
         return ApiResponse(b"", 404, "")
     requested, current = request.query.get("hash"), _hash(cluster, path)
+    # Clients cache a URL with a hash forever, so an outdated hash is redirected instead of being answered
+    # with the current document.
     if requested and requested != current:
         return ApiResponse(b"", 301, headers={"Location": f"/openapi/v3/{path}?hash={current}"})
     headers = {

@@ -87,6 +87,8 @@ def _split_namespace(rest: list[str]) -> tuple[str, list[str]]:
 
     A `namespaces/NAME/` prefix is removed, unless the path addresses the Namespace itself.
     """
+    # `namespaces/NAME/status` and `namespaces/NAME/finalize` are subresources of the Namespace, not resources
+    # inside it.
     if rest[0] != "namespaces" or len(rest) < 3 or rest[2] in ("status", "finalize"):
         namespace = rest[1] if rest[0] == "namespaces" and len(rest) > 1 else ""
         return namespace, rest

@@ -33,7 +33,7 @@ def negotiate_format(request: ApiRequest, resource: Resource) -> ResponseFormat:
 
 
 def _mentions_offered(accept: str) -> bool:
-    """Return whether a supported media type is listed, ignoring its parameters."""
+    """Return whether an Accept header lists JSON, YAML, protobuf or a wildcard, ignoring parameters."""
     return any(
         c.media in (*negotiate.OFFERED, "*/*", "application/*") for c in negotiate.parse_accept(accept)
     )

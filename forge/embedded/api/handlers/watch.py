@@ -130,7 +130,11 @@ def bookmark(resource: Resource, version: int, *, initial: bool = False) -> byte
 
 
 def _blueprint(resource: Resource) -> str:
-    """Encode an empty list of the kind for the initial-events blueprint annotation."""
+    """Return an empty list object of the resource's kind, as base64-encoded JSON.
+
+    It is the value of the `initial-events-list-blueprint` annotation on the bookmark that ends a watch's
+    initial events.
+    """
     if resource.custom is not None:
         empty: Json = {"apiVersion": resource.api_version, "items": [], "kind": resource.lists}
     else:

@@ -16,12 +16,15 @@ MESSAGE = "exceeded max depth"
 
 
 def raise_recursion_limit() -> None:
-    """Raise the recursion limit to fit LEVELS. Python frames do not consume the C stack."""
+    """Raise Python's recursion limit so that the most deeply nested valid document can be processed.
+
+    This is safe because Python frames do not consume the C stack.
+    """
     sys.setrecursionlimit(max(sys.getrecursionlimit(), _FRAMES))
 
 
 def is_exceeded(value: Any) -> bool:
-    """Return whether *value* is nested more than LEVELS deep."""
+    """Return whether the dicts and lists in *value* are nested deeper than the limit of 1,000 levels."""
     level, depth = [value], 0
     while level := [inner for outer in level for inner in _children(outer)]:
         depth += 1
@@ -31,7 +34,7 @@ def is_exceeded(value: Any) -> bool:
 
 
 def may_be_exceeded(text: str) -> bool:
-    """Check cheaply whether *text* has enough brackets to exceed the limit."""
+    """Check cheaply whether JSON *text* has enough opening brackets to exceed the nesting limit."""
     return text.count("{") + text.count("[") > LEVELS
 
 

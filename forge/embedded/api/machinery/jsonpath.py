@@ -10,7 +10,8 @@ _FIELD = r"\.((?:\\.|[^.\[\]\\])+)|\['([^']*)'\]"
 
 def find(document: Any, path: str) -> tuple[Any, ...]:
     """Return the non-null values at *path*. An invalid path matches nothing, since CRDs may store one."""
-    from forge import jsonpath  # a tenth of the start of a cluster, and many never need it
+    # This import would take a tenth of a cluster's start-up time, and many clusters never need it.
+    from forge import jsonpath
 
     try:
         return jsonpath.parse(path).values(document)

@@ -33,7 +33,10 @@ def parse(text: str) -> Fraction:
 
 
 def canonical(text: str) -> str:
-    """Return the canonical form that the server stores. Raises BadQuantity."""
+    """Rewrite a resource quantity as kube-apiserver stores it, such as `1Gi` for `1024Mi`.
+
+    Raises BadQuantity.
+    """
     value, family = _split(text)
     if value == 0:
         return "0"

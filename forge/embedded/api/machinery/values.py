@@ -34,7 +34,10 @@ class ObjectKey(NamedTuple):
 
 
 class Record:
-    """An immutable version of an object. `body` is its stored JSON."""
+    """One immutable version of a stored Kubernetes object.
+
+    `body` is its JSON, `version` its resourceVersion.
+    """
 
     __slots__ = ("_object", "body", "key", "version", "views")
 
@@ -57,7 +60,7 @@ class Record:
         return _decode(self.body)
 
     def drop_cache(self) -> None:
-        """Drop the decoded forms, so that history costs only the JSON bytes."""
+        """Forget the cached decoded forms of the object, so that an old version keeps only its JSON."""
         self._object = None
         self.views = None
 

@@ -1,4 +1,4 @@
-"""Packaged Kubernetes type definitions, and the schemas, OpenAPI documents and protobuf built on them.
+"""Kubernetes' bundled type definitions, and the schemas, OpenAPI and protobuf decoding built on them.
 
 Differences from kube-apiserver:
 

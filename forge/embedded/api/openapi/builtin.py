@@ -1,4 +1,4 @@
-"""Build Schemas for built-in kinds from the packaged definitions.
+"""Build the Schemas of built-in kinds from the Kubernetes type definitions that ship with Forge.
 
 Types are recursive, so properties are resolved lazily and cached.
 """
@@ -30,7 +30,10 @@ SCHEMA_PROPS: Final = f"{APIEXTENSIONS}.JSONSchemaProps"
 
 
 def _schema_props() -> Schema:
-    """Return the JSONSchemaProps schema, which also stands in for its list and boolean unions."""
+    """Return the schema of the Go type JSONSchemaProps, which describes one level of a CRD's schema.
+
+    It is also used for fields that hold either a JSONSchemaProps or a list or boolean.
+    """
     return struct(SCHEMA_PROPS)
 
 
@@ -81,7 +84,10 @@ class LazyProperties(Mapping[str, Schema]):
 
 
 def builtin(group: str, version: str, kind: str) -> Schema | None:
-    """Return the Schema of a built-in kind, or None if it is not packaged. The core group is ""."""
+    """Return the Schema of a built-in kind, or None if Forge ships no definition of it.
+
+    The core group is "".
+    """
     name = full_name(group, version, kind)
     return struct(name) if name else None
 
@@ -92,7 +98,7 @@ def object_meta() -> Schema:
 
 @cache
 def struct(name: str) -> Schema:
-    """Return the Schema of the packaged struct *name*. Raises KeyError."""
+    """Return the Schema of a Kubernetes Go struct, such as `io.k8s.api.core.v1.Pod`. Raises KeyError."""
     package, short = name.split(".")[-2:]
     return Schema(
         type="object",

@@ -63,7 +63,7 @@ def kind_of(group: str, version: str, kind: str) -> JSON:
 
 
 def reachable_types(names: Iterable[str]) -> list[str]:
-    """Return the packaged types reachable from *names*, sorted."""
+    """Return the sorted names of the given built-in types and of all types that their fields refer to."""
     waiting, seen = list(names), set[str]()
     while waiting:
         name = waiting.pop()
@@ -76,7 +76,10 @@ def reachable_types(names: Iterable[str]) -> list[str]:
 
 
 def component(name: str, kinds: list[JSON]) -> JSON:
-    """Build a packaged type's schema. *kinds* are its group-version-kind entries."""
+    """Build the OpenAPI v3 schema of the built-in type *name*.
+
+    *kinds* becomes its x-kubernetes-group-version-kind list.
+    """
     text = docs().get(name, {})
     described: JSON = {"description": text[""]} if text.get("") else {}
     if name in SPECIAL:

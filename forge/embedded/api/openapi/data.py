@@ -34,26 +34,32 @@ PACKAGES: Final = {
 
 @cache
 def types() -> dict[str, dict[str, Any]]:
-    """Return the packaged types by OpenAPI name."""
+    """Return the Kubernetes type definitions that ship with Forge, keyed by OpenAPI name."""
     found: dict[str, dict[str, Any]] = _read("types.json.gz")
     return found
 
 
 @cache
 def docs() -> dict[str, dict[str, str]]:
-    """Return descriptions by type and field. The field "" describes the type itself."""
+    """Return the `kubectl explain` descriptions by type and field. The field "" describes the type itself."""
     found: dict[str, dict[str, str]] = _read("docs.json.gz")
     return found
 
 
 def name_of(group: str, version: str, kind: str) -> str:
-    """Return a kind's OpenAPI name, packaged or not, or "" for an unknown group."""
+    """Return a kind's OpenAPI name, such as `io.k8s.api.core.v1.Pod`, or "" for an unknown group.
+
+    This does not check that Forge ships a definition of the kind.
+    """
     package = PACKAGES.get(group)
     return f"{package}.{version}.{kind}" if package else ""
 
 
 def full_name(group: str, version: str, kind: str) -> str:
-    """Return a packaged kind's OpenAPI name, falling back to meta/v1, or "" if there is none."""
+    """Return the OpenAPI name of a kind's bundled type definition, or "" if there is no definition.
+
+    A kind that is not found in its own group, such as DeleteOptions, is also looked up in meta/v1.
+    """
     for name in (name_of(group, version, kind), f"{META}.{kind}"):
         if name in types():
             return name

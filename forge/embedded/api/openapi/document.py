@@ -30,7 +30,10 @@ SECURITY: Final = {
 def document(
     group: str, version: str, resources: Iterable[ResourceSpec], *, release: str = "v1.32.0"
 ) -> JSON:
-    """Build the document for *resources*. The core group is ""."""
+    """Build the OpenAPI v3 document that describes the *resources* of one API group version.
+
+    The core group is "".
+    """
     served = sorted(resources, key=lambda r: r.plural)
     prefix = f"/apis/{group}/{version}" if group else f"/api/{version}"
     paths: JSON = {}

@@ -1,4 +1,4 @@
-"""Generate the packaged type definitions from Kubernetes' Go packages.
+"""Generate Forge's bundled Kubernetes type definitions from Kubernetes' Go packages.
 
 Usage: python -m forge.embedded.api.openapi.generate GOCODE...
 
@@ -95,7 +95,7 @@ class GoSources:
         return self.packages[path]
 
     def declaration(self, full: str) -> GoType:
-        """Look up the declaration of `path.Name`."""
+        """Look up a Go type by its full name, such as `k8s.io/api/core/v1.Pod`."""
         path, name = full.rsplit(".", 1)
         return self.package(path).types[name]
 
@@ -155,7 +155,7 @@ def markers(comment: tuple[str, ...]) -> dict[str, list[str]]:
 
 
 def type_entry(source: GoSources, declaration: GoType) -> dict[str, Any]:
-    """Build a type's entry: `f` lists its fields, and `a` marks it atomic."""
+    """Convert a Go struct to its entry in types.json.gz: `f` lists its fields, and `a` marks it atomic."""
     entry: dict[str, Any] = {
         "f": [_field(source, declaration, m) for m in declaration.members if m.tags.get("json") != "-"]
     }
@@ -268,7 +268,7 @@ def write(path: Path, value: Any) -> int:
 
 
 def main(argv: list[str]) -> int:
-    """Generate both data files and print their sizes."""
+    """Write types.json.gz and docs.json.gz from the Go sources in *argv*, and print their sizes."""
     if not argv:
         sys.stderr.write(f"{__doc__}\n")
         return 2

@@ -18,13 +18,13 @@ ACCEPTED: Final = (MEDIA, "application/com.github.proto-openapi.spec.v2@v1.0+pro
 
 
 def document(head: JSON) -> bytes:
-    """Encode a document's header, without definitions."""
+    """Encode the version and title of an OpenAPI v2 document as protobuf, without its definitions."""
     info = _text(1, head["info"]["title"]) + _text(2, head["info"]["version"])
     return _text(1, head["swagger"]) + _message(2, info) + _message(8, b"")
 
 
 def definitions(schemas: Mapping[str, JSON]) -> bytes:
-    """Encode *schemas* as a `definitions` fragment."""
+    """Encode *schemas* as the protobuf `definitions` field, to append to an OpenAPI v2 header."""
     return _message(9, b"".join(_named_message(1, name, _schema(schema)) for name, schema in schemas.items()))
 
 

@@ -61,7 +61,10 @@ class SubresourceSpec:
 
 @dataclass(frozen=True, slots=True)
 class ResourceSpec:
-    """A resource to document. `openapi` and `selectable` are set only for custom resources."""
+    """The facts about an API resource that its OpenAPI document needs.
+
+    `openapi` (the CRD's schema) and `selectable` (its selectable fields) are set only for custom resources.
+    """
 
     plural: str
     kind: str
@@ -98,7 +101,7 @@ def _tag_and_stem(domain: str, version: str) -> tuple[str, str]:
 
 
 class PathBuilder:
-    """Build the path items of one resource."""
+    """Builds the entries under `paths` in an OpenAPI v3 document for one API resource."""
 
     def __init__(self, group: str, version: str, prefix: str, resource: ResourceSpec) -> None:
         self.group, self.version, self.prefix, self.resource = group, version, prefix, resource

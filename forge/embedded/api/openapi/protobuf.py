@@ -31,7 +31,10 @@ class ProtobufRejected(ValueError):
 
 
 def decode(body: bytes, *, group: str = "", version: str = "", kind: str = "") -> JSON:
-    """Decode *body*, with *group*, *version* and *kind* as defaults for its type. Raises ProtobufRejected."""
+    """Decode a Kubernetes protobuf request body to its JSON form. Raises ProtobufRejected.
+
+    *group*, *version* and *kind* are used if the body does not state its own type.
+    """
     if not body.startswith(MAGIC):
         raise ProtobufRejected(BAD_MAGIC)
     try:
@@ -135,7 +138,7 @@ SCALARS: Final[Mapping[str, Callable[[int | bytes], Any]]] = {
 
 @cache
 def _specials() -> dict[str, Callable[[dict[int, Values]], Any]]:
-    """Return the decoders for types with custom JSON marshalling."""
+    """Return the protobuf decoders of Go types whose JSON form is special, such as Time and Quantity."""
     return {
         f"{META}.Time": lambda m: _time(m, micros=False),
         f"{META}.MicroTime": lambda m: _time(m, micros=True),

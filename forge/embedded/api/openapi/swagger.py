@@ -31,12 +31,12 @@ _HEAD: Final[JSON] = {"swagger": "2.0", "info": {"title": "Kubernetes", "version
 
 
 def head() -> JSON:
-    """Return the document without its definitions."""
+    """Return the fixed part of the OpenAPI v2 document: everything except `definitions`."""
     return dict(_HEAD)
 
 
 def definitions(served: Iterable[tuple[str, str, Iterable[ResourceSpec]]]) -> JSON:
-    """Build the definitions for each (group, version, resources), keyed by name."""
+    """Build the OpenAPI v2 `definitions`, by type name, for each (group, version, resources) in *served*."""
     found: JSON = {}
     for group, version, resources in served:
         for name, schema in document.schemas(group, version, list(resources)):

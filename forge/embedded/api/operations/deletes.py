@@ -138,7 +138,10 @@ def _check_preconditions(resource: Resource, stored: Record, opts: DeleteOptions
 
 
 def _mark(cluster: Cluster, resource: Resource, document: Json, opts: DeleteOptions) -> bool:
-    """Mark *document* for deletion. Returns False if it can be removed immediately."""
+    """Set the deletionTimestamp and finalizers that keep *document* in the store while it terminates.
+
+    Returns False if no finalizer or grace period holds the object, so that it can be removed immediately.
+    """
     if resource.storage == "namespaces":
         return _mark_namespace(cluster, document)
     if resource.storage == "customresourcedefinitions.apiextensions.k8s.io":
@@ -158,7 +161,10 @@ def _mark(cluster: Cluster, resource: Resource, document: Json, opts: DeleteOpti
 
 
 def _grace(rules: strategy.Strategy, document: Json, opts: DeleteOptions) -> int:
-    """Return the grace period in seconds. A repeated delete can only shorten it."""
+    """Return the seconds that an object gets to terminate, or 0 if its kind has no graceful deletion.
+
+    A repeated delete can only shorten a grace period that is still running.
+    """
     if rules.graceful is None:
         return 0
     own = rules.graceful(document)

@@ -55,7 +55,10 @@ def schema_causes(openapi: Json, path: str) -> list[Cause]:
 
 
 def prune_and_default(document: Json, schema: Schema) -> tuple[Json, list[str]]:
-    """Prune and default *document*. Returns the result and the pruned paths."""
+    """Drop the fields of a custom resource that *schema* does not declare, and fill in its defaults.
+
+    Returns the result and the paths of the dropped fields. The metadata is left as it is.
+    """
     meta = document.get("metadata")
     pruned, unknown = pruning.prune(document, schema)
     filled = defaults.default(pruned, schema)
@@ -120,7 +123,7 @@ def update_managed_fields(
 
 
 def _served_entries(cluster: Cluster, resource: Resource, old: Json | None) -> Json | None:
-    """Drop managedFields entries for CRD versions that are no longer served."""
+    """Return an object without the managedFields entries of CRD versions that are not served any more."""
     entries = old["metadata"].get("managedFields") if old and resource.custom else None
     if old is None or not entries:
         return old
@@ -189,7 +192,10 @@ def from_protobuf(body: bytes, group: str, version: str, kind: str) -> Any:
 
 
 def go_json(document: Json, *, custom: bool) -> str:
-    """Format *document* for an error message as Go does: maps sorted by key, structs in field order."""
+    """Format *document* as JSON for an error message, with its keys in the order that Go prints them.
+
+    A *custom* resource is sorted by key at every level. For a built-in kind only the top level is sorted.
+    """
     outer = dict(sorted(document.items()))
     return json.dumps(outer, separators=(",", ":"), ensure_ascii=False, sort_keys=custom)
 

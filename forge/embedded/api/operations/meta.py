@@ -26,6 +26,7 @@ def initialize(cluster: Cluster, document: Json, namespace: str) -> None:
     for field in (*_SYSTEM_FIELDS[:5], "selfLink", "resourceVersion"):
         meta.pop(field, None)
     if not meta.get("name") and meta.get("generateName"):
+        # The prefix is cut so that, with its five random characters, the name fits the 63 of a DNS label.
         meta["name"] = meta["generateName"][:58] + cluster.suffix()
     if namespace:
         meta["namespace"] = namespace

@@ -80,7 +80,11 @@ def check_timeout(query: Query) -> None:
 
 
 def write_options(query: Query, agent: str, kind: str, *, patching: bool = False) -> WriteOptions:
-    """Parse the write options. *kind* names them in errors; *agent* is the User-Agent header."""
+    """Parse the `dryRun`, `fieldManager`, `fieldValidation` and `force` query parameters. Raises 422.
+
+    *kind*, such as CreateOptions, appears in errors. *agent* is the User-Agent header, which gives the
+    default field manager.
+    """
     causes: list[Cause] = []
     manager = query.get("fieldManager", "")
     causes += manager_causes(manager)

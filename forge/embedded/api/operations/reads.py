@@ -31,7 +31,7 @@ class ListPage:
 
 
 def get(cluster: Cluster, resource: Resource, key: ObjectKey) -> Record:
-    """Get an object in the version of *resource*. Raises 404."""
+    """Get a stored object, converted to the API version of *resource*. Raises 404."""
     found = cluster.store.get(key)
     if found is None:
         raise status.not_found(resource.group, resource.plural, key.name)
@@ -59,6 +59,7 @@ def list_page(cluster: Cluster, resource: Resource, namespace: str, opts: ListOp
         records = cluster.store.at(resource.storage, version, namespace)
     else:
         records = cluster.store.records(resource.storage, namespace)
+    # kube-apiserver answers `resourceVersion=0` from its watch cache, which ignores `limit`.
     limit = 0 if opts.version == 0 else opts.limit
     return _paginate(resource, records, version, limit, matches)
 

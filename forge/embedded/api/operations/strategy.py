@@ -76,7 +76,7 @@ _table: dict[str, Strategy] = {}
 
 
 def register(storage: str, strategy: Strategy) -> None:
-    """Register the strategy for a storage name."""
+    """Set the defaulting and validation hooks of a resource. *storage* is a name like `deployments.apps`."""
     _table[storage] = strategy
 
 

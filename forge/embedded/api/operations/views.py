@@ -12,10 +12,12 @@ from forge.embedded.api.resources import Resource
 
 
 def view(record: Record, resource: Resource) -> Record:
-    """Return *record* in the version of *resource*, unchanged if it already matches."""
+    """Return *record* converted to the API version of *resource*, or unchanged if it already matches."""
     if resource.custom is None and resource.storage_group is None:
         return record
     kept = record.views.get(resource.api_version) if record.views else None
+    # Editing a CRD creates a new Resource whose schema may have other defaults, so a cached conversion is
+    # valid only for the Resource that produced it.
     if kept is not None and kept[0] is resource:
         return kept[1]
     result = _make(record, resource)

@@ -224,6 +224,8 @@ def _validate_update(
 def _commit(cluster: Cluster, resource: Resource, stored: Record, new: Json, opts: WriteOptions) -> Record:
     new["metadata"]["resourceVersion"] = str(stored.version)
     document = views.stored_form(new, resource)
+    # Controllers often write back an unchanged object. A new resourceVersion would trigger their own watch,
+    # and they would reconcile forever.
     if same(document, stored.object):
         return views.view(stored, resource)
     key = stored.key

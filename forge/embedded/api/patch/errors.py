@@ -7,7 +7,10 @@ from forge.embedded.api.schema.model import JSON, Cause
 
 
 class PatchRejected(Exception):
-    """A rejected patch. `details` of None is omitted from the Status, while {} is included."""
+    """A patch that cannot be applied, with the HTTP code, reason and details of its error response.
+
+    `details` of None is omitted from the Status, while {} is included.
+    """
 
     def __init__(self, message: str, code: int, reason: str = "", details: JSON | None = None) -> None:
         super().__init__(message)

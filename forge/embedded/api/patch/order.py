@@ -13,7 +13,11 @@ from forge.embedded.api.schema.causes import go_str
 
 
 def arrange(merged: list[Any], order: list[Any], live: list[Any], key: str) -> list[Any]:
-    """Sort *merged* by the patch's *order* and the *live* order. *key* is "" for scalar lists."""
+    """Order the items of a list after a strategic merge patch.
+
+    Items that appear in *order*, the patch's list, follow that order. The others keep their order in *live*,
+    the list before the patch. *key* is the merge key, or "" for a list of scalars.
+    """
     places, before = _positions(order, key), _positions(live, key)
     named = [item for item in merged if _identity(item, key) in places]
     others = [item for item in merged if _identity(item, key) not in places]

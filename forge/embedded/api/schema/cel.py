@@ -77,7 +77,10 @@ def _environment(self_type: str, old_type: str) -> Any:
 
 
 def signature(schema: Schema) -> str:
-    """Return a schema's CEL type. Objects become maps, whose fields `cel_rule` checks."""
+    """Return the CEL type of values of *schema*, such as `list<string>`.
+
+    Objects become maps, so CEL cannot check their field names. The `cel_rule` module does that.
+    """
     if schema.int_or_string or schema.nullable:
         return "dyn"
     if schema.type == "array":

@@ -135,7 +135,10 @@ def _comparable(operator: str, kinds: list[str]) -> bool:
 
 
 def _time_edits(node: CelNode, scope: Scope, expression: str) -> Iterator[Edit]:
-    """Yield the source edits that convert date, date-time and duration strings."""
+    """Yield edits to a CEL rule's source that wrap time fields in `timestamp()` or `duration()`.
+
+    These are the string fields whose schema format is date, date-time or duration.
+    """
     for part, inner in _children(node, scope):
         yield from _time_edits(part, inner, expression)
     found = type_of(node, scope)
@@ -159,6 +162,7 @@ def _ident(node: CelNode, text: str) -> Edit:
 
 def _apply_edits(expression: str, edits: list[Edit]) -> str:
     """Wrap each edited span in its template, working from right to left."""
+    # Each edit makes the expression longer, which would shift the offsets of all edits to its right.
     for start, end, text in sorted(set(edits), reverse=True):
         expression = expression[:start] + text.format(expression[start:end]) + expression[end:]
     return expression

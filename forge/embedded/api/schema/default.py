@@ -71,8 +71,8 @@ def _map(value: JSON, schema: Schema, drop_nulls: bool) -> JSON:
 
 
 def _drops_null(schema: Schema) -> bool:
-    """Whether a null in a field of this schema is dropped.
+    """Return whether a null sent for a non-nullable field with this schema is removed from the object.
 
-    Nulls are kept only in untyped fields that preserve unknown content.
+    Nulls are kept only in fields that have no type and set x-kubernetes-preserve-unknown-fields.
     """
     return not (schema.preserve and not schema.type)

@@ -10,7 +10,10 @@ NIL: Final = "<nil>"
 
 @dataclass(frozen=True, slots=True)
 class FieldPath:
-    """A path from the validated root. When validating a default, `base` is its path in the CRD."""
+    """The location of a value for validation errors, such as `spec.ports[0].name`.
+
+    When a CRD's default value is validated, `base` is the path of that default in the CRD.
+    """
 
     name: str = ""
     base: str = ""

@@ -32,7 +32,11 @@ class ValidationResult:
 
 
 def check(value: Any, level: Level, location: FieldPath, old: Any = ABSENT) -> ValidationResult:
-    """Validate *value* against *level*. A value equal to *old* always passes (ratcheting)."""
+    """Validate *value* against the OpenAPI schema *level*, and return the errors.
+
+    A value equal to *old*, its value before an update, always passes. Kubernetes calls this ratcheting: it
+    keeps objects editable after their CRD's schema became stricter.
+    """
     if old is not ABSENT and json_equal(value, old):
         return ValidationResult(checks=1)
     result = ValidationResult(checks=1)
@@ -127,7 +131,10 @@ def _junctor_error(location: FieldPath, detail: str) -> Cause:
 
 
 def _closest(branches: list[ValidationResult]) -> ValidationResult:
-    """Return the first failed branch that ran the most checks."""
+    """Return the result of the anyOf or oneOf branch that came closest to matching.
+
+    That is the failed branch that ran the most checks, or the first of them in a tie.
+    """
     failed = [b for b in branches if b.causes]
     return max(failed, key=lambda b: b.checks) if failed else ValidationResult()
 

@@ -63,6 +63,8 @@ def _translate(pattern: str) -> str:
         else:
             if piece == "+" and before in ("*", "+", "?", "}"):
                 raise re.error("multiple repeat", pattern, at)
+            # Python's `$` also matches before a final newline, whereas RE2's matches only at the end of the
+            # text.
             out.append({"\\z": "\\Z", "$": "\\Z"}.get(piece, piece))
             in_class = piece == "["
         at += len(piece)

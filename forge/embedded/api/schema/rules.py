@@ -47,7 +47,10 @@ def has_rules(schema: Schema) -> bool:
 
 
 def unenforced_warnings(schemas: Iterable[Schema]) -> list[str]:
-    """Return the warning that every write must carry if there are rules but no engine to run them."""
+    """Return a warning for the client if the schemas have CEL rules but no CEL engine is installed.
+
+    Returns [] otherwise.
+    """
     return [cel_support.WARNING] if not cel_support.is_available() and any(map(has_rules, schemas)) else []
 
 

@@ -41,7 +41,10 @@ def parse(openapi: Mapping[str, Any], *, path: str = ROOT) -> Schema:
 
 
 def read_root(openapi: Mapping[str, Any]) -> Schema:
-    """Parse a stored CRD's schema without validating it."""
+    """Convert a stored CRD's OpenAPI schema to a Schema, adding apiVersion, kind and metadata.
+
+    The schema is not validated.
+    """
     return _embed(read(openapi))
 
 

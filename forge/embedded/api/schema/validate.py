@@ -36,13 +36,15 @@ def validate(obj: JSON, schema: Schema, old: JSON | None = None) -> list[Cause]:
     causes = check(obj, schema.raw, location, ABSENT if old is None else old).causes
     causes += _walk(obj, schema, location, _check_embedded, root=True)
     causes += _walk(obj, schema, location, _check_unique, root=True)
+    # CEL rules assume that values have their declared types and sizes, so kube-apiserver does not run them
+    # after such an error.
     if any(c.reason in BLOCKING for c in causes):
         return [*causes, invalid(NIL, None, UNCHECKED)] if has_rules(schema) else causes
     return causes + list(run_rules(obj, schema, old))
 
 
 def validate_default(value: Any, schema: Schema, path: str) -> list[Cause]:
-    """Validate the default value at *path* in a CRD."""
+    """Validate a default *value* in a CRD against its field's schema. *path* prefixes the errors."""
     location = FieldPath("", path)
     causes = check(value, schema.raw, location).causes
     causes += _walk(value, schema, location, _check_embedded)

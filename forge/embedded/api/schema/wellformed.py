@@ -25,9 +25,10 @@ Level = Mapping[str, Any]
 
 
 def check(root: Level, path: str) -> list[Cause]:
-    """Return the errors of the first validation pass over *root*, the schema at *path* in the CRD.
+    """Return a CRD schema's forbidden keywords, invalid types and invalid patterns, as errors.
 
-    If the top level is invalid, the levels below it are not checked.
+    This is the first of two validation passes. *path* is the location of the schema *root* in the CRD. If the
+    top level is invalid, the levels below it are not checked.
     """
     causes = list(_root(root, path))
     return causes or list(_walk(root, path))

@@ -32,7 +32,11 @@ CURRENT: Final = ManagerId("current-operation", UPDATE, "")
 
 @dataclass(frozen=True, slots=True)
 class WriteContext:
-    """The manager and context of a write. `now` is RFC 3339; `reset` holds the fields that it ignores."""
+    """The facts about one API write that field ownership needs, such as its field manager and schema.
+
+    `now` is an RFC 3339 time. `reset` holds the fields that the write ignores, such as `status` in a write to
+    the main resource.
+    """
 
     manager: str
     schema: Schema
@@ -50,9 +54,10 @@ class WriteContext:
 def apply(
     live: JSON | None, applied: JSON, write: WriteContext, *, force: bool = False
 ) -> ApplyResult | ApplyConflicts:
-    """Merge *applied* into *live* (None on create) without modifying either.
+    """Server-side apply *applied* to *live* (None on create), without modifying either.
 
-    Raises ApplyRejected for a schema mismatch or excessive nesting.
+    Returns the merged object with its managedFields, or the conflicts with other field managers unless
+    *force* is set. Raises ApplyRejected for a schema mismatch or excessive nesting.
     """
     try:
         return _decide(live, applied, write, force=force)
@@ -119,7 +124,10 @@ def _remove_unowned(merged: JSON, last: FieldSet, managers: Managers, schema: Sc
 def _transfer_ownership(
     managers: Managers, me: ManagerId, changed: FieldDiff, *, force: bool
 ) -> Managers | ApplyConflicts:
-    """Take changed and removed fields from other managers, or return the conflicts unless forced."""
+    """Return the field managers after *me* has taken the changed and removed fields from the others.
+
+    If another manager owns a changed field and *force* is not set, the conflicts are returned instead.
+    """
     touched = changed.modified.union(changed.added)
     kept: Managers = {}
     found: list[FieldConflict] = []

@@ -65,7 +65,7 @@ class FieldSet:
             at.members.add(path[-1])
 
     def has(self, step: str) -> bool:
-        """Return whether *step* is a direct member."""
+        """Return whether the set contains the path that consists only of *step*, such as `f:spec`."""
         return step in self.members
 
     def below(self, step: str) -> FieldSet:
@@ -88,7 +88,7 @@ class FieldSet:
         return result
 
     def difference(self, other: FieldSet) -> FieldSet:
-        """Remove the exact paths in *other*, keeping their children."""
+        """Return a new set without the exact paths in *other*. Paths below them are kept."""
         result = FieldSet()
         result.members = self.members - other.members
         for step, child in self.children.items():
@@ -97,7 +97,7 @@ class FieldSet:
         return result
 
     def without(self, other: FieldSet) -> FieldSet:
-        """Remove the paths in *other* and their children."""
+        """Return a new set without the paths in *other* and without all paths below them."""
         result = FieldSet()
         result.members = self.members - other.members
         for step, child in self.children.items():

@@ -142,18 +142,21 @@ def _encode_entry(key: ManagerId, current: OwnedFields) -> dict[str, Any]:
 
 
 def strip_unowned(fields: FieldSet) -> FieldSet:
-    """Remove the fields that no manager can own."""
+    """Return *fields* without those that no field manager can own, such as kind and metadata.name."""
     return fields.difference(UNOWNED)
 
 
 def prune(managers: Managers) -> Managers:
-    """Remove unownable fields, then managers that own nothing."""
+    """Drop fields that cannot be owned, such as metadata.name, and then managers that own nothing."""
     kept = {key: replace(current, fields=strip_unowned(current.fields)) for key, current in managers.items()}
     return {key: current for key, current in kept.items() if current.fields}
 
 
 def cap_updaters(managers: Managers) -> Managers:
-    """Limit Update managers to ten by merging the oldest into one entry per API version."""
+    """Limit the managedFields entries of operation Update to ten, as kube-apiserver does.
+
+    The oldest entries are merged into one `ancient-changes` entry per API version.
+    """
     updaters = sorted(
         (k for k in managers if k.operation == UPDATE), key=lambda k: (_second(managers[k].at), _json(k))
     )

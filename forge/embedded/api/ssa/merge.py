@@ -71,12 +71,15 @@ def _lists(live: list[Any], applied: list[Any], schema: Schema) -> list[Any]:
 
 
 def _other_first(step: str, right: list[tuple[str, Any]], to: int, shared: list[str]) -> bool:
-    """Return whether the applied list puts another shared item before the live item *step*."""
+    """Return whether a list merge skips the live item *step* for now, because it was moved further back.
+
+    That is so if the applied list *right* has another item before it that is also in the live list.
+    """
     return to < len(right) and right[to][0] != step and bool(shared) and shared[0] != step
 
 
 def remove(value: Any, gone: FieldSet, schema: Schema) -> Any:
-    """Remove the fields in *gone*. Emptied maps and lists are kept."""
+    """Return *value* without the fields in *gone*. Maps and lists that become empty are kept."""
     match shape(schema, value):
         case ValueShape.MAP if isinstance(value, dict) and value:
             return _remove_keys(value, gone, schema)

@@ -16,7 +16,7 @@ DEDUCED: Final = Schema(preserve=True)
 
 
 class ValueShape(Enum):
-    """The granularity at which a value is owned."""
+    """How server-side apply tracks the ownership of a value: by map key, by list item, or as a whole."""
 
     MAP = "map"
     LIST = "list"
@@ -28,7 +28,10 @@ class ListKeyError(ValueError):
 
 
 def shape(schema: Schema, value: Any) -> ValueShape:
-    """Classify *value*. Atomic lists and maps are leaves."""
+    """Return whether server-side apply owns *value* by map key, by list item, or as a whole (a leaf).
+
+    Atomic lists and maps are leaves.
+    """
     if schema.int_or_string:
         return ValueShape.LEAF
     if schema.type == "object":

@@ -28,7 +28,10 @@ CREATE TABLE IF NOT EXISTS marks (name TEXT PRIMARY KEY, value INTEGER NOT NULL)
 
 
 class Journal:
-    """The SQLite database, for one process at a time. It has mode 0600 because it holds Secrets."""
+    """The SQLite database that persists a cluster's objects and recent watch events.
+
+    Only one process may use it at a time. The file has mode 0600 because it holds Secrets.
+    """
 
     def __init__(self, path: Path) -> None:
         path.touch(mode=0o600)
@@ -82,7 +85,10 @@ class Journal:
             yield Event(type_, Record(key, version, body), previous)
 
     def mark(self, name: str) -> int:
-        """Read a saved counter, 0 by default."""
+        """Read the saved resourceVersion counter `version` or `compacted`.
+
+        Returns 0 if it was never saved.
+        """
         row = self._db.execute("SELECT value FROM marks WHERE name=?", (name,)).fetchone()
         return int(row[0]) if row else 0
 

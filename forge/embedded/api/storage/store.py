@@ -76,7 +76,7 @@ class ObjectStore:
         return chosen
 
     def resources(self) -> tuple[str, ...]:
-        """List the storage names that have at least one object."""
+        """List the resources, such as `deployments.apps`, of which at least one object is stored."""
         return tuple(name for name, current in self._objects.items() if current)
 
     def put(self, key: ObjectKey, document: Json) -> Record:
@@ -104,6 +104,8 @@ class ObjectStore:
         return Record(key, version, encode(document), document)
 
     def _commit(self, event: Event) -> None:
+        # The disk is written first. If that fails, as on a full disk, neither the objects in memory nor any
+        # watcher has seen the change.
         if self._journal is not None:
             self._journal.write(event)
         key = event.record.key
@@ -120,6 +122,8 @@ class ObjectStore:
             event.previous.drop_cache()
         if event.type == DELETED:
             event.record.drop_cache()
+        # Trimming sorts the whole history. The history may grow a quarter beyond its limit so that this does
+        # not happen on every write.
         if self._events > self._retained + self._retained // 4 or self._bytes > self._max_bytes:
             self._trim()
 
@@ -142,7 +146,7 @@ class ObjectStore:
                 return
 
     def compact(self, oldest: int | None = None) -> None:
-        """Discard history up to and including *oldest*, or all of it."""
+        """Discard the event history up to and including the resourceVersion *oldest*, or all of it."""
         self.compacted = self.version if oldest is None else oldest
         for resource, events in list(self._history.items()):
             kept = events[bisect_right(events, self.compacted, key=lambda e: e.version) :]
@@ -154,7 +158,10 @@ class ObjectStore:
             self._journal.trim(self.compacted, self.version)
 
     def since(self, resource: str, version: int) -> list[Event]:
-        """List events after *version*, oldest first. The caller must check `compacted` first."""
+        """List the events of *resource* after the resourceVersion *version*, oldest first.
+
+        The caller must first check that *version* is not older than `compacted`, or events will be missing.
+        """
         events = self._history.get(resource, [])
         return events[bisect_right(events, version, key=lambda e: e.version) :]
 

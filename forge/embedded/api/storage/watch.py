@@ -48,13 +48,14 @@ class Watcher:
         self.skip_until = 0
 
     def offer(self, event: Event) -> None:
-        """Send or queue a matching event. Drops the watcher if its queue is full."""
+        """Send or queue an event if it matches the watch's selector. A full queue ends the watch."""
         if self.dropped or event.version <= self.skip_until:
             return
         seen = self._filter(event)
         if seen is None:
             return
         frame = self._frame(event, *seen)
+        # A direct write while older events are still queued would deliver the events out of order.
         if self.sink is not None and not self._queue and not self.closed and self.sink(frame):
             return
         self._queued_bytes += len(frame)
@@ -112,7 +113,10 @@ class Watcher:
 
 
 def last_matching_state(event: Event) -> Record:
-    """Return the last matching state of an object, at the version where it stopped matching."""
+    """Return the object as it was before *event*, but with the event's resourceVersion.
+
+    A watch with a selector sends this as DELETED when an object stops matching.
+    """
     document = (event.previous or event.record).copy()
     document["metadata"]["resourceVersion"] = str(event.version)
     return Record(event.record.key, event.version, encode(document), document)

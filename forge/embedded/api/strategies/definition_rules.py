@@ -177,7 +177,10 @@ def _type_at(schema: Json, path: str) -> str | None:
 
 
 def without_shared_fields(versions: list[Json]) -> list[Json]:
-    """Remove the fields that all versions share, which kube-apiserver moves to the top level."""
+    """Return a CRD's versions without the fields, such as `schema`, that are equal in all of them.
+
+    kube-apiserver moves those fields to the top level, so its error messages show the versions without them.
+    """
     shared = ("schema", "subresources", "additionalPrinterColumns", "selectableFields")
     same = [part for part in shared if all(v.get(part) == versions[0].get(part) for v in versions)]
     return [{k: value for k, value in v.items() if k not in same} for v in versions]

@@ -123,7 +123,7 @@ def restart_causes(spec: Json, path: str, allowed: tuple[str, ...]) -> list[Caus
 
 
 def spread_warnings(spec: Json, path: str) -> list[str]:
-    """Warn about topology spread constraints without a selector, which have no effect."""
+    """Return a warning for each topology spread constraint without a labelSelector, which has no effect."""
     message = "a null labelSelector results in matching no pod"
     return [
         f"{path}.topologySpreadConstraints[{index}].labelSelector: {message}"

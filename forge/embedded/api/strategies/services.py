@@ -46,6 +46,8 @@ def _default(document: Json) -> None:
 
 def _create(cluster: Cluster, document: Json) -> None:
     document["status"] = {"loadBalancer": {}}
+    # Allocation needs well-formed ports and addresses. The validation that follows this hook reports the
+    # errors.
     if causes(document):
         return
     _allocate(cluster, document)
@@ -165,6 +167,8 @@ def _update(cluster: Cluster, new: Json, old: Json) -> None:
     if spec["type"] == "ExternalName":
         for field in ("clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"):
             spec.pop(field, None)
+    # A manifest rarely names the allocated cluster IP, so replacing the Service with it must not release or
+    # change the address.
     elif before.get("clusterIP") and before["type"] != "ExternalName":
         _keep_address(spec, before)
     _drop_exposure(spec, before)

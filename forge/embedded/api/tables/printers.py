@@ -19,9 +19,9 @@ _CREATED = "ObjectMeta#creationTimestamp"
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """A table column.
+    """A column of the table that `kubectl get` prints.
 
-    Priority 1 is shown only with `-o wide`. `description` is text or a reference to the packaged
+    Priority 1 is shown only with `-o wide`. `description` is text or a reference to Kubernetes' API
     documentation, such as `core.v1.ConfigMap#data`.
     """
 
@@ -43,7 +43,7 @@ class Column:
 
 
 def resolve_description(description: str) -> str:
-    """Resolve a `package.Type#field` reference. Other text is returned unchanged."""
+    """Return the API documentation for a reference like `core.v1.Secret#type`, or other text unchanged."""
     location, mark, field = description.partition("#")
     if not mark or " " in location:
         return description
