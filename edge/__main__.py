@@ -10,7 +10,9 @@ import sys
 def main() -> int:
     """Run the gateway. Ctrl-C kills the process until the gateway installs its signal handlers."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
-    gc.set_threshold(250_000)  # at the default, collections during imports are a sixth of the start-up
+    # With Python's default threshold, garbage collections during the imports take a sixth of the start-up
+    # time.
+    gc.set_threshold(250_000)
     from edge.main import main as run
 
     gc.freeze()  # no later collection scans the modules, not even the one at exit

@@ -86,9 +86,10 @@ class Chain(Hooks):
 
 
 def recheck(exchange: Exchange, chain: Chain) -> Response | None:
-    """Check the client's identity and grants again, and return a refusal, or None if they still hold.
+    """Authenticate and authorize a request again after it has waited, using *chain*'s filters.
 
-    If the client now belongs to another tenant, the refusal is a 503 that asks it to retry.
+    Returns an error response, or None if the client is still allowed. If the client now belongs to another
+    tenant, the error is a 503 that asks it to retry.
     """
     admitted_as = _take_tenant(exchange)
     try:
@@ -96,7 +97,9 @@ def recheck(exchange: Exchange, chain: Chain) -> Response | None:
             refusal = on_recheck(exchange)
             if refusal is not None:
                 return refusal
-        if exchange.tenant not in (None, admitted_as):  # another tenant's limits apply
+        # A reload can give the client's key to another tenant. The request was admitted under the old
+        # tenant's limits, so the client must send it again.
+        if exchange.tenant not in (None, admitted_as):
             return refuse(exchange, 503, "configuration_changed", retry_after_s=1)
     finally:
         exchange.tenant = admitted_as

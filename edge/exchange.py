@@ -151,9 +151,10 @@ class Exchange(RequestState):
         self._proceed = None
 
     def follow(self, configuration: Hooks, hooks: Hooks) -> None:
-        """Switch this request to a reloaded *configuration*.
+        """Switch this request to the filter chain of a reloaded *configuration*.
 
-        The body phase of *hooks* starts with the filters that follow routing.
+        *hooks* are the hooks to run from here on. Their body phase starts with the filters that follow
+        routing.
         """
         self._chain = hooks
         self.configuration = configuration
@@ -305,14 +306,15 @@ class Exchange(RequestState):
         self.fault = fault
         self.unsent = fault.unsent
         if fault.unsent and self.spending_stop is not None:
-            # The server that was tried last was only the last resort after the paid API.
+            # The last server was tried only because a spending limit ruled out the paid API, so the client is
+            # told about that limit.
             return self._or_first_refusal(self.refuse(self.spending_stop))
         retry_after = 1 if fault.status == 503 else None
         response = refuse(self, fault.status, f"upstream_{fault.cause.value}", retry_after_s=retry_after)
         return self._or_first_refusal(response) if fault.unsent else response
 
     def says_unsent(self, reply: Reply) -> bool:
-        """Return whether a trusted provider gateway reports that its backend saw no byte."""
+        """Return whether a trusted provider gateway reports that the request never reached its backend."""
         return self.trusts_unsent and reply.get(b"x-ai-provider-unsent") == b"1"
 
     def cluster_limit(self) -> int:
@@ -322,9 +324,10 @@ class Exchange(RequestState):
         return self.failover_s
 
     def holds(self, reply: Reply) -> bool:
-        """Return whether to hold back a response's head until the start of its body has been read.
+        """Return whether to delay a response's headers until the start of its body has been read.
 
-        That is needed where its meaning depends on its text, or where the request may be sent again.
+        The delay is needed if the response's meaning depends on its text, or if the request may be sent
+        again.
         """
         status = reply.status
         if status == 200:
@@ -335,9 +338,10 @@ class Exchange(RequestState):
         return (self.is_unjudged or self.amend is not None) and status in REFUSAL_STATUSES
 
     def takes_back(self, reply: Reply) -> bool:
-        """Return whether to drop this response and resend the request.
+        """Return whether to discard the upstream's response and send the request again.
 
-        The request goes in amended form to the same upstream, or else to another upstream.
+        If the `amend` callback has changed the request, it is resent to the same upstream. If the `take_back`
+        callback rejects the response, the request goes to another upstream.
         """
         if self.amend is not None and self.amend(self, reply):
             self.amend = None
@@ -351,7 +355,9 @@ class Exchange(RequestState):
 
     def on_reply(self, reply: Reply) -> None:
         """Record the response's status, set up usage reading, and run the reply filters, last first."""
-        self._checkpoint = None  # or a long stream would keep the request body in memory
+        # No failover is possible from here on. Dropping the saved copy lets the request body be freed during
+        # a long stream.
+        self._checkpoint = None
         self.reply_at = self.clock()
         self.status = reply.status
         if reply.status < 300 and not reply.local:
@@ -435,7 +441,10 @@ class Hooks:
         self.is_retired = False
 
     def in_force(self) -> Hooks | None:
-        """Return the chain that serves this one's listener now; None if the listener is gone."""
+        """Return this chain, or the newest chain that replaced it in a reload.
+
+        Returns None if a reload has removed the chain's listener.
+        """
         chain: Hooks | None = self
         while chain is not None and chain.is_retired:
             chain = chain.successor

@@ -271,7 +271,8 @@ async def _run(
             server.inherited, server.draining = worker.sockets, worker.draining
         serve_admin = None
         if config.loaded.gateway.admin is not None and worker is None:
-            # This takes a third of start-up time. After `start`, the store's first answer would time out.
+            # This import takes a third of the start-up time and blocks the event loop. If it ran after
+            # `server.start`, the first request to the store would time out.
             from edge.admin import endpoints
 
             pages = endpoints.AdminEndpoints(server, reloader, readiness, process.metrics)
@@ -320,7 +321,10 @@ async def _run(
 def config_activator(
     server: Server, readiness: Readiness, status_tls: ListenerTls | None
 ) -> Callable[[RuntimeConfig], Awaitable[None]]:
-    """Return a callback that activates a configuration. If it raises OSError, nothing has changed."""
+    """Return an async callback that makes the running server use a reloaded configuration.
+
+    If the callback raises OSError, nothing has changed.
+    """
 
     async def apply(config: RuntimeConfig) -> None:
         found = await asyncio.to_thread(read_expiry, config)

@@ -78,7 +78,10 @@ class OverlayFile:
             return self.accepted.offer(content, now, modified_at)
 
     def view(self, clusters: Container[str], sites: Mapping[str, str] | None = None) -> OverlayView:
-        """Return a live view of the overlay for a configuration with *clusters*."""
+        """Return a view of the routing overlay that follows later reloads of the file.
+
+        *clusters* are the upstream clusters of the configuration that uses the view.
+        """
         with self._lock:
             return self.accepted.view(clusters, sites)
 
@@ -96,7 +99,10 @@ def _modified_at(path: Path) -> float | None:
 
 
 def read(path: Path) -> bytes | None:
-    """Read up to one byte past the size limit; None if the file is unreadable."""
+    """Return an overlay file's bytes, or None if it is unreadable.
+
+    At most one byte more than the size limit is read, so that the caller can detect an oversized file.
+    """
     try:
         with path.open("rb") as opened:
             return opened.read(MAX_BYTES + 1)
@@ -105,7 +111,7 @@ def read(path: Path) -> bytes | None:
 
 
 ReloadCallback = Callable[[OverlayFile, ReloadOutcome], None]
-"""Called with the outcome of each reload."""
+"""A callback that is given the overlay file and the outcome after each attempt to reload it."""
 Reload = Callable[[OverlayFile, float], ReloadOutcome]
 
 
@@ -144,7 +150,11 @@ async def watch_overlays(
     on_reload: ReloadCallback,
     reload: Reload = OverlayFile.reload,
 ) -> None:
-    """Watch the files that *current* returns (file -> debounce in ms), until cancelled."""
+    """Reload each configured overlay file when it changes, until cancelled.
+
+    *current* returns the files to watch, each with its debounce time in milliseconds. It is called every
+    second, so that the watchers follow configuration reloads.
+    """
     async with asyncio.TaskGroup() as group:
         tasks: dict[tuple[OverlayFile, int], asyncio.Task[None]] = {}
         while True:

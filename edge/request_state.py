@@ -161,9 +161,10 @@ class RequestState(Handler):
 
     @property
     def cluster_names(self) -> tuple[str, ...]:
-        """The names under which per-cluster settings apply to the attempt, in order of precedence.
+        """The cluster names under which to look up the current attempt's settings, in order of precedence.
 
-        A paid API inherits the settings of the site's cluster, which it shared up to 0.9.0.
+        Usually this is only the chosen upstream cluster. A paid API also inherits the settings of its site's
+        cluster, which it shared up to 0.9.0.
         """
         route = self.route
         if route is not None and route.former_cluster:

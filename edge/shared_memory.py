@@ -22,7 +22,7 @@ _PROBES: Final = 64  # rows in which a key may be; at half load, they are practi
 _MAX_CACHED: Final = 16_384
 
 Region = tuple[int, int, bool]
-"""A table's byte offset, its rows, and whether a dead worker's values are cleared."""
+"""Where a table lies in shared memory: (byte offset, row count, whether to clear a dead worker's values)."""
 
 
 class SharedMemory:
@@ -68,7 +68,10 @@ class SharedMemory:
 
 
 class SharedTable:
-    """A value per key and worker, initially 0. `row` finds a key, and the other methods take that row."""
+    """A hash table in shared memory that holds one number per key and worker process, initially 0.
+
+    `row` and `find` look up a key's row, and the other methods take that row.
+    """
 
     def __init__(self, memory: SharedMemory, offset: int, rows: int) -> None:
         self._memory = memory

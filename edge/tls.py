@@ -148,7 +148,10 @@ class ListenerTls:
         return True
 
     def is_trusted(self, tls: ssl.SSLObject, now: float) -> bool:
-        """Return whether an open connection's client certificate, if any, is still valid under the CAs."""
+        """Return whether an open connection's client certificate is unexpired and its CA still trusted.
+
+        A connection without a client certificate counts as trusted.
+        """
         chain = self._chains.get(tls)
         return chain is None or chain.holds(self._anchors, now)
 

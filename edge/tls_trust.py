@@ -1,4 +1,4 @@
-"""Remember what made a TLS peer trusted, so that its open connection can end when that no longer holds."""
+"""Record a TLS peer's CA and expiry, so that open connections can be closed when trust in it ends."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ class VerifiedChain:
     not_after: float
 
     def holds(self, anchors: frozenset[bytes] | None, now: float) -> bool:
-        """Check that a handshake would still accept the chain. *anchors* is None for the system's CAs."""
+        """Return whether the certificate chain is unexpired and ends at one of the trusted CAs.
+
+        *anchors* are those CAs in DER. None stands for the system's CAs, and then only the expiry is checked.
+        """
         return now <= self.not_after and (anchors is None or self.anchor in anchors)
 
 

@@ -20,7 +20,10 @@ HOW_TO_COMPILE: Final = "install a release wheel, or reinstall with a C compiler
 
 
 def why_interpreted() -> str | None:
-    """Return why the install did not compile; None if it did, or was told not to."""
+    """Return why the gateway was not compiled at install time.
+
+    Returns None if it was compiled, or if compilation was turned off on purpose.
+    """
     try:
         return Path(__file__).with_name("interpreted.txt").read_text("utf-8").strip()
     except OSError:

@@ -253,7 +253,8 @@ def _timeouts(model: Model) -> Timeouts:
 
     connect = model.total_connection_timeout_ms or model.connection_timeout_ms
     first_byte_s = seconds(model.first_byte_timeout_ms, default.first_byte_s)
-    # vLLM sends a stream's headers before it queues the request.
+    # vLLM sends a stream's headers before it queues the request, so the wait in its queue comes after the
+    # first byte. The first event is therefore allowed at least as long as the first byte.
     first_event_s = max(first_byte_s, default.idle_s) if model.read_timeout_ms is None else 0.0
     return Timeouts(
         connect_s=seconds(connect, default.connect_s),

@@ -26,7 +26,7 @@ class EndpointHealth:
 
 
 def observe(health: EndpointHealth, ok: bool, thresholds: HealthThresholds) -> EndpointHealth:
-    """Return the health after one more result."""
+    """Return an endpoint's new health state after one more probe or request, which succeeded if *ok*."""
     if ok == health.healthy:
         return EndpointHealth(health.healthy)
     streak = health.streak + 1

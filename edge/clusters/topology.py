@@ -46,7 +46,7 @@ class TopologyFiles:
         return names
 
     def is_current(self) -> bool:
-        """Check that no file has changed since it was read. Raises OSError."""
+        """Return whether every topology file still has the content that was read. Raises OSError."""
         return all(_read(path) == content for path, content in self.contents.items())
 
     def watched(self, options: TopologyOptions | None) -> set[Path]:

@@ -69,7 +69,7 @@ class FilterStateStore:
         return created
 
     def end(self) -> None:
-        """Drop the state that the newly activated configuration does not use."""
+        """Drop the filter state that the newly activated configuration does not use."""
         self._state = {key: value for key, value in self._state.items() if key in self._used}
 
 
@@ -165,9 +165,10 @@ class FilterContext:
         return self.state.get_or_create("spend", SpendCounter, lambda: SpendCounter(self.wall(), workers))
 
     def may_have_cluster(self, name: str) -> bool:
-        """Return whether a cluster name in a filter's settings is valid.
+        """Return whether a filter's settings may refer to the upstream cluster *name*.
 
-        With a topology every name is valid, because the topology can add or remove clusters later.
+        The cluster must be configured, unless the gateway has a topology file, which can add or remove
+        clusters later.
         """
         return name in self.clusters or self.topology is not None
 

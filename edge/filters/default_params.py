@@ -1,4 +1,7 @@
-"""Decide which of the operator's default parameters a request gets, for its body and its reservation."""
+"""Decide which of the operator's default parameters, such as `max_tokens`, a request is given.
+
+The same decision is used to rewrite the request body and to estimate the tokens to reserve for it.
+"""
 
 from __future__ import annotations
 

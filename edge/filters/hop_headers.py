@@ -19,7 +19,7 @@ KEEP: Final = b"x-ai-routing-keep"
 FORMER_CANDIDATE: Final = b"x-ai-routing-former-candidate"
 """The header with the stable ID that a paid API had up to 0.9.0, for hand-written routes."""
 OWN_SERVER: Final = b"x-ai-routing-own-server"
-"""The header that says a request is for the site's own server, and must not go to a paid API."""
+"""The header that tells a provider gateway to use the site's self-hosted server, and never a paid API."""
 NAME_BACKEND: Final = b"x-ai-routing-name-backend"
 """The header that asks a provider gateway to name its backend in the response header BACKEND."""
 BACKEND: Final = b"x-ai-provider-backend"
@@ -39,12 +39,19 @@ def configured_headers(exchange: Exchange) -> set[bytes]:
 
 
 def keep_list(exchange: Exchange) -> bytes:
-    """Return the KEEP header's value: the names of the headers that a paid API should still get."""
+    """Return the value of the `x-ai-routing-keep` header: the request headers that a paid API may get.
+
+    It is a comma-separated list of names, by which a provider gateway filters the request.
+    """
     return b",".join(sorted(configured_headers(exchange) | {b"content-type"}))
 
 
 def drop_client_headers(exchange: Exchange, kept_by_edge: Iterable[bytes]) -> None:
-    """Remove the request headers that neither gateway's configuration wants a paid API to receive."""
+    """Remove the client's headers from a request that a provider gateway is about to send to a paid API.
+
+    The standard API headers stay, and so do those in *kept_by_edge* and those that this gateway's filters set
+    or keep.
+    """
     kept = _API_HEADERS.union(kept_by_edge, configured_headers(exchange))
     fields = exchange.request.fields
     for name in fields.keys() - kept:

@@ -40,7 +40,10 @@ def check_order(steps: Sequence[Step], client_cert_mode: ClientCertMode = "none"
 
 
 def _check_required_inputs(steps: Sequence[Step]) -> Iterator[OrderProblem]:
-    """Require each field that a filter reads to be set by an earlier step, and not in a later phase."""
+    """Yield a problem for each filter that reads an Exchange field that no earlier filter sets.
+
+    It is also a problem if the reader runs on the request's head, but the field is set only from the body.
+    """
     for at, step in enumerate(steps):
         if any(map(_is_unknown, steps[:at])):
             return
@@ -87,7 +90,7 @@ def _check_load_balancer(steps: Sequence[Step]) -> Iterator[OrderProblem]:
 
 
 def _check_single_writer(steps: Sequence[Step]) -> Iterator[OrderProblem]:
-    """Reject two unconditional steps that set the same field."""
+    """Yield a problem if two filters without conditions set the same Exchange field."""
     writer: dict[str, str] = {}
     for at, step in enumerate(steps):
         if step.applies is not None:
@@ -167,7 +170,7 @@ def _is_unknown(step: Step) -> bool:
 
 
 def _phase(step: Step) -> int:
-    """Return 0 for a head filter and 1 for a later one."""
+    """Return 0 if the step's filter runs on the request's head, and 1 if it runs once the body is read."""
     if step.filter.traits.is_body_filter:
         return 1
     if isinstance(step.filter, PlaceholderFilter):

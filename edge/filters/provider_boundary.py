@@ -93,8 +93,8 @@ def _has_private_address(value: bytes) -> bool:
         address = parse(text.decode())
         if address is not None and not address.is_global:
             return True
-    lower = (
-        value.lower()
-    )  # these searches are much cheaper than the pattern, which needs one of them to match
+    # The pattern can match only if one of these substrings is present, and searching for them is much
+    # cheaper.
+    lower = value.lower()
     has_name = b"local" in lower or b".internal" in lower or b".svc" in lower
     return has_name and _PRIVATE_NAME.search(value) is not None

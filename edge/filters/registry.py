@@ -113,9 +113,10 @@ def build_chains(loaded: LoadedConfig, context: FilterContext) -> dict[str, Chai
 
 
 def _identity(entry: FilterEntry, seen: Counter[str]) -> str:
-    """Identify a filter across reloads by its name, or else by its ordinal among filters of its type.
+    """Return the ID by which a filter keeps its state across reloads, such as `rate_limit#1`.
 
-    Position would not work: inserting a filter before a rate limiter must not reset its buckets.
+    It is the filter's configured name, or else its type and its ordinal among the filters of that type. The
+    position in the chain would not work: inserting a filter before a rate limiter must not reset its buckets.
     """
     seen[entry.filter] += 1
     return entry.name or f"{entry.filter}#{seen[entry.filter]}"

@@ -8,7 +8,10 @@ from edge.shared_memory import SharedTable
 
 
 class SharedLoad(Load):
-    """A Load whose counts include the other workers'. A dead worker's requests end with it."""
+    """A tracker of each backend's load that sums all worker processes' counts in shared memory.
+
+    When a worker dies, its counts are cleared.
+    """
 
     def __init__(self, table: SharedTable, tokens: SharedTable) -> None:
         super().__init__()

@@ -16,13 +16,16 @@ _ROUNDING: Final = 0.01  # tokens; a clock reading times a rate keeps few decima
 
 @dataclass(slots=True)
 class TokenBuckets:
-    """A table of [tokens, last update time] by key."""
+    """The token buckets of a rate limit, by key. Each row is [tokens left, time of the last update]."""
 
     rows: dict[str, list[float]] = field(default_factory=dict)
     swept_at: float = 0.0
 
     def take(self, key: str, rate: float, burst: float, max_entries: int, now: float) -> float:
-        """Take a token and return the number left: negative if there was none, -inf if the table is full."""
+        """Take a token from the bucket of *key*, and return the number of tokens left.
+
+        The result is negative if the bucket had no token, and -inf if the table has no room for a new bucket.
+        """
         row = self.rows.get(key)
         if row is None:
             if len(self.rows) >= max_entries and not self._make_room(rate, burst, max_entries, now):

@@ -63,7 +63,10 @@ def configured_key_file(config: Path, environ: Mapping[str, str]) -> Path:
 
 
 def sharing_store(config: Path, environ: Mapping[str, str], file: Path) -> StorePlan | None:
-    """Return the store through which *config* shares the key *file*, or None. Raises KeysUnchanged."""
+    """Return the settings of the store through which the gateway shares the API key *file* with others.
+
+    Returns None if the configuration file *config* does not share that file. Raises KeysUnchanged.
+    """
     try:
         value = document.read(str(config), read_text(config)).value
     except ConfigRejected:
@@ -191,7 +194,8 @@ def revoke_keys(file: Path, tenant: str, key_id: str | None = None) -> int:
     """
     with _editing(file) as (keys, all_revoked):
         own = [key for key in keys if key.tenant == tenant]
-        if not own:  # not quoted, since it may be a key given by mistake
+        # The error does not quote the tenant's name, because the user may have passed an API key by mistake.
+        if not own:
             raise KeysUnchanged(f"{file} has no tenant of that name")
         names = read_names(file)
         revoked = {key.sha256 for key in own if key_id in (None, key.id, names.get(key.sha256))}

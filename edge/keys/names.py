@@ -21,7 +21,10 @@ def names_file(keys_file: Path) -> Path:
 
 
 def read_names(keys_file: Path) -> dict[str, str]:
-    """Return the names by their keys' SHA-256."""
+    """Return the names of the API keys in *keys_file*, by each key's SHA-256.
+
+    They are read from the `.names` file beside it. The result is empty if that is missing or unreadable.
+    """
     try:
         return parse_names(names_file(keys_file).read_bytes())
     except OSError:

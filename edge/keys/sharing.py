@@ -33,12 +33,12 @@ _RECORDS: Final = r"return table.concat(redis.call('HVALS', KEYS[1]), '\n')"
 
 
 class OtherSecret(KeysUnchanged):
-    """The store has records, and this gateway can verify none of them."""
+    """None of the API key records in the store has a valid signature under this gateway's secret."""
 
 
 @dataclass(slots=True)
 class _Stored:
-    """The store's content.
+    """The API keys, revocations and key names that were read from the store.
 
     Attributes:
         keys: The entries with a valid signature.
@@ -98,7 +98,9 @@ class SharedKeys:
         warnings = []
         try:
             imported = await asyncio.to_thread(self._read_imported)
-        except KeysUnchanged as unusable:  # it must not hold up a revocation
+        # A broken import file must not stop the sync, or a key that another gateway has revoked would keep
+        # working here.
+        except KeysUnchanged as unusable:
             imported = []
             warnings.append(str(unusable))
         keys, revoked = await asyncio.to_thread(merge_keys, self.file, imported + stored.keys, stored.revoked)
@@ -177,6 +179,8 @@ class SharedKeys:
     async def _call(self, command: Arguments) -> bytes:
         (reply,) = await self._connection.execute([command])
         if reply is None:
-            await self.close()  # after a failover, the address leads to another server
+            # After a Redis failover, this connection may lead to a replica that refuses writes. Connecting
+            # again reaches the new primary.
+            await self.close()
             raise StoreFailure("write_refused", self._connection.refusal)
         return reply if isinstance(reply, bytes) else b""

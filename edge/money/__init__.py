@@ -1,4 +1,4 @@
-"""What requests cost and what may be spent, for the `usage` and `quota` filters.
+"""Price requests, record their cost and enforce spending caps, for the `usage` and `quota` filters.
 
 A paid request first reserves the most that it can cost, and leaves only if that fits under its caps. When it
 ends, its charge replaces the reservation. Both are kept in one SQLite file, the usage file, so the caps hold

@@ -1,4 +1,7 @@
-"""Read each tenant's and each upstream's USD for all gateways of a store. Every function blocks."""
+"""Build the spend report by tenant and upstream for all gateways that share a store.
+
+It is read from one gateway's usage file. Every function blocks.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +31,9 @@ class MonthAmounts(NamedTuple):
 
 @dataclass(slots=True)
 class Bill:
-    """What all gateways have spent. The day in each key is empty unless days are kept apart.
+    """A report of the spend at all gateways that share a store, by tenant and by upstream.
+
+    The day in each key is an empty string unless the report is daily.
 
     Attributes:
         tenants: By day and tenant. Only the USD, their estimated part and the unpriced requests are set.
@@ -58,7 +63,11 @@ class Bill:
 
 
 def read_bill(scratch: sqlite3.Connection, prefix: str, since: str, until: str, *, daily: bool) -> Bill:
-    """Return the bill for the days from *since* through *until*. *scratch* is a copy, which is changed."""
+    """Return all gateways' spend by tenant and upstream, for the days from *since* through *until*.
+
+    *scratch* is a temporary copy of the usage file, which this may change. *prefix* is the store's key
+    prefix.
+    """
     bill = Bill()
     for month in known_months(scratch, since, until):
         (bill.shared_months if is_shared(scratch, prefix, month) else bill.own_months).append(month)
@@ -69,9 +78,10 @@ def read_bill(scratch: sqlite3.Connection, prefix: str, since: str, until: str, 
 
 
 def read_month(database: sqlite3.Connection, prefix: str, month: str) -> MonthAmounts:
-    """Return a month's amounts as they will count once the file has joined the store.
+    """Return a month's spend in three parts: this usage file's, other gateways', and corrections.
 
-    The changes for joining are rolled back, because only the file's gateway may make them.
+    If the file's own spend has not been shared through the store yet, the amounts are computed as if it had
+    been. The changes needed for that are rolled back, because only the file's gateway may make them.
     """
     own = read_books(database, month, {})
     table = ShareTable(database, Sharing(prefix), month)
@@ -111,7 +121,7 @@ def last_prefix(database: sqlite3.Connection) -> str | None:
 
 
 def involves_other_gateways(database: sqlite3.Connection, day: str, model: str) -> bool:
-    """Return whether the file knows of others' spend on *model* on *day*, or of a shared correction."""
+    """Return whether the usage file has other gateways' spend or a shared correction for a model's day."""
     query = """
         SELECT 1 FROM sums WHERE period = ? AND source IN ('shares', 'corrections')
             AND kind = 'upstream' AND name = ? AND abs(amount) > ?

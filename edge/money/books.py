@@ -1,6 +1,6 @@
-"""Read one month of this usage file's own spend, as the items that gateways share.
+"""Read a month of the usage file's own spend as daily totals for each upstream, account and tenant.
 
-Every function blocks.
+These totals, called the file's books, are what gateways share through the store. Every function blocks.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _DAILY_SUMS: Final = """
 
 
 def read_books(database: sqlite3.Connection, month: str, payees: Mapping[Payee, str]) -> dict[Item, float]:
-    """Return the month's daily amounts for all upstreams, accounts and tenants.
+    """Return this usage file's own daily spend in *month*, for all upstreams, accounts and tenants.
 
     This reads every row of the month.
     """

@@ -1,4 +1,4 @@
-"""Record what each process has booked for one key on one day, by model and with its tokens.
+"""Read and write breakdowns: one process's tokens and cost for one API key and day, by model.
 
 Shares have only totals, which is all that caps need. Breakdowns travel through the store in the same way, so
 that any gateway can correct a model's day for all. They also show what two copies of a file have in common.
@@ -47,9 +47,10 @@ _DECODE: Final = msgspec.json.Decoder(tuple[list[_Row], list[_Charge]]).decode
 def record(
     database: sqlite3.Connection, writer: str, *booked: Entries, version_step: int = 1
 ) -> list[Breakdown]:
-    """Add the entries that *writer* has *booked* to its breakdowns, its totals by key and day.
+    """Add newly *booked* usage to the breakdowns of the process *writer* in the usage file.
 
-    Returns the breakdowns whose charges changed. Each updated one's version rises by *version_step*.
+    A breakdown is one process's usage for one API key and day. Each updated one's version rises by
+    *version_step*. Returns the breakdowns whose charges changed.
     """
     whole = Entries()
     for each in booked:
@@ -69,7 +70,10 @@ def record(
 
 
 def merge(database: sqlite3.Connection, prefix: str, received: Iterable[Share | Breakdown]) -> None:
-    """Save the *received* breakdowns that are newer than the file's, ignoring any shares."""
+    """Save the usage breakdowns *received* from the store, if they are newer than the usage file's.
+
+    The Share records in *received* are ignored.
+    """
     for each in received:
         if isinstance(each, Breakdown):
             key = (*each.item[1:], each.writer)
@@ -84,7 +88,10 @@ def read(database: sqlite3.Connection, prefix: str, since: str, until: str) -> l
 
 
 def read_all(database: sqlite3.Connection, prefix: str, since: str, until: str) -> list[Breakdown]:
-    """Return the file's own breakdowns, and those from the store with *prefix*."""
+    """Return the newest usage breakdowns for a range of days: the file's own, and other gateways'.
+
+    *prefix* is the key prefix of the store through which the others were received.
+    """
     return newest(read(database, NO_STORE, since, until) + read(database, prefix, since, until))
 
 
@@ -112,9 +119,9 @@ def by_key(entries: Entries) -> dict[Item, Entries]:
 
 
 def encode(entries: Entries) -> str:
-    """Encode one key's entries as JSON with semicolons in place of commas.
+    """Encode one API key's usage entries for the store, as JSON with semicolons in place of commas.
 
-    The store finds a record's version by its last commas.
+    The store's script finds a record's version by its last commas, so the text must have none.
     """
     rows = [(row.model, row.is_paid, (*_counts(each), each.usd)) for row, each in entries.rows.items()]
     charges = []

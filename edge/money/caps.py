@@ -65,7 +65,7 @@ class Claim:
         return [Reservation(day, scope, self.reserved_usd, charged_usd, 0.0) for scope in self.caps]
 
     def waiting(self, day: str, scope: Scope) -> Reservation:
-        """Return the reservation that keeps the request's place in the queue for *scope*."""
+        """Return the reservation that keeps a waiting request's place in the queue for the cap of *scope*."""
         return Reservation(day, scope, self.reserved_usd, 0.0, self.arrived_at)
 
     def charge_ahead(self, entries: Entries, day: str, charge: Charge, sign: int = 1) -> None:
@@ -100,7 +100,7 @@ class Reservation(NamedTuple):
 
 
 class Spend(NamedTuple):
-    """What one scope's ended requests have cost.
+    """The USD that one upstream, account or tenant has spent on requests that have ended.
 
     Attributes:
         day: Today's USD.
@@ -130,10 +130,10 @@ def reached_caps(caps: Mapping[Scope, Caps], spend: Mapping[Scope, Spend]) -> li
 
 
 def matching_payees(paid: Payee, configured: Collection[Payee]) -> list[Payee]:
-    """Return the configured upstreams whose caps count the money that went to *paid*.
+    """Return the configured upstreams whose spending caps count money that was paid to *paid*.
 
-    That is *paid* itself, or else the same upstream under a new model name, or else its model's external
-    candidates together, or else all its model's upstreams.
+    The first of these that exists applies: *paid* itself, the same upstream under a new model name, the
+    shared entry for the model's external candidates, or all upstreams of that model.
     """
     if paid in configured:
         return [paid]
@@ -196,10 +196,11 @@ def decide(
     configured: Collection[Payee],
     today: str,
 ) -> tuple[dict[Claim, Admission], list[Reservation]]:
-    """Return the decisions on *claims*, which come oldest first, and the reservations that they add.
+    """Decide for each paid request's claim, oldest first, whether it is admitted, waits or is refused.
 
-    The oldest request that waits for a cap reserves too, or a busier process would always take its turn.
-    One that waits for its tenant's budget reserves nothing else, so that it delays no other tenant.
+    Returns the decisions and the new reservations that they make. The oldest request that waits for a cap
+    reserves too, or a busier process would always take its turn. A request that waits for its tenant's budget
+    reserves nothing else, so that it delays no other tenant.
     """
     held = _by_scope(reservations, configured)
     verdicts = {}
@@ -216,7 +217,8 @@ def decide(
         for scope, caps in claim.caps.items():
             ahead = [each for each in held[scope] if each.since < claim.arrived_at]
             ahead_usd = sum(each.reserved_usd for each in ahead)
-            # It may pass a request that waits only if that one still fits afterwards.
+            # A request may overtake a waiting one only if the waiting one still fits under the cap
+            # afterwards.
             if claim.must_fit or any(each.since for each in ahead):
                 ahead_usd += claim.reserved_usd
             if scope in awaited or ahead_usd >= spend.get(scope, Spend()).room(caps):

@@ -1,4 +1,4 @@
-"""What the USD in the usage file consist of: who was paid, for which tokens, and on what evidence.
+"""Itemised charges in the usage file: which upstream was paid, for which tokens, and on what evidence.
 
 These tables stand beside `usage`, so a release without them can still share the file. What such a release has
 spent shows as the difference between `usage` and them. Every function that takes a database blocks.
@@ -38,7 +38,10 @@ _ADD_CHARGE: Final = """
 
 
 class Basis(StrEnum):
-    """The evidence for a charge, which decides whether it can be priced again. The values are stored."""
+    """How a charge was determined: from a reported cost, from reported tokens, or by estimate.
+
+    The basis decides whether the charge can be priced again later. The values are stored in the usage file.
+    """
 
     COST = "cost"  # the API reported the USD
     TOKENS = "tokens"  # the API reported the tokens
@@ -143,7 +146,7 @@ class Entries:
 
 
 def book(database: sqlite3.Connection, entries: Entries) -> None:
-    """Add *entries* to the file's tables, within the caller's transaction."""
+    """Write the usage totals and charges in *entries* to the usage file, within the caller's transaction."""
     add_rows(database, entries.rows)
     for (usage_key, billed_as, account, basis), charge in entries.charges.items():
         key = (*usage_key, billed_as, account, basis.value)

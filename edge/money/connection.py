@@ -35,7 +35,9 @@ class UsageFileError(Exception):
 
 
 class UsageConnection:
-    """A lasting connection for writing. It opens the file again after an error, or if that was replaced.
+    """A long-lived SQLite connection for writing to the usage file.
+
+    It opens the file again after an error, or if the file was replaced.
 
     Attributes:
         name: A random name, which changes whenever the file is opened.
@@ -87,9 +89,8 @@ class UsageConnection:
         self._database = database
         self._is_log_empty = False
         self.name = secrets.token_hex(8)
-        self.found_no_books = not _is_set_up(
-            database, self._file
-        )  # another program's file must stay as it is
+        # This check comes before any write, so that another program's SQLite file is left unchanged.
+        self.found_no_books = not _is_set_up(database, self._file)
         with suppress(database.OperationalError):  # it is in use, so the next transaction tries again
             database.execute("PRAGMA journal_mode = WAL")
         write_ahead_log.copy_permissions(self._file, self._status)
@@ -174,10 +175,10 @@ def reading(file: Path) -> Iterator[sqlite3.Connection | None]:
         yield None
         return
     options = ""
+    # Without write access, SQLite either could not create its log files, or would leave ones that the gateway
+    # cannot use. `immutable=1` reads the file without them.
     if _is_read_only_and_idle(file):
-        options = (
-            "immutable=1"  # SQLite could not create a log, or would leave one that the gateway cannot use
-        )
+        options = "immutable=1"
     elif companion(file, "-wal").exists():
         options = "mode=ro"  # which leaves the log's files in place
     with _explaining(file):
@@ -210,7 +211,7 @@ def is_writable(file: Path) -> bool:
 
 
 def _is_read_only_and_idle(file: Path) -> bool:
-    """Return whether this process may not write the file, and there is no log to follow beside it."""
+    """Return whether the usage file is read-only here and has no write-ahead log or journal to read."""
     if is_writable(file) or is_writable(Path(os.path.realpath(file))):
         return False
     if write_ahead_log.has_content(file) or companion(file, "-journal").exists():

@@ -1,6 +1,7 @@
-"""Take spend out of the store that a copied or restored usage file of 0.6.0 or earlier has brought twice.
+"""Remove spend that the store counts twice because a usage file of 0.6.0 or earlier was copied.
 
-Those releases record nothing that tells a copy from a second gateway with the same totals. So both files
+Those releases record nothing that tells a copy, or a restored backup, from a second gateway with the same
+totals. So both files
 count, as shares of two *unnamed* writers (see `edge.money.runs`), and the gateway reports the doubt. Once the
 operator declares a copy, its shares get a new version with the amount 0, which travels like any other change.
 A share is withdrawn only if another file's covers it, so repeating that at the original loses nothing.
@@ -52,10 +53,10 @@ class EarlierSpend(NamedTuple):
         )
 
     def is_covered(self, share: Share) -> bool:
-        """Return whether another file's share for the same item is large enough to include *share*.
+        """Return whether another usage file's daily total for the same item is large enough to include ours.
 
-        If another file has withdrawn its share, only an equal amount counts, since that file may rely on this
-        one.
+        *share* is this file's total. If another file has withdrawn its share, only an equal amount counts,
+        since that file may rely on this one.
         """
         amounts = [each.amount for each in self.others.get(share.item, ())]
         if not share.amount or not amounts:
@@ -75,10 +76,10 @@ class EarlierSpend(NamedTuple):
 
 
 def check_earlier_spend(database: sqlite3.Connection, prefix: str, month: str) -> EarlierSpend:
-    """Read the month's shares from files of earlier releases, and repair mutual withdrawals.
+    """Return a month's shared spend from usage files of 0.6.0 or earlier, and restore any that was lost.
 
-    If all files have withdrawn a share in favour of each other, the one whose writer name sorts first
-    restores it.
+    If every copy of a file has withdrawn the same amount as a duplicate, nobody counts it. The file whose
+    writer name sorts first then restores it.
     """
     earlier = _read(database, prefix, month)
     for at, share in enumerate(earlier.own):
@@ -91,9 +92,9 @@ def check_earlier_spend(database: sqlite3.Connection, prefix: str, month: str) -
 
 
 def withdraw_copy(database: sqlite3.Connection, last_day: str) -> float:
-    """Zero this file's shares that another file also includes, and return their USD.
+    """Declare this usage file a copy: zero its shared spend that another file also includes.
 
-    This covers the month of *last_day*, up to and including that day.
+    This covers the month of *last_day*, up to and including that day. Returns the USD that was withdrawn.
     """
     month = last_day[:7]
     withdrawn: dict[Item, float] = {}

@@ -1,4 +1,4 @@
-"""Book one model's requests of one day again: at the prices that hold now, or at the vendor's total.
+"""Correct one model's recorded cost for one day, using the configured prices or the vendor's total.
 
 The usage file keeps daily token totals, not requests. Those are enough to price plain text again, but not
 media, tiers or searches. A charge that cannot be recomputed from them is changed only by `to_total`.
@@ -86,7 +86,11 @@ def at_prices(prices: Mapping[Payee, PriceList]) -> Rule:
 
 
 def _recompute(key: ChargeKey, charge: Charge, configured: Mapping[Payee, PriceList]) -> Charge | None:
-    """Return *charge* at the configured prices; None if it has to stay as it is."""
+    """Return *charge* with its USD recomputed at the configured prices, or None if it cannot be.
+
+    A cost that the API reported is returned unchanged. Raises UsageFileError if the day can only be corrected
+    by giving its total.
+    """
     day, model = key.usage.day, key.usage.model
     if key.basis is Basis.SHARE:
         raise _needs_total(f"the file does not say how {model!r} was priced on {day}")
@@ -119,14 +123,14 @@ def _recompute(key: ChargeKey, charge: Charge, configured: Mapping[Payee, PriceL
 
 
 def _needs_total(why: str) -> UsageFileError:
-    """Return the error for a day that only `to_total` can correct."""
+    """Return the error that says that a day cannot be repriced, and asks for its total with `--usd`."""
     return UsageFileError(f"nothing was changed, because {why}: give its total with --usd")
 
 
 def to_total(usd: float, *upstreams: str | None) -> Rule:
-    """Return a rule that makes the charges of *upstreams* add up to *usd*.
+    """Return a correction rule that adjusts a day's charges at *upstreams* so that they add up to *usd*.
 
-    No name is needed if only one upstream charged that day. Several upstreams are on one bill if, for
+    No upstream needs to be named if only one charged that day. Several upstreams are on one bill if, for
     example, a vendor's account is declared at several sites.
     """
 

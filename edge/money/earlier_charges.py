@@ -1,6 +1,7 @@
-"""Add the breakdowns that 0.7.0 and earlier did not write, so that any gateway can correct their days.
+"""Backfill the per-key usage breakdowns that releases up to 0.7.0 did not write to the usage file.
 
-Two copies of a file must not both add the charges that they have in common. So a day's breakdowns are named
+With them, any gateway can correct those days. Two copies of a file must not both add the charges that they
+have in common. So a day's breakdowns are named
 after the first run (see `edge.money.runs`) that spent anything on that day or later. Copies share that run
 only if they were made after it began. If both then served on that day, the larger breakdown of a key counts.
 
@@ -32,9 +33,9 @@ _DAYS_OF_NAMED_RUNS: Final = """
 
 
 def break_down_month(database: sqlite3.Connection, month: str) -> None:
-    """Add the missing breakdowns for the month's days that 0.7.0 booked.
+    """Backfill the per-key usage breakdowns for the days of *month* that release 0.7.0 recorded.
 
-    Days from earlier releases name no run, and are left to `reprice`.
+    Days from earlier releases do not say which gateway run recorded them, and are left to `reprice`.
     """
     for (day,) in database.execute(_DAYS_OF_NAMED_RUNS, (NO_STORE, month, f"{UNNAMED}%")).fetchall():
         break_down(database, day, without_breakdown(database, day))
@@ -56,7 +57,10 @@ def without_breakdown(database: sqlite3.Connection, day: str) -> Entries:
 
 
 def break_down(database: sqlite3.Connection, day: str, entries: Entries) -> list[Breakdown]:
-    """Record breakdowns for the *entries* from `without_breakdown`, and return them for the store."""
+    """Save old charges of *day* as per-key usage breakdowns, and return those to send to the store.
+
+    *entries* are the charges that `without_breakdown` found.
+    """
     if not entries.charges:
         return []
     writer = _writer(database, day, entries)

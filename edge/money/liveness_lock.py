@@ -29,7 +29,7 @@ class LivenessLock:
         self._lock: IO[bytes] | None = None
 
     def announce(self) -> None:
-        """Take this process's lock, and remove the lock files of dead processes.
+        """Take the lock file that shows that this process is alive, and remove those of dead processes.
 
         Nothing happens if the lock is already held and its file still exists.
         """

@@ -1,4 +1,4 @@
-"""The prices of a `quota` filter, which hold for a model wherever no upstream has its own."""
+"""The per-model prices of a `quota` filter, which apply where an upstream has no prices of its own."""
 
 from __future__ import annotations
 

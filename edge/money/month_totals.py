@@ -110,7 +110,7 @@ class MonthTotals:
         return for_all_gateways(self.ended(own, local), self.ended(elsewhere, remote), corrections)
 
     def ended(self, booked: Costs, running: Iterable[Reservation]) -> Costs:
-        """Return *booked* without the estimates for the *running* requests."""
+        """Return the *booked* costs without the provisional charges of requests that are still *running*."""
         this_month = []
         for each in running:
             if each.day == self._today:
@@ -148,9 +148,10 @@ class MonthTotals:
         return spend
 
     def _add_strangers(self, spend: dict[Scope, Spend], stated: dict[Scope, Spend], strangers: Costs) -> None:
-        """Add spend at unknown upstreams to each account, up to the total *stated* for that account.
+        """Add other gateways' spend at upstreams that are not configured here to each account's spend.
 
-        A gateway of 0.7.0 shares an account's total, but does not say which upstreams it has.
+        A gateway of 0.7.0 shares an account's total, but does not say which upstreams it has. So the spend at
+        unknown upstreams, *strangers*, is added to an account only up to the total *stated* for it.
         """
         day_usd = sum(usd for (day, _), usd in strangers.items() if day == self._today)
         month_usd = sum(strangers.values())

@@ -1,4 +1,4 @@
-"""An upstream's prices: those that the operator typed, and for the rest those in `genai-prices`.
+"""An upstream's price list: the configured prices, completed by those published in `genai-prices`.
 
 The package computes what an ended request costs, with its media, tier and searches. That takes about a tenth
 of a millisecond, so reservations and running requests use the plain rates of `PriceList.rates` instead.
@@ -69,7 +69,7 @@ class Rates(NamedTuple):
 
 @dataclass(frozen=True)
 class PriceList:
-    """The prices of one model at one upstream. If both attributes are empty, they are unknown.
+    """The prices of one model at one upstream. They are unknown if none are configured or published.
 
     Attributes:
         typed: The prices in the configuration, under the names of `Price`. They win in every tier.
@@ -162,9 +162,10 @@ class PriceList:
         return ", ".join(parts) or "free"
 
     def covers_long_writes(self, rates: Rates) -> bool:
-        """Return whether writes to a long-lived cache have a price.
+        """Return whether writes to the one-hour prompt cache have a price in *rates*.
 
-        A configured `cache_write` price covers them too.
+        A configured `cache_write` price covers them too, and so do prices that are entirely configured by
+        hand.
         """
         return (
             self.listing is None or "cache_write" in self.typed or "cache_write_1h_tokens" in rates.per_unit
@@ -240,9 +241,10 @@ class PriceList:
 def find_prices(
     spending: Spending, url: str | None, names: Sequence[str], billing: Billing = "priced"
 ) -> PriceList:
-    """Return the prices of the model that has one of *names* at *url*.
+    """Return a model's price list: the prices in *spending*, completed by those in `genai-prices`.
 
-    Raises UnknownPrice if there are none, and *billing* demands them.
+    The model is looked up under *names*, at the vendor that *url* belongs to. Raises UnknownPrice if no input
+    price is found although *billing* is `priced` or other prices are configured.
     """
     typed = spending.typed_prices
     if "input" in typed and "output" in typed:

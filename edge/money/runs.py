@@ -22,10 +22,11 @@ if TYPE_CHECKING:
 
 
 def start_run(database: sqlite3.Connection, month: str, books: Mapping[Item, float]) -> None:
-    """End the usage file's last run (one start of a gateway), and begin one with a new name.
+    """Record a new start of the gateway in the usage file, as a run with a new random name.
 
-    The spend in *books* that is in no share yet is credited to the last run, and old months' shares are
-    deleted. This blocks, within the caller's transaction.
+    *books* are the file's daily spend totals. The part of them that is not yet attributed to a run is
+    credited to the previous run, and old months' records are deleted. This blocks, within the caller's
+    transaction.
     """
     ShareTable(database, Sharing(NO_STORE), month).prune()
     credit_run(database, month, books)

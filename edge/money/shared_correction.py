@@ -1,4 +1,4 @@
-"""Correct one model's day for all gateways of a store, including those that are gone.
+"""Correct one model's recorded cost for one day across all gateways of a store, even stopped ones.
 
 No gateway's books change. The difference becomes the shares of one writer, which is named after the model.
 A later correction replaces them, wherever it is made, so repeating one changes nothing.
@@ -45,7 +45,7 @@ class SharedDay:
     def correct(
         self, model: str, rule: Rule, wall: float, *, is_total: bool, is_running: bool
     ) -> tuple[Correction, list[Share | Breakdown]]:
-        """Apply *rule* to the model's charges, and return the result and the shares to send to the store.
+        """Correct the model's charges with *rule*, and return a summary and the records to send to the store.
 
         Raises UsageFileError.
 
@@ -113,7 +113,10 @@ class SharedDay:
         return break_down(database, self._day, entries)
 
     def _unpriced_elsewhere(self, model: str) -> dict[str, float]:
-        """Return each tenant's unpriced requests that have no breakdown, if *model* has lacked a price."""
+        """Count each tenant's unpriced requests that other gateways reported without per-model details.
+
+        The result is empty unless some requests for *model* are known to have lacked a price.
+        """
         booked = [charge for key, charge in self._booked.charges.items() if key.usage.model == model]
         if not any(charge.unpriced_requests for charge in booked):
             return {}

@@ -1,4 +1,4 @@
-"""The usage file's copy of what every gateway of a store has spent.
+"""The usage file's `shares` table: a local copy of the spend of every gateway that uses the same store.
 
 Each process is a *writer* with a random name. A transaction credits its writer with what it books. Only that
 writer changes this *share*, and each change raises its version. So anyone may send any share to the store,
@@ -71,7 +71,9 @@ PAID_THROUGH: Final = "paid_through"
 
 
 class Item(NamedTuple):
-    """One amount that gateways add up. The values are stored.
+    """The key of one daily total that gateways add up, such as a tenant's USD on one day.
+
+    Its values are stored in the usage file.
 
     Attributes:
         kind: `upstream`, `account` or `tenant`.
@@ -94,7 +96,7 @@ class Item(NamedTuple):
 
 
 def item_of(scope: Scope, day: str) -> Item:
-    """Return the item for a scope's USD on one day."""
+    """Return the key of the daily USD total of an upstream, account or tenant on *day*."""
     if isinstance(scope, Payee):
         return Item("upstream", scope.model, scope.billed_as, day)
     return Item(scope.kind, scope.name, "", day)
@@ -146,7 +148,10 @@ class Breakdown(NamedTuple):
 
 
 def paid_through(account: str, payee: Payee, month: str) -> Share:
-    """Return the share which says that *account* has paid *payee*. It is the same at every gateway."""
+    """Return the record that tells other gateways that *account* has paid the upstream *payee* in *month*.
+
+    Every gateway builds the same record.
+    """
     return Share(Item(PAID_THROUGH, account, json.dumps(payee), f"{month}-01"), "any", 0, 1.0)
 
 
@@ -168,7 +173,7 @@ def for_all_gateways(
 
 @dataclass(frozen=True, slots=True)
 class Sharing:
-    """What a transaction needs to know about the store.
+    """The inputs that a usage file transaction needs to share spend with other gateways through the store.
 
     Attributes:
         prefix: The store's `key_prefix`. Shares of another prefix are neither counted nor sent.
@@ -209,29 +214,32 @@ class ShareTable:
         self._key = (sharing.prefix, month)
 
     def has_own_books(self) -> bool:
-        """Return whether any of the file's own spend is in these shares."""
+        """Return whether any of this usage file's own spend for the month has been recorded as shares."""
         return self._database.execute(_MONTH + " AND writer = '' LIMIT 1", self._key).fetchone() is not None
 
     def adopt_runs(self) -> None:
-        """Copy the shares that this file recorded by itself into the store's set of shares.
+        """Copy the spend that this file recorded without a store into the shares that go to the store.
 
-        Nothing happens if that set already has some of the file's spend for this month.
+        Nothing happens if those shares already include some of the file's spend for this month.
         """
         if not self.has_own_books():
             self._database.execute(_COPY, (*self._key, NO_STORE))
 
     def prune(self) -> None:
-        """Delete the shares of earlier months, except the latest, to which a wrong clock may return."""
+        """Delete the shared spend records of months before the previous recorded month.
+
+        That month is kept because a wrong clock may return to it.
+        """
         self._database.execute(_PRUNE, {"prefix": self._key[0], "month": self._key[1]})
 
     def merge(self, received: Iterable[Share | Breakdown]) -> None:
-        """Keep the *received* shares that are newer than the file's."""
+        """Save the spend shares *received* from the store, where they are newer than the usage file's."""
         rows = [(*self._key, *each.item, *each[1:]) for each in received if isinstance(each, Share)]
         if rows:
             self._database.executemany(_UPSERT, rows)
 
     def read(self) -> list[Share]:
-        """Return the shares of all writers."""
+        """Return the month's spend shares: each gateway process's part of each daily total."""
         stored = self._database.execute(_MONTH + " AND writer != ''", self._key)
         return [Share(Item(*row[:4]), *row[4:]) for row in stored]
 

@@ -1,4 +1,4 @@
-"""What each tenant has spent through this process, for the operator to collect from `/status`."""
+"""Count each tenant's spend in this process, for the Grid operator to collect from `/status`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Read the tokens or the failure that an answer reports, for money, health, metrics and logs alike.
+"""Read the token usage or the error that a model's response reports, for billing, health, metrics and logs.
 
 The body is read as the provider sent it, by its structure: a JSON object, or the `data:` lines of an event
 stream. Pieces are collected and read in batches, so that relaying one costs an append.
@@ -41,7 +41,7 @@ _SEPARATE_ITERATIONS: Final = ("compaction", "advisor_message")  # not in Anthro
 
 
 class UsageReader(BodyObserver):
-    """One response's usage, complete after `finish`.
+    """Reads token usage and errors from a response body as it is relayed. It is complete after `finish`.
 
     bytes_per_token: for `unreported`; 0 if no estimate is wanted.
     tokens: as last reported. The prompt includes `cache_read` and `cache_write`.
@@ -129,7 +129,7 @@ class UsageReader(BodyObserver):
         return self._has_finish_reason and not (self.has_final_report or self.is_done or self.has_failed)
 
     def catch_up(self) -> None:
-        """Read the pieces that have been collected so far."""
+        """Parse the buffered pieces of the response body, so that the usage fields are up to date."""
         if self._pieces:
             self._read(is_last=False)
 
@@ -192,7 +192,7 @@ class UsageReader(BodyObserver):
             self.batch_output = self.unreported or 0
 
     def _read_lines(self, data: bytes) -> bytes:
-        """Read the complete lines, and return the rest."""
+        """Parse the complete lines of an event stream in *data*, and return the unfinished last line."""
         end = data.rfind(b"\n") + 1
         end = max(end, data.rfind(b"\r", end) + 1)
         scanner, size = self._scanner, self.bytes_per_token
@@ -350,7 +350,10 @@ def _inherit(usage: Usage, earlier: Usage) -> None:
 
 
 def _counts(usage: Usage) -> tuple[int, int, int, int]:
-    """Return the prompt, the output, and the parts of the prompt read from and written to a cache."""
+    """Return a usage report's (prompt, output, cache read, cache write) token counts.
+
+    The prompt count includes both cached parts, whichever way the API reports them.
+    """
     prompt = usage.prompt_tokens or usage.input_tokens or 0
     output = usage.completion_tokens or usage.output_tokens or 0
     output += _output_reported_apart(usage, output)
@@ -371,9 +374,10 @@ def _counts(usage: Usage) -> tuple[int, int, int, int]:
 
 
 def _output_reported_apart(usage: Usage, output: int) -> int:
-    """Return the billed tokens that are not in *output*, and that the total may not show either.
+    """Return the billed tokens, such as reasoning, that a usage report leaves out of its *output* count.
 
-    The report's own numbers decide, and not the model's maker, since a relay may have added them already.
+    The report's total may not show them either. The report's own numbers decide, and not the model's maker,
+    since a relay may have added them already.
     """
     reasoning = _count(usage.reasoning_tokens)
     if usage.citation_tokens is not None or usage.num_search_queries is not None:

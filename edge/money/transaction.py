@@ -71,7 +71,7 @@ class Batch:
 
 @dataclass(frozen=True, slots=True)
 class CommitResult:
-    """The state of the books after a transaction, for all processes together.
+    """The result of a usage file transaction: the spend of all processes, and the decisions on claims.
 
     Attributes:
         today: The date of the batch.
@@ -111,11 +111,10 @@ def commit(
     is_first: bool = False,
     connection: UsageConnection | None = None,
 ) -> CommitResult:
-    """Write *batch* to the usage file in one transaction, and decide on its claims.
+    """Write a process's new usage to the usage file, and decide which waiting paid requests may be sent.
 
-    Blocks, and raises UsageFileError.
-
-    *is_first* marks a process's first transaction, and its first with each store.
+    Both happen in one transaction. *is_first* marks a process's first transaction, and its first with each
+    store. Blocks, and raises UsageFileError.
     """
     is_new_file = not os.path.lexists(file)
     month = batch.today[:7]
@@ -146,10 +145,10 @@ def commit(
 
 
 def commit_past_month(connection: UsageConnection, month: str, sharing: Sharing) -> list[Share | Breakdown]:
-    """Share the late changes of a month that has ended, such as the end of a request across midnight.
+    """Return the spend records of an ended month that must still be sent to the store.
 
-    Returns the shares and breakdowns to send. A file that had not joined the store in that month adds
-    nothing, since its copies would add the same spend.
+    A month can change after its end, as when a request runs across midnight. A file that had not joined the
+    store in that month adds nothing, since its copies would add the same spend.
     """
     news: list[Share | Breakdown] = []
     with connection.transaction() as database:
@@ -167,7 +166,7 @@ def commit_past_month(connection: UsageConnection, month: str, sharing: Sharing)
 
 
 def receive(database: sqlite3.Connection, sharing: Sharing, month: str) -> None:
-    """Merge the shares and breakdowns that have arrived from the store into the file."""
+    """Save other gateways' spend records, which have arrived from the store, in the usage file."""
     ShareTable(database, sharing, month).merge(sharing.received)
     breakdowns.merge(database, sharing.prefix, sharing.received)
 
@@ -208,7 +207,9 @@ def _check_and_reserve(
     own = batch.running + added
     if own:
         liveness_lock.announce()
-    if Counter(own) != Counter(own_before):  # so that waiting writes nothing to the disk
+    # A request that waits for a cap causes one transaction after another. Unchanged reservations are not
+    # written again, so that waiting causes no disk writes.
+    if Counter(own) != Counter(own_before):
         reservations.store(database, liveness_lock.id, own)
     statement.verdicts.update(verdicts)
     statement.held.extend(own)

@@ -1,4 +1,4 @@
-"""Read what an answer used, in the units that `genai-prices` has prices for.
+"""Read a response's billable usage, in the units for which the `genai-prices` package has prices.
 
 The package's extractors know each vendor's usage report. Their counts nest: `input_audio_tokens` is a part
 of `input_tokens`, for example. This module chooses the extractor, and adds what vendors bill but the package
@@ -69,7 +69,7 @@ _DECODE: Final = msgspec.json.Decoder(_Answer).decode
 
 @dataclass(slots=True)
 class UsageReport:
-    """What an API said about one answer.
+    """The billable usage and the service tier that an API reported for one response.
 
     Attributes:
         units: The counts that it reported.

@@ -1,6 +1,6 @@
-"""The members of response bodies and stream events that show usage or a failure.
+"""Decode the fields of response bodies and stream events that report token usage or an error.
 
-Apart from `token_usage`, because mypyc cannot compile a Struct.
+This module is separate from `token_usage`, because mypyc cannot compile a Struct.
 """
 
 from __future__ import annotations
@@ -18,14 +18,17 @@ _FAILURE_TYPES: Final = ("error", "response.failed")
 
 
 class CacheWrites(msgspec.Struct, gc=False):
-    """The cache writes with a long life and a higher price, under Anthropic's name and OpenAI's."""
+    """Counts of tokens written to a long-lived prompt cache, under Anthropic's and OpenAI's names.
+
+    Such writes have a higher price than ordinary cache writes.
+    """
 
     ephemeral_1h_input_tokens: _Count = None
     ttl_12h_tokens: _Count = None
 
 
 class Details(msgspec.Struct, gc=False):
-    """OpenAI's breakdown of a prompt. The prompt's count includes these."""
+    """OpenAI's `prompt_tokens_details`: the cached parts of a prompt, which its token count includes."""
 
     cached_tokens: _Count = None
     cache_read_input_tokens: object = None  # Perplexity
@@ -34,7 +37,10 @@ class Details(msgspec.Struct, gc=False):
 
 
 class Usage(msgspec.Struct, gc=False):
-    """A `usage` object, or one of the `iterations` in Anthropic's, which have a `type`."""
+    """The `usage` object of a model API's response, with the field names of all supported vendors.
+
+    It also represents one entry of Anthropic's `usage.iterations`, which has a `type`.
+    """
 
     prompt_tokens: _Count = None
     completion_tokens: _Count = None

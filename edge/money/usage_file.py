@@ -169,7 +169,10 @@ def read_totals(
 def totals_in(
     database: sqlite3.Connection, since: str, until: str, *, daily: bool
 ) -> dict[UsageKey, Amounts]:
-    """Like `read_totals`, within the caller's transaction."""
+    """Return the usage totals for the days from *since* through *until*, from an open usage file.
+
+    This is `read_totals` within the caller's transaction.
+    """
     days = {"since": since, "until": until or LAST_DAY, "daily": daily}
     rows = database.execute(_TOTALS, days).fetchall()
     tables = {name for (name,) in database.execute("SELECT name FROM sqlite_master")}

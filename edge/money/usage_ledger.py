@@ -1,4 +1,7 @@
-"""Usage by tenant and model for the admin listener, since no metric or log line may name a tenant."""
+"""In-memory token usage by tenant and model, which the admin listener serves.
+
+It is separate from the metrics and logs, because those may not name a tenant.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,7 @@ _COLUMNS: Final = (
 )
 
 Totals = dict[str, dict[str, list[int]]]
-"""The values of `_COLUMNS` by tenant and model."""
+"""Usage counts by tenant and then model. Each list has requests and token counts in `_COLUMNS` order."""
 
 
 class UsageLedger:
@@ -52,7 +55,10 @@ class UsageLedger:
             row[6] += row[1] + row[2] - before
 
     def restore(self, account: UsageKey, amounts: Amounts, since: float) -> None:
-        """Add the totals of an earlier process."""
+        """Add one row of usage that an earlier process saved in the usage file.
+
+        *since* is the Unix time at which that usage began.
+        """
         paid = amounts.input_tokens + amounts.output_tokens if account.is_paid else 0
         row = [
             amounts.requests,

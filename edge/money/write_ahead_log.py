@@ -1,4 +1,4 @@
-"""Keep SQLite's log from spoiling a backup or a restore of the usage file.
+"""Keep SQLite's write-ahead log from corrupting a backup or a restore of the usage file.
 
 SQLite applies whatever log lies beside a file, even if a backup has since replaced that file. So every
 transaction empties the log. A reader's open query or a kill can prevent that. Each transaction therefore
@@ -41,7 +41,7 @@ def companion(file: Path, suffix: str) -> Path:
 
 
 def has_content(file: Path) -> bool:
-    """Return whether the log of *file* may have transactions."""
+    """Return whether the SQLite write-ahead log beside *file* exists and is not empty."""
     try:
         return companion(file, "-wal").stat().st_size > 0
     except OSError:
@@ -49,7 +49,10 @@ def has_content(file: Path) -> bool:
 
 
 def last_number(database: sqlite3.Connection) -> int:
-    """Return the number of the last transaction; 0 if only releases up to 0.7.0 have written."""
+    """Return the sequence number of the usage file's last transaction, kept in `PRAGMA application_id`.
+
+    It is 0 if only releases up to 0.7.0 have written to the file.
+    """
     return int(database.execute("PRAGMA application_id").fetchone()[0])
 
 
@@ -58,7 +61,7 @@ def number_transaction(database: sqlite3.Connection) -> None:
 
 
 def logged_headers(file: Path) -> Iterator[Header]:
-    """Yield each version of the header in the log of *file*, oldest first."""
+    """Yield each version of the database header in the write-ahead log of *file*, oldest first."""
     with suppress(OSError, struct.error), companion(file, "-wal").open("rb") as log:
         page_bytes, salt = _LOG_HEADER.unpack(log.read(_LOG_HEADER.size))
         while True:
@@ -69,12 +72,15 @@ def logged_headers(file: Path) -> Iterator[Header]:
 
 
 def first_logged_header(file: Path) -> Header:
-    """Return the oldest header in the log of *file*; zeros if it has none."""
+    """Return the oldest database header in the write-ahead log of *file*, or zeros if it has none."""
     return next(logged_headers(file), Header(0, 0))
 
 
 def empty(database: sqlite3.Connection) -> bool:
-    """Merge the log into the file, and return whether it is now empty. *database* must not wait for locks."""
+    """Checkpoint SQLite's write-ahead log into the database file, and return whether the log is now empty.
+
+    *database* must have no busy timeout, or this would wait for readers.
+    """
     try:
         return not database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]
     except database.Error:  # the transactions are safe in the log
@@ -82,7 +88,10 @@ def empty(database: sqlite3.Connection) -> bool:
 
 
 def copy_permissions(file: Path, status: os.stat_result) -> None:
-    """Give the log the mode and the group in *status*, so that whoever may read the file can open it."""
+    """Give SQLite's `-wal` and `-shm` files the mode and group of the database, which *status* describes.
+
+    Whoever may read the database must be able to open those files too.
+    """
     for suffix in ("-wal", "-shm"):
         with suppress(OSError):
             os.chown(companion(file, suffix), -1, status.st_gid)

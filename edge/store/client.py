@@ -39,7 +39,7 @@ def _check(replies: list[object], connection: StoreConnection) -> None:
 
 
 class Waiter:
-    """A waiting request. `then` is called once, with whether the store answered in time."""
+    """A request's wait for a reply from the store. *then* is called once, with whether it came in time."""
 
     __slots__ = ("_store", "_then", "_timer")
 
@@ -107,11 +107,14 @@ class Store:
         self._disconnect()
 
     def wake(self) -> None:
-        """Send the next batch now."""
+        """Send the pending commands to the store without waiting for the sync interval."""
         self._woken.set()
 
     def wake_soon(self) -> None:
-        """Send the next batch within `sync_interval_ms`. Otherwise it leaves with the next probe."""
+        """Send the pending commands to the store within `sync_interval_ms`.
+
+        Without this call or `wake`, they are sent only with the next health probe.
+        """
         if self._batch_timer is None and self._plan is not None:
             interval_s = self._plan.settings.options.sync_interval_ms / 1000
             self._batch_timer = asyncio.get_running_loop().call_later(interval_s, self.wake)
@@ -128,10 +131,11 @@ class Store:
         return waiter
 
     def note_failure(self, user: object, reason: str | None) -> None:
-        """Record the failure of a *user* with its own store connection. A *reason* of None clears it.
+        """Record or clear a failure of a component, *user*, that has its own connection to the store.
 
-        This client notices outages itself, but not an ACL that refuses only that user's commands or keys.
-        Such a store is reported as down, while quotas and sessions go on using it.
+        This client notices outages itself, but not an ACL that refuses only that component's commands or
+        keys. So the reasons `write_refused` and `protocol` make the store be reported as down, while quotas
+        and sessions go on using it. Any other *reason*, or None, clears the failure.
         """
         if reason in ("write_refused", "protocol"):
             self._refusals.add(user)
@@ -185,7 +189,9 @@ class Store:
                     else:
                         log.exception("store exchange failed")
                         self._mark_down("protocol", "")
-                    await connection.close()  # after a failover, the address leads to another server
+                    # After a Redis failover, this connection may lead to a replica that refuses writes.
+                    # Connecting again reaches the new primary.
+                    await connection.close()
                     if self._is_stopping:
                         return
                     await asyncio.sleep(_RETRY_S)

@@ -13,7 +13,7 @@ _MIN_SECRET_BYTES = 32
 
 
 class StoreConfigError(Exception):
-    """The file of the store option `option` is unusable."""
+    """A file that the `store` settings name, such as `password_file`, is unusable. `option` says which."""
 
     def __init__(self, why: str, option: str) -> None:
         super().__init__(why)

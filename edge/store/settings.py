@@ -20,7 +20,7 @@ class Command:
 
 
 class StoreUser(Protocol):
-    """State that is kept in step with the store."""
+    """A component, such as a quota, that syncs its state with the store by supplying Redis commands."""
 
     def commands(self) -> list[Command]:
         """Return a bounded batch of commands to send now. Called only after the previous batch is done."""
@@ -40,7 +40,7 @@ class StoreSettings:
 
 @dataclass(slots=True)
 class StorePlan:
-    """What one configuration wants from the store. Filters add themselves while they are built.
+    """One configuration's store settings and the filters that use it, which register while they are built.
 
     followers: called with the key and value of each entry that any gateway appends to the change feed.
     probes: commands that must succeed before the store is up; they use what the users' commands need.

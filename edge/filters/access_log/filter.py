@@ -115,6 +115,10 @@ class AccessLog(_FilterMetadata):
         self.on_end(exchange)
 
     def _should_log(self, status: int | None, duration_ms: float) -> bool:
+        """Return whether to log a request, given `sample_rate` and `min_duration_ms`.
+
+        Requests that got a 5xx response or no response are always logged.
+        """
         if status is None or status >= 500:
             return True
         if duration_ms < self.options.min_duration_ms:
@@ -126,7 +130,10 @@ class AccessLog(_FilterMetadata):
         return True
 
     def second(self, second: int) -> str:
-        """Return the start of a JSON log line, with its timestamp up to the Unix time *second*."""
+        """Return the start of a JSON log line: the `at` timestamp for *second*, without its milliseconds.
+
+        *second* is a Unix time. The text is cached until the second changes.
+        """
         if second != self._second:
             self._second = second
             self._at = datetime.fromtimestamp(second, UTC).strftime('{"at":"%Y-%m-%dT%H:%M:%S.')

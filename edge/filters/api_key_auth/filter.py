@@ -215,7 +215,8 @@ def _read(context: FilterContext, file: str) -> list[ApiKey]:
     try:
         content = context.files.read(file, "file", limit=MAX_FILE_BYTES)
     except FilterConfigError as unreadable:
-        if is_shared and not os.path.lexists(file):  # the first exchange with the store creates it
+        # A shared key file may be missing on a new gateway, because the first sync with the store creates it.
+        if is_shared and not os.path.lexists(file):
             return []
         hint = "" if os.path.lexists(file) else "; `praxis-edge key create NAME` creates it"
         raise FilterConfigError(unreadable.why + hint, "file") from None
@@ -223,7 +224,10 @@ def _read(context: FilterContext, file: str) -> list[ApiKey]:
 
 
 def _share(context: FilterContext, file: str) -> bool:
-    """Add *file* to the store's plan if keys are shared, and return whether they are."""
+    """Register the key file for sharing between gateways through the store, if that is configured.
+
+    Returns whether the keys are shared. Raises FilterConfigError if the file cannot be shared.
+    """
     if context.store is None or context.store[1].settings.keys_secret is None:
         return False
     plan = context.store[1]
@@ -234,7 +238,8 @@ def _share(context: FilterContext, file: str) -> bool:
     if not os.access(revocations_file(file).parent, os.W_OK):
         raise FilterConfigError(f"store.keys_secret_file needs {file} in a writable directory", "file")
     imported = plan.settings.options.keys_import_file
-    if imported is not None:  # check it, and have a change of it reload the configuration
+    # Reading the import file here validates it, and makes a later change to it reload the configuration.
+    if imported is not None:
         parse_keys(context.files.read(imported, "file", limit=MAX_FILE_BYTES), imported)
     plan.keys_file = file
     return True

@@ -21,11 +21,15 @@ _MAX_LINKS = 40  # as many as Linux follows
 
 
 def parse_keys(content: bytes, file: str) -> list[ApiKey]:
-    """Return the keys in *content*. Raises FilterConfigError, which names *file* and quotes nothing."""
+    """Parse the JSON *content* of an API key file into its entries.
+
+    Raises FilterConfigError, which names *file* but never quotes the content.
+    """
     try:
         return KeyFile.model_validate(json.loads(content)).keys
     except ValidationError as error:
-        # An unknown name at the top level may be a key.
+        # An unknown field name at the top level may be an API key that was pasted there, so the error does
+        # not quote it.
         paths = (e["loc"] if e["loc"][:1] == ("keys",) else () for e in error.errors(include_input=False)[:8])
         places = ", ".join(dict.fromkeys(".".join(map(str, path)) or "the top level" for path in paths))
         shape = '{"keys": [{"sha256": "HASH", "tenant": "NAME"}]}'

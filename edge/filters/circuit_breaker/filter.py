@@ -109,7 +109,9 @@ class CircuitBreaker(_FilterMetadata):
             return None
         if exchange.listed_at > rule.circuit.listed_at:
             rule.circuit.listed_at = exchange.listed_at
-            self._close_provisionally(rule)  # Grid saw the cluster fail and recover
+            # Grid has seen the cluster fail and recover since the last request, so an open circuit is out of
+            # date.
+            self._close_provisionally(rule)
         wait_s = None if rule.circuit.breaker.opened_at is None else self._admit_probe(exchange, rule)
         if wait_s is None:
             self.in_flight[exchange] = rule, len(exchange.attempts)
@@ -129,8 +131,10 @@ class CircuitBreaker(_FilterMetadata):
         circuit, now = rule.circuit, self.now()
         idle_s = now - max(circuit.asked_at, circuit.breaker.opened_at or 0.0)
         circuit.asked_at = now
+        # A standby cluster gets no requests while the preferred one works, so it can recover without the
+        # breaker noticing. Its circuit would then admit only one probe when all the traffic moves to it.
         if circuit.breaker.probe_at is None and idle_s >= _IDLE_WINDOWS * rule.settings.window_s:
-            self._close_provisionally(rule)  # a standby that recovered unseen
+            self._close_provisionally(rule)
             return None
         admission = admit(circuit.breaker, rule.settings, now)
         self._update(rule, admission.after, rule.circuit.tenant)
@@ -146,9 +150,9 @@ class CircuitBreaker(_FilterMetadata):
             self._update(rule, BreakerState(rule.settings.failures - 1), rule.circuit.tenant)
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Record a probe's outcome when its response head arrives.
+        """Record a half-open probe's outcome as soon as its response headers arrive.
 
-        A model's answer is judged later, because its body may still be an error.
+        A model's answer is recorded later instead, because its body may still be an error.
         """
         is_probe = bool(self.probes) and not reply.local and exchange in self.probes
         if is_probe and exchange.observer is None:

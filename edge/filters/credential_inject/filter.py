@@ -76,7 +76,10 @@ class CredentialInject(_FilterMetadata):
         )
 
     def sent_headers(self, exchange: Exchange) -> list[bytes]:
-        """Return the header name of the credential that lists the chosen cluster, in a list of 0 or 1."""
+        """Return the name of the header in which the chosen cluster's credential is sent, as a list.
+
+        The list is empty unless a configured credential has that cluster in its `clusters` option.
+        """
         reference = self._listed_for(exchange)
         return [] if reference is None else [self.fields[reference][0]]
 
@@ -105,7 +108,9 @@ class CredentialInject(_FilterMetadata):
             return refuse(exchange, 503, "credential_unavailable", retry_after_s=1)
         fields[pair[0]] = pair[1]
         exchange.upstream_key = pair[1].removeprefix(b"Bearer ")
-        fields.pop(b"accept-encoding", None)  # the key could not be hidden in a compressed error
+        # A provider may quote the key in an error response. The gateway hides it there, which it cannot do in
+        # a compressed body.
+        fields.pop(b"accept-encoding", None)
         return None
 
 

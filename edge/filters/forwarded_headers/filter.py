@@ -62,6 +62,11 @@ class ForwardedHeaders(_FilterMetadata):
         return None
 
     def _client(self, chain: str, nearest: str) -> str:
+        """Return the last X-Forwarded-For address in *chain* that is not a trusted proxy.
+
+        The search goes from right to left, and stops before an entry that is not an IP address. *nearest*,
+        the peer's address, is returned if the last entry is invalid.
+        """
         hops = [_without_port(hop.strip()) for hop in chain.split(",")[-_MAX_CHAIN:]]
         client = nearest
         for hop in reversed(hops):

@@ -92,6 +92,8 @@ class BalancedFailover(RequestFailover):
             if attempt is not None:
                 attempt.end(now)
             return super().next(fault)
+        # The provider gateway refused the request because the backend is at the concurrency limit that was
+        # sent with it. Other edges can fill a backend, so this is no failure and uses up no attempt.
         attempt.back_off(now)
         self._refused += (self.candidate.stable_id,)
         self._just_bound |= self._outcome in (BindingOutcome.CREATED, BindingOutcome.REBOUND)
@@ -110,6 +112,10 @@ class BalancedFailover(RequestFailover):
         return self._exchange.end is not None
 
     def claim(self, now: float) -> bool:
+        """Try to route this queued request, and return whether it can leave the queue.
+
+        It stays only while all of its candidates are full. A refusal or an error also ends the wait.
+        """
         self._refused = ()
         self._began_at = now
         try:
@@ -170,7 +176,11 @@ class BalancedFailover(RequestFailover):
             self._estimate = PrefixEstimate(prompt, index, self._model, len(route.candidates), cacheless)
 
     def _would_overtake(self) -> bool:
-        """Return whether requests are queued for this model, or for another model at the same servers."""
+        """Return whether routing this request at once would jump ahead of queued requests.
+
+        That is so if requests are queued for the same model, or for another model on the same
+        concurrency-limited servers.
+        """
         waiting = self._balancing.scheduler.queue.models
         if self._model in waiting:
             return True
@@ -192,7 +202,7 @@ class BalancedFailover(RequestFailover):
         return refusal(self._exchange, self._enqueue(now)) if reason is _FULL else None
 
     def _enqueue(self, now: float) -> Reason:
-        """Queue the request and return QUEUED, or return FULL if it may not wait."""
+        """Queue the request and return QUEUED, or return FULL if the queue does not admit it."""
         routing, exchange, scheduler = self._routing, self._exchange, self._balancing.scheduler
         self._target = exchange.cluster = exchange.candidate = exchange.upstream = None
         exchange.is_external = exchange.is_unjudged = False
@@ -210,9 +220,9 @@ class BalancedFailover(RequestFailover):
         return Reason.QUEUED
 
     def _update_candidate_set(self, now: float) -> str:
-        """Update `candidate_set`, the key that identifies which candidates this request can use.
+        """Update `candidate_set`, a key that is equal for queued requests that can use the same servers.
 
-        Returns the stable ID of the candidate that the session is bound to, or "".
+        Returns the stable ID of the candidate that the request's session is bound to, or "" if there is none.
         """
         query = self._query()
         bound = self._bound_to(query.kind, now)

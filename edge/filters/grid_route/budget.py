@@ -18,9 +18,9 @@ from grid.contract.overlay import Candidate
 
 
 def within_budget(exchange: Exchange, snapshot: Snapshot, model: str) -> Snapshot | None:
-    """Return the snapshot, narrowed to free candidates if the tenant's budget is used up.
+    """Return the routing snapshot, reduced to free candidates if the tenant's budget is used up.
 
-    Returns None if the tenant then has no way to use *model*.
+    Returns None if the budget is used up and *model* has no free candidate.
     """
     if exchange.model is None or exchange.tenant not in snapshot.overlay.exhausted_tenants:
         return snapshot

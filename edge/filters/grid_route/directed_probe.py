@@ -1,4 +1,7 @@
-"""Route a request whose ticket names one candidate. `grid.contract.probe_ticket` describes the ticket."""
+"""Route a probe request to the one candidate that its signed ticket names, bypassing normal selection.
+
+`grid.contract.probe_ticket` describes the ticket.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Choose a request's first candidate, and the next one after each attempt that sent nothing."""
+"""Choose the candidate for a request's first attempt, and the next one at each failover.
+
+A request fails over only if the previous server did not run it.
+"""
 
 from __future__ import annotations
 
@@ -86,7 +89,7 @@ class RequestFailover:
         self._unreached: tuple[str, ...] = ()
 
     def begin(self) -> Reason | None:
-        """Route to the first candidate, or return the reason why there is none."""
+        """Route the request to its first candidate and return None, or return why there is no candidate."""
         routing, session = self._routing, self._session
         if routing.retry_budget is not None:
             routing.retry_budget.count_request()
@@ -103,7 +106,11 @@ class RequestFailover:
         return self._reuse_binding(cached, session)
 
     def pin(self, candidate: Candidate) -> None:
-        """Route to *candidate* and never fail over, because no other has the request's state."""
+        """Route the request to *candidate* only, and turn off failover.
+
+        This is for a request that only that candidate can serve, such as one that continues a stored
+        response.
+        """
         routing = self._routing
         self._attempts = AttemptBudget(max_attempts=1)
         self._is_pinned = True
@@ -179,7 +186,9 @@ class RequestFailover:
         before = self._attempts or AttemptBudget(
             max_attempts=routing.max_attempts, until=self._began_at + routing.within_s
         )
-        if moves_on:  # its refusal is already dropped, so no limit may stop it
+        # `_take_back` has already discarded the server's response, because another candidate exists. If an
+        # attempt limit or the retry budget stopped the request here, the client would get neither answer.
+        if moves_on:
             before = AttemptBudget(before.tried, before.max_attempts + 1, now + routing.within_s)
             budget = None
         self._exchange.max_clusters = before.max_attempts
@@ -211,7 +220,9 @@ class RequestFailover:
             return False
         may_move = is_unserved(exchange, reply)
         if self._moves_long_prompts() and is_too_long(exchange, reply):
-            self._session = None  # its shorter prompts stay where they are
+            # Only this prompt is too long for the server. The session is not bound to the next candidate, so
+            # that its shorter prompts stay on the current one.
+            self._session = None
             self._moves_on = self._has_alternative()
             if self._moves_on and exchange.first_refusal is None:
                 exchange.first_refusal = as_response(exchange, reply)
@@ -224,7 +235,10 @@ class RequestFailover:
         return self._moves_on
 
     def _was_trial(self, exchange: Exchange, reply: Reply) -> bool:
-        """Record an error response for server health, and return whether it repeats a known failure."""
+        """Record an error response for server health, and return whether it repeats a known failure.
+
+        A client's request to a server that is known to fail in this way is called a trial.
+        """
         outliers = self._routing.outliers
         if reply.status in ERROR_STATUSES:
             return outliers.repeats_error(exchange, reply)
@@ -379,7 +393,9 @@ class RequestFailover:
         """Add the routing headers for a provider gateway, or remove those that a server must not get."""
         routing, exchange = self._routing, self._exchange
         fields = exchange.request.fields
-        fields.pop(b"origin", None)  # Ollama and Anthropic refuse requests from web pages
+        # Ollama and Anthropic take an Origin header to mean that a web page is calling them, and refuse the
+        # request.
+        fields.pop(b"origin", None)
         if self._is_retry:  # the previous target may have been a provider gateway
             for name in [name for name in fields if name.startswith(ROUTING_PREFIX)]:
                 del fields[name]

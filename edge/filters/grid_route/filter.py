@@ -166,7 +166,8 @@ class GridRoute(_FilterMetadata):
         return keys is not None
 
     def _route(self, exchange: Exchange, session: Session | None) -> Response | None:
-        if exchange.configuration.is_retired:  # during a slow upload, or a wait for the store
+        # The configuration can be reloaded while a request uploads its body or waits for the store.
+        if exchange.configuration.is_retired:
             return self._hand_over(exchange, session)
         snapshot = self.view.snapshot
         if snapshot is None:
@@ -241,7 +242,10 @@ class GridRoute(_FilterMetadata):
             reply.set(b"retry-after", b"1")
 
     def find_target(self, model: str, stable_id: str) -> RouteTarget | None:
-        """Return a candidate's target for a probe; None if it is gone or closed."""
+        """Return the route target to which a health probe for one candidate of *model* is sent.
+
+        Returns None if the candidate *stable_id* has left the overlay, or admits no requests.
+        """
         snapshot = self.view.snapshot
         if snapshot is None:
             return None

@@ -1,4 +1,4 @@
-"""Each tool candidate's definition and protocol version, fetched from its server when a client needs them."""
+"""A cache of MCP tool definitions and protocol versions, fetched from the tools' servers on demand."""
 
 from __future__ import annotations
 

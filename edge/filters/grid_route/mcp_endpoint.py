@@ -1,4 +1,7 @@
-"""Make the edge one stateless MCP server that offers the tools of all others, as they define them."""
+"""The edge's MCP endpoint: one stateless MCP server that offers the tools of all upstream MCP servers.
+
+Tool definitions are passed on as the upstream servers give them.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +49,11 @@ class McpEndpoint:
     def route(
         self, exchange: Exchange, message: McpMessage, snapshot: Snapshot, session: Session | None
     ) -> Response | None:
-        """Route a tool call by its name and answer anything else, after asking the servers if necessary."""
+        """Handle an MCP message: route a tool call to its server, and answer other methods locally.
+
+        Returns None for a routed call, or else a response. Returns WAIT if tool definitions or protocol
+        versions must first be fetched from the upstream servers.
+        """
         sent = exchange.request.fields.get(_VERSION)
         if (
             sent is not None
@@ -75,7 +82,9 @@ class McpEndpoint:
         ]
         self.catalog.refresh(candidates, self.routing.hops, partial(self._ask, exchange, snapshot))
         tools = [self.catalog[each] for each in candidates]
-        is_list = message.method == "tools/list"  # versions rarely change, so the others take an old answer
+        # Only `tools/list` waits for a refresh. Other methods need just the protocol version, which rarely
+        # changes, so they wait only for a server that has never been asked.
+        is_list = message.method == "tools/list"
         fetches = {tool.fetch for tool in tools if tool.fetch is not None and (is_list or not tool.was_asked)}
         answer = partial(self._answer, exchange, message, snapshot, session, candidates)
         if not fetches:
@@ -96,7 +105,9 @@ class McpEndpoint:
             if _VERSION in fields:
                 fields[_VERSION] = self._common_version(fields[_VERSION].decode(), candidates).encode()
             reason = start_failover(self.routing, exchange, message.tool, snapshot, session).begin()
-            if reason is Reason.UNKNOWN:  # not a 404, which tells a client that its session has ended
+            # An unknown tool gets a JSON-RPC error, because an MCP client takes HTTP 404 to mean that its
+            # session has ended.
+            if reason is Reason.UNKNOWN:
                 exchange.refusal = "tool_not_found"
                 return _error(message, _INVALID_PARAMS, f"Unknown tool: {message.tool}")
             return None if reason is None else refusal(exchange, reason)

@@ -32,7 +32,9 @@ def model_response(name: str, context_lengths: Mapping[str, int]) -> Response:
 def _model(name: str, context_lengths: Mapping[str, int]) -> dict[str, object]:
     """Build a model object, with neutral values for the fields that the grid does not know."""
     model: dict[str, object] = {"id": name, "object": "model", "created": 0, "owned_by": "grid"}
-    if name in context_lengths:  # clients know OpenRouter's field or vLLM's
+    # The OpenAI API has no field for the context length. Clients read either OpenRouter's name for it or
+    # vLLM's, so both are set.
+    if name in context_lengths:
         model["context_length"] = context_lengths[name]
         model["max_model_len"] = context_lengths[name]
     return model

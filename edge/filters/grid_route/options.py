@@ -108,7 +108,7 @@ class AffinityOptions(StrictModel):
     shared: bool | None = None
 
     def is_shared(self, *, has_store: bool) -> bool:
-        """Return whether bindings go through the store."""
+        """Return whether session bindings are shared with other gateways through the store."""
         return has_store if self.shared is None else self.shared
 
     @property

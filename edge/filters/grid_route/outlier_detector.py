@@ -1,4 +1,4 @@
-"""Collect the evidence of each attempt for the health registry, and start the probes that it calls for."""
+"""Passive health checking: report each attempt's outcome to the health registry, and probe suspects."""
 
 from __future__ import annotations
 
@@ -163,7 +163,10 @@ class OutlierDetector:
             self._memory.streams[exchange] = exchange.candidate
 
     def on_left(self, exchange: Exchange) -> None:
-        """Record a client that left before any response, while the gateway waits on for the usage."""
+        """Record an attempt as abandoned if its client disconnected before the server responded.
+
+        This is called when the gateway keeps the upstream request open in order to read its token usage.
+        """
         if exchange.status is None:
             if exchange.active_attempt is not None:
                 exchange.active_attempt.is_abandoned = True
@@ -198,7 +201,7 @@ class OutlierDetector:
         return True
 
     def was_trial(self, exchange: Exchange, reply: Reply) -> bool:
-        """Record a refusal, and return whether its server was already known to refuse in the same way."""
+        """Record an error response, and return whether the server was already known to refuse in that way."""
         server = self.registry.server(exchange.candidate or "", exchange.cluster or "", exchange.model or "")
         result = self._result_of(exchange, reply)
         is_known = server.is_known_to_refuse(result, wording(reply.status, exchange.excerpt), exchange.tenant)
@@ -217,9 +220,12 @@ class OutlierDetector:
         if reply.status < 300:
             error = read_answer(first_event(text)).error
             return event_result(error) if error else Result.SUCCESS
-        if reply.status == 404 and exchange.mcp is not None:  # it is about a session
+        # In MCP, a 404 means that the client's session has ended, which says nothing about the server's
+        # health.
+        if reply.status == 404 and exchange.mcp is not None:
             return Result.REFUSED
-        # Where no probe can go, only the server's words can show that it is at fault.
+        # A 400 usually blames the request, and a probe checks whether the server is at fault. If the server
+        # cannot be probed, an error text that says the model is gone is the only evidence, so it is believed.
         has_no_probe = not api_of(exchange.probe_path) or exchange.is_external
         if _is_priced(exchange) and (self._was_denied(exchange) or not self._may_probe(exchange)):
             has_no_probe = True
@@ -237,9 +243,10 @@ class OutlierDetector:
         self._record(exchange, result, cause, retry_after_s or 0.0, words)
 
     def _note_path_miss(self, exchange: Exchange) -> None:
-        """Count a "no such path" error at a path that used to work, if the server cannot be probed.
+        """Count a "no such path" error at a URL path that used to work, if the server cannot be probed.
 
-        A model's only server is such a case. The count is for `/status`, and routing ignores it.
+        For example, a model's only server is never probed. The count is shown in `/status`, and routing
+        ignores it.
         """
         key = exchange.candidate
         if key is None or not exchange.is_unjudged or _client_can_cause_404(exchange):
@@ -270,6 +277,11 @@ class OutlierDetector:
         retry_after_s: float = 0.0,
         words: bytes = b"",
     ) -> None:
+        """Report an attempt's *result* to the health registry, and start a probe if the server is in doubt.
+
+        Each attempt is reported once. A connection failure counts against the whole cluster, and any other
+        failure against the candidate.
+        """
         cluster, key = exchange.cluster, exchange.candidate
         is_unjudged, exchange.is_unjudged = exchange.is_unjudged, False
         if result is None or not is_unjudged or cluster is None or key is None:
@@ -283,7 +295,8 @@ class OutlierDetector:
         self.registry.note_tenant(exchange.tenant)
         server = self.registry.server(key, cluster, model)
         is_left_to_clients = server.refuses_probes and result is not Result.REFUSED
-        # Clients that leave show nothing without a probe, so they ask for one again after a denial.
+        # After a spending cap has denied a probe, clients' requests test the server instead. A client that
+        # disconnects proves nothing about the server, so that case asks for a probe again.
         if self._was_denied(exchange) and result is not Result.ABANDONED:
             is_left_to_clients = True
         report = AttemptReport(
@@ -328,7 +341,7 @@ class OutlierDetector:
         return exchange.candidate in self._memory.streams.values()
 
     def _may_be_working(self, exchange: Exchange, result: Result) -> bool:
-        """Return whether the server may still be working on earlier requests.
+        """Return whether the attempt's server may still be busy with requests that were sent earlier.
 
         Later requests do not count, since they may be about to be refused as well.
         """
@@ -402,7 +415,7 @@ def _client_can_cause_404(exchange: Exchange) -> bool:
 
 
 def _is_priced(exchange: Exchange) -> bool:
-    """Return whether the attempt's server is not external but still has a price."""
+    """Return whether the attempt went to a self-hosted server that has a price configured."""
     return (
         not exchange.is_external and exchange.usage is not None and exchange.usage.is_paid(is_external=False)
     )

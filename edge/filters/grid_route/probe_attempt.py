@@ -11,10 +11,10 @@ from edge.wire.pool import Cluster
 
 
 class ProbeAttempt:
-    """One probe, which ends with one call of *on_outcome* unless it is cancelled.
+    """One health probe request to a server. Unless cancelled, it calls *on_outcome* exactly once.
 
-    The outcome is `Cause.SPENDING_CAP` if a paid probe may not be sent, and `Cause.NO_ENDPOINT` if a filter
-    refuses a free one.
+    The outcome is the HTTP status or the cause of the failure. It is `Cause.SPENDING_CAP` if a paid probe may
+    not be sent, and `Cause.NO_ENDPOINT` if a filter refuses a free one.
     """
 
     def __init__(self, connector: Connector, exchange: Exchange, on_outcome: OnOutcome) -> None:

@@ -33,7 +33,7 @@ _FORWARDING_FILTERS: Final = ("headers", "credential_inject", "upstream_rewrite"
 
 
 class Input(Enum):
-    """The variants of a probe's body: no input, the smallest input, or that without `max_tokens`."""
+    """The variants of a health probe's body: no prompt, a minimal prompt, or that without `max_tokens`."""
 
     NONE = auto()
     SMALLEST = auto()
@@ -47,7 +47,7 @@ class _Router(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class ProbeTarget:
-    """A model at a cluster, with the chain that forwards to it and the path that clients use."""
+    """What a health probe tests: a model at a cluster, with the filter chain and URL path that reach it."""
 
     chain: Chain
     stable_id: str
@@ -56,7 +56,7 @@ class ProbeTarget:
     path: bytes
 
     def find(self) -> RouteTarget | None:
-        """Return how the chain forwards to the candidate; None if it no longer routes there."""
+        """Return the probed candidate's route target, or None if the filter chain no longer routes to it."""
         for step in self.chain.steps:
             if isinstance(step.filter, _Router):
                 found = step.filter.find_target(self.model, self.stable_id)
@@ -76,7 +76,10 @@ def all_routes(path: bytes) -> list[bytes]:
 
 
 def api_of(path: bytes) -> bytes:
-    """Return the end of *path* that names its API; empty if there is no probe for that API."""
+    """Return the suffix of the URL *path* that names its inference API, such as `/chat/completions`.
+
+    Returns empty bytes if the gateway has no health probe for that API.
+    """
     for api in _BODIES:
         if path.endswith(api):
             return api
@@ -139,7 +142,10 @@ def _billers(chain: Chain, candidate: Candidate) -> list[Step]:
 
 
 def _members(api: bytes, given: Input, *, is_paid: bool) -> dict[str, object]:
-    """Return the fields of a probe's body beside the model. Every variant of a paid probe has a limit."""
+    """Return the JSON fields of a health probe's body, other than `model`.
+
+    A probe to a paid server keeps an output token limit in every variant, so that its cost is bounded.
+    """
     smallest = _BODIES.get(api, {})
     limit = {name: value for name, value in smallest.items() if name in OUTPUT_LIMITS}
     if given is Input.SMALLEST:

@@ -78,10 +78,10 @@ class Prober:
         return self._timer is None and self._late is None
 
     def wake(self) -> None:
-        """Schedule a probe if the server is suspect or failing, and no probe is running.
+        """Schedule a health probe if the server is suspect or failing, and no probe is running.
 
-        A suspect server is probed at once, and a failing one after a growing pause. New refusals end that
-        pause.
+        A suspect server is probed at once, and a failing one with exponential backoff. If the server starts
+        refusing clients' requests during the backoff, it is probed at once.
         """
         if self._timer is not None:
             is_running = self._current is not None or bool(self._variants)
@@ -133,7 +133,8 @@ class Prober:
         return ProbeAttempt(connector, built, then)
 
     def _on_outcome(self, count: int, path: bytes, outcome: int | Cause, body: bytes) -> None:
-        if isinstance(outcome, int):  # it can be reached, so it is no longer down for any of its models
+        # Any HTTP status proves that the cluster is reachable, which holds for all of its models.
+        if isinstance(outcome, int):
             self._registry.restore(self.target.cluster, "answered a probe")
         has_good_status = isinstance(outcome, int) and outcome < 300
         error = read_answer(body).error if has_good_status else b""
@@ -161,9 +162,9 @@ class Prober:
         return bool(refused.wording) and refused.wording == self._server.route(refused.path).wording
 
     def _send_variants(self, refused: AttemptReport, given: Input) -> None:
-        """Send a variant of the refused probe to the same path.
+        """Send a probe that the server refused again, with the body variant *given*.
 
-        If the server has never answered at any path, the variant goes to all inference paths.
+        It goes to the same path, or to all inference paths if the server has never answered at any.
         """
         self._refused = refused
         for path in [refused.path] if self._server.good_paths else all_routes(refused.path):
@@ -188,9 +189,9 @@ class Prober:
             self._conclude(refused)
 
     def _judge_refusal(self, path: bytes, status: int, text: bytes) -> AttemptReport:
-        """Classify a probe's error response.
+        """Classify a probe's error response for server health.
 
-        An error that blames the request counts against the server only if the server used to accept that
+        An error that blames the request counts as a server error only if the server used to accept that
         request.
         """
         if status < 300:
@@ -243,7 +244,10 @@ class Prober:
         self._end(keeps_late=True)
 
     def _conclude_silence(self) -> None:
-        """End an unanswered probe as a failure, unless it may be queued behind work that is progressing."""
+        """End a probe that got no answer, and count it as a failure unless the server may just be busy.
+
+        A busy server can keep the probe queued behind other requests that are making progress.
+        """
         server = self._server
         if self._may_be_working(server) or server.progress_at > self._sent_at:
             self._conclude(None)

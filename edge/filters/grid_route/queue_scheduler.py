@@ -1,4 +1,4 @@
-"""Serve the request queue on a timer, and sooner when one of this process's requests ends."""
+"""Retry the routing of queued requests on a timer, and sooner when a request of this process ends."""
 
 from __future__ import annotations
 
@@ -30,7 +30,10 @@ class QueueScheduler:
         self._due_at = math.inf
 
     def watch(self) -> None:
-        """Keep serving the queue until it is empty. Call it after adding a request."""
+        """Start the timer that routes queued requests until the queue is empty.
+
+        Call it after queueing one.
+        """
         self._load.on_room = self._on_room
         if self._timer is None:
             self._serve_within(_POLL_S * (0.5 + self._draw()))

@@ -1,4 +1,4 @@
-"""The response to a request that got no candidate."""
+"""Build the error response for a request that routing found no candidate for."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from edge.routing.decision import Reason
 
 
 def refusal(exchange: Exchange, reason: Reason) -> Response:
-    """Return the error for *reason*, or WAIT for a queued request."""
+    """Return the error response for a request that could not be routed, or WAIT if it was queued."""
     match reason:
         case Reason.QUEUED:
             return WAIT

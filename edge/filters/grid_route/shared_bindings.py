@@ -1,4 +1,4 @@
-"""Share session bindings through the store. The local table still decides every request.
+"""Share session affinity bindings between edges through the store (Redis). Routing reads a local copy.
 
     local miss     ask the store, under its deadline
     new or in use  write in the background, unless the store has a binding, which then wins
@@ -90,11 +90,14 @@ class SharedBindings:
         return None if any(self.table.find(each, rules.limits, now) for each in former) else [key, *former]
 
     def look_up(self, keys: list[bytes], then: Callable[[], None]) -> None:
-        """Copy the store's binding, if it has one, into the local table. Call *then* in any case."""
+        """Queue a lookup of a session's binding in the store, and call *then* when it ends or fails.
+
+        A binding that is found under one of *keys* is first copied into the local table.
+        """
         self.backlog.lookups.append((keys, self.store.wait(lambda _: then())))
 
     def note(self, key: bytes, outcome: BindingOutcome, now: float) -> None:
-        """Queue a write if a request created or moved its binding, or the store's copy needs renewing."""
+        """Queue a write of a session binding to the store, if it is new, has moved or is due for renewal."""
         backlog, limits = self.backlog, self.rules.limits
         row = self.table.find(key, limits, now)
         if row is None:
@@ -122,7 +125,9 @@ class SharedBindings:
         row = self._row(key)
         if row is None:
             return
-        if key in self.backlog.moved:  # either move may be the later one, so ask afterwards
+        # This edge has moved the same session, and either move may be the later one. The store is asked for
+        # the binding in force once our own write has gone out.
+        if key in self.backlog.moved:
             self.backlog.renewed[key] = None
             self.store.wake_soon()
         else:
@@ -161,7 +166,9 @@ class SharedBindings:
     def _write(self, row: Binding, done: Callable[[bytes | None], None], *, moved: bool) -> Command:
         limits = self.rules.limits
         keys = self._name(row.key), self.plan.key("bindings"), self.plan.feed_key
-        ttl_ms = int((limits.ttl_s + self._renew_s) * 1000)  # it may be in use that long without a renewal
+        # A binding in use is renewed in the store only every `_renew_s` seconds. The store's copy lives that
+        # much longer, so that it does not expire before the local one.
+        ttl_ms = int((limits.ttl_s + self._renew_s) * 1000)
         values = row.key, row.stable_id, ttl_ms, limits.max_entries, int(moved)
         return Command(("EVAL", _WRITE, len(keys), *keys, *values), done)
 

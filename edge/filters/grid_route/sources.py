@@ -119,7 +119,10 @@ def static_snapshot(options: Options, context: FilterContext) -> Snapshot:
 
 
 def server_ceilings(options: Options) -> dict[str, float]:
-    """Return the highest `max_concurrency` of each cluster whose candidates do not agree on one."""
+    """Return the highest `max_concurrency` of each cluster whose static candidates have different ones.
+
+    A candidate without `max_concurrency` counts as infinite.
+    """
     ceilings: dict[str, set[float]] = {}
     for given in options.candidates:
         ceilings.setdefault(given.cluster, set()).add(given.max_concurrency or math.inf)
@@ -127,9 +130,10 @@ def server_ceilings(options: Options) -> dict[str, float]:
 
 
 def _static_tier(given: StaticCandidate, options: Options) -> Tier | None:
-    """Return a static candidate's locality tier, within which least-request treats all as equal.
+    """Return a static candidate's locality tier: same site, another region, or unknown if external.
 
-    Returns None for the other spreads, which go by list order.
+    `spread: least_request` treats the candidates of one tier as equals. The other spreads go by list order,
+    and get None.
     """
     if options.spread != "least_request":
         return None

@@ -118,7 +118,10 @@ class RoutingState:
         return turn
 
     def snapshot_for(self, tenant: str | None, model: str) -> Snapshot | None:
-        """Return the current snapshot, as narrowed for this tenant and model."""
+        """Return the current routing snapshot, reduced to the candidates that *tenant* may use for *model*.
+
+        Returns None if no overlay has been loaded yet.
+        """
         snapshot = self.view.snapshot
         if snapshot is None or self.restrictions is None:
             return snapshot

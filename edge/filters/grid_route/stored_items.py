@@ -16,15 +16,15 @@ _MAX_FOREIGN_ID: Final = 48  # OpenAI refuses more than 64 characters
 
 
 class NotFound(Exception):
-    """The ID was not issued to this tenant."""
+    """A request names a Responses API response or item ID that the gateway did not issue to its tenant."""
 
 
 @dataclass(slots=True)
 class NamedItems:
-    """The stored response items that a request refers to.
+    """The stored Responses API items that a request refers to by ID, which constrain its routing.
 
     Attributes:
-        required: The items that only their provider has.
+        required: Items whose content only their provider has, so the request must go there.
         preferred: Reasoning items that their provider may look up, so that provider is preferred.
     """
 
@@ -35,9 +35,10 @@ class NamedItems:
 def resolve_items(
     members: Members, decode: Callable[[str], StoredResponse | None], named: NamedItems
 ) -> bool:
-    """Replace the gateway's item IDs in the body's `input`, and list those items in *named*.
+    """Replace the gateway's item IDs in a request body's `input` with the providers' own IDs.
 
-    Returns False if `input` has no ID of ours. Raises NotFound.
+    Items that tie the request to a provider are added to *named*. Returns False if `input` has no ID from the
+    gateway. Raises NotFound.
     """
     text = bytes(members.get("input", b""))
     if not text.startswith(b"[") or _MARK not in text:

@@ -113,7 +113,11 @@ class StoredResponses:
     def _without_holder(
         self, exchange: Exchange, snapshot: Snapshot, stored: StoredResponse, model: str
     ) -> Response:
-        """Return the error for a request whose stored response is at no usable candidate for *model*."""
+        """Return the error for a request whose stored response is at a provider that cannot take it.
+
+        The error is 429 if the tenant's budget rules that provider out, 400 if the provider does not serve
+        *model*, and otherwise 503.
+        """
         if exchange.tenant in snapshot.overlay.exhausted_tenants:
             with_paid = self.routing.snapshot_for(exchange.tenant, model)
             if with_paid is not None and self._holder(with_paid, stored, model) is not None:
@@ -180,6 +184,7 @@ class StoredResponses:
         return stored.id
 
     def _holder(self, snapshot: Snapshot, stored: StoredResponse, model: str) -> Candidate | None:
+        """Return the usable candidate for *model* at the provider that holds *stored*, or None."""
         route = snapshot.routes.get((INFERENCE_MODEL, model))
         allowed = resident(route.candidates if route else (), self.routing.rules.policy.sites)
         candidates = open_to_existing(allowed)

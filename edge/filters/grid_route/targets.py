@@ -72,7 +72,7 @@ class RouteTarget:
 
 @dataclass(slots=True, eq=False)
 class ModelTargets:
-    """One model's cached decisions. A missing entry means that full selection must run.
+    """One model's cached routing decisions. A missing entry means that full selection must run.
 
     first: the target of requests without a session.
     bound: the target of bound sessions, by stable ID.

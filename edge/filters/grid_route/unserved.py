@@ -1,4 +1,4 @@
-"""Recognise the responses by which a server turns a request away without answering it."""
+"""Recognise error responses that show that a server did not run a request, so that it can fail over."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ _LOST_ANSWER: Final = re.compile(rb'"code":"upstream_(?:reset|protocol|response_
 
 
 def is_unserved(exchange: Exchange, reply: Reply) -> bool:
-    """Return whether the server responded with an error status, in place of any output."""
+    """Return whether the response is an error that shows that the server did not run the request.
+
+    A 500 or 502 counts too, unless a gateway in between reports that it lost the server's answer.
+    """
     if reply.status in ERROR_STATUSES:
         # A gateway in front of the server reports a reset as 502. The server may have done the work then.
         return _LOST_ANSWER.search(exchange.excerpt) is None

@@ -62,7 +62,7 @@ class Headers(_FilterMetadata):
         return None
 
     def sent_headers(self, _: Exchange) -> list[bytes]:
-        """Return the request headers that this filter sets, which a paid API receives too."""
+        """Return the names of the request headers that this filter sets, so that paid APIs get them too."""
         return [name for name, _value in (*self.request_set, *self.request_add)]
 
     def on_reply(self, _: Exchange, reply: Reply) -> None:

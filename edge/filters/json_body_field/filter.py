@@ -105,10 +105,11 @@ class JsonFieldReader:
     def _parse_with_lone_surrogates(
         self, body: bytes | bytearray
     ) -> tuple[bytes | bytearray, dict[str, msgspec.Raw]]:
-        """Parse a copy with its surrogate escapes masked as U+FFxx.
+        """Parse a JSON body that may contain lone surrogate escapes, by masking them as U+FFxx in a copy.
 
-        JavaScript writes a lone surrogate when it cuts a prompt inside an emoji. That is valid JSON (RFC
-        8259, 8.2), but msgspec rejects it. Parsers disagree on them, so keys and the field may have none.
+        Returns the masked copy and its top-level members. JavaScript writes a lone surrogate when it cuts a
+        prompt inside an emoji. That is valid JSON (RFC 8259, 8.2), but msgspec rejects it. Parsers disagree
+        on them, so one in a top-level key or in the wanted field raises ValueError.
         """
         masked, members = _top_level(b"\\uff".join(_SURROGATE.split(body)))
         raw = members.get(self.name)
@@ -199,7 +200,7 @@ class JsonBodyField(_FilterMetadata):
         )
 
     def sent_headers(self, _: Exchange) -> list[bytes]:
-        """Return the names of this filter's headers that a paid API receives too.
+        """Return the names of the request headers that this filter sets, so that paid APIs get them too.
 
         The model's header is left out, because it is only for routing.
         """
@@ -222,6 +223,7 @@ class JsonBodyField(_FilterMetadata):
             if refusal is not None:
                 return refusal
             body = request.body
+        # Some Windows tools start a UTF-8 file with a byte order mark, which the JSON parser would reject.
         if body and body[0] == 0xEF:
             body = request.body = body.removeprefix(_BOM)
         content_type = request.fields.get(b"content-type", _JSON)

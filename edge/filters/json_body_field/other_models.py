@@ -1,4 +1,7 @@
-"""The body fields by which a client could choose another model than the one that the gateway has checked."""
+"""Find and remove request fields and tools by which a client could run a model that was not authorized.
+
+Examples are OpenRouter's `models` and LiteLLM's `fallbacks`.
+"""
 
 from __future__ import annotations
 

@@ -72,9 +72,10 @@ class JwtAuth(_FilterMetadata):
         return "api_key_auth" if self.options.allow_api_keys else None
 
     def has_keys(self) -> bool:
-        """Return whether at least one issuer has keys, and fetching has failed for each of the others.
+        """Return whether the JWT filter has the signing keys that it needs in order to be ready.
 
-        An unreachable issuer thus does not block the rest.
+        At least one issuer must have keys, and the fetch must have failed for each of the others. So an
+        unreachable issuer does not block the rest.
         """
         now = self.now()
         usable = [issuer for issuer in self.issuers if issuer.has_keys(now)]
@@ -130,9 +131,10 @@ class JwtAuth(_FilterMetadata):
         )
 
     def _refuse(self, exchange: Exchange, reason: JwtRefusal, issuer: Issuer | None) -> Response:
-        """Refuse a token, or return WAIT until the issuer's keys are fetched if its key is unknown.
+        """Return the error for a refused JWT, or WAIT while the issuer's signing keys are fetched again.
 
-        Only keys fetched after a token arrived prove that its key is unknown (OIDC Core, 10.1.1).
+        A token with an unknown key waits, because the issuer may have rotated its keys. Only keys fetched
+        after the token arrived prove that its key is unknown (OIDC Core, 10.1.1).
         """
         is_early = reason is JwtRefusal.KEYS_UNAVAILABLE and issuer is not None and not issuer.keys.has_failed
         if issuer is not None and (reason is JwtRefusal.UNKNOWN_KEY or is_early):
@@ -148,7 +150,9 @@ class JwtAuth(_FilterMetadata):
             why = "Tokens cannot be verified now."
             return refuse(exchange, 503, "auth_unavailable", why, retry_after_s=5)
         why = "The token is invalid or expired."
-        if reason is JwtRefusal.CLAIM_NOT_MET:  # its signature is good, and a new login would not help
+        # This token has a valid signature. Calling it invalid would make the user log in again, which would
+        # not help.
+        if reason is JwtRefusal.CLAIM_NOT_MET:
             why = "The token lacks a required claim, such as a group."
         return refuse(exchange, 401, "unauthorized", why, fields=_INVALID)
 

@@ -1,4 +1,7 @@
-"""An issuer's signing keys, and the requests that wait for newer ones. `edge.server.jwks_refresh` fetches."""
+"""A JWT issuer's cached signing keys, and the requests that wait for them to be fetched again.
+
+The fetching itself is in `edge.server.jwks_refresh`.
+"""
 
 from __future__ import annotations
 

@@ -77,8 +77,10 @@ class TokenVerifier:
             return Refused(JwtRefusal.MALFORMED, issuer)
         if header.get("alg") not in options.algorithms:
             return Refused(JwtRefusal.ALGORITHM_NOT_ALLOWED, issuer)
+        # Expiry is checked before the signature. An old token may be signed with a key that the issuer has
+        # retired, and that unknown key would cause a needless fetch of the key set.
         if isinstance(claims.get("exp"), int | float) and claims["exp"] <= wall - options.leeway_secs:
-            return Refused(JwtRefusal.EXPIRED, issuer)  # first, or one with a retired key would cause a fetch
+            return Refused(JwtRefusal.EXPIRED, issuer)
         if not issuer.has_keys(now):
             return Refused(JwtRefusal.KEYS_UNAVAILABLE, issuer)
         reason = self._check(token, header.get("kid"), header["alg"], issuer)
@@ -137,7 +139,7 @@ class TokenVerifier:
 
 
 def _values(claims: dict[str, Any], path: str | list[str]) -> list[Any]:
-    """Return the entries of a list claim, the one value of another, or nothing if it is absent."""
+    """Return the JWT claim at *path* as a list: its entries, its single value, or empty if it is absent."""
     claim: Any = claims
     for name in [path] if isinstance(path, str) else path:
         claim = claim.get(name) if isinstance(claim, dict) else None

@@ -34,13 +34,19 @@ class Mcp:
         if normalise(request.path).rstrip(b"/").lower() != self._path.rstrip(b"/").lower():
             return None
         if b"origin" in request.fields:
-            if exchange.allowed_origin is None and exchange.identity is None:  # DNS rebinding
+            # MCP requires servers to check the Origin header, because a web page could otherwise reach a
+            # local endpoint through DNS rebinding.
+            if exchange.allowed_origin is None and exchange.identity is None:
                 return refuse(
                     exchange, 403, "origin_not_allowed", "Requests from this origin are not allowed."
                 )
             if exchange.allowed_origin is not None:
-                del request.fields[b"origin"]  # servers know nothing of the gateway's origins
-        if request.method != b"POST":  # there is no session to listen to or to end
+                # The upstream MCP server checks Origin too, and does not know which origins this gateway
+                # allows.
+                del request.fields[b"origin"]
+        # In MCP, GET listens to a session and DELETE ends one. This endpoint is stateless and has no
+        # sessions.
+        if request.method != b"POST":
             return refuse(exchange, 405, "method_not_allowed", fields=((b"allow", b"POST"),))
         try:
             exchange.mcp = _read_message(request, self._path)

@@ -1,4 +1,4 @@
-"""Read what a request says about its cost, and make a stream report its usage."""
+"""Read the request fields that determine token use, and add or remove `stream_options.include_usage`."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def with_usage(body: bytes | bytearray) -> bytes | None:
 
 
 def without_usage(body: bytes | bytearray) -> bytes:
-    """Undo `with_usage`. The client's other stream options stay."""
+    """Return a JSON request *body* without `stream_options.include_usage`. Other stream options stay."""
     members = _members(body)
     options = _members(members.get("stream_options", b"{}"))
     options.pop("include_usage", None)

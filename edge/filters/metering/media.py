@@ -1,4 +1,4 @@
-"""Count what the routes for speech, transcription and images use, where the API does not report it."""
+"""Estimate the billable units of speech, transcription and image requests, if the API reports none."""
 
 from __future__ import annotations
 
@@ -43,9 +43,9 @@ def usual_units(path: bytes, request: RequestCost) -> Units:
 
 
 def most_units(path: bytes, request: RequestCost) -> Units:
-    """Return a generous bound on a media request's billable units, besides its text.
+    """Return a generous upper bound on the billable units of a speech, transcription or image request.
 
-    The result is empty for other routes.
+    The text of its prompt is not included. The result is empty for any other API *path*.
     """
     if path.endswith(SPEECH):
         spoken = request.characters * _SPOKEN_TOKENS_PER_CHARACTER * _SLOWEST_SPEECH
@@ -58,7 +58,10 @@ def most_units(path: bytes, request: RequestCost) -> Units:
 
 
 def with_media_parts(units: Units, path: bytes, request: RequestCost) -> Units:
-    """Add the unit kinds that the route implies to *units*, such as audio output tokens for speech."""
+    """Return the billable *units* plus the media units that the API *path* implies.
+
+    For example, the output tokens of a speech request are also counted as audio output tokens.
+    """
     implied: Units = {}
     if path.endswith(SPEECH):
         implied["input_characters"] = request.characters

@@ -137,7 +137,10 @@ class TokenMeter(UsageReader):
         return members
 
     def most_tokens(self) -> Tokens:
-        """Return a generous bound on the visible input and the text output of a paid attempt."""
+        """Return generous upper bounds on a paid attempt's (prompt, output) tokens, for its reservation.
+
+        They cover only text output, and only input that can be seen in the request.
+        """
         return max(self._prompt, self.request_cost.most_prompt_tokens), self._most_output()
 
     def tokens_if_killed(self, exchange: Exchange) -> Tokens:
@@ -148,21 +151,23 @@ class TokenMeter(UsageReader):
         return self._unreported_answer(exchange, self._worked_until(exchange.clock()) + _UNSAVED_S)
 
     def _worked_until(self, now: float) -> float:
-        """Return until when the API is assumed to have generated tokens.
+        """Return the time until which the API is assumed to have generated tokens for a stream.
 
-        Silence after text of the answer is a stall. Any other silence may be hidden reasoning, so it counts:
-        before the first text, after a summary of the reasoning, or once the model has begun to reason again.
+        That is the time of the last event if the stream fell silent in the middle of the answer's text, which
+        is a stall. Otherwise it is *now*, because any other silence may be hidden reasoning: before the first
+        text, after a summary of the reasoning, or once the model has begun to reason again.
         """
         if self.is_answering and self._last_event_at is not None:
             return self._last_event_at
         return now
 
     def _unreported_answer(self, exchange: Exchange, until: float) -> Tokens:
-        """Estimate a paid answer that has no final report, including any reasoning that it hides.
+        """Estimate the (prompt, output) tokens of a paid answer that has no final usage report.
 
-        A stream whose client left is charged for the time from its headers to *until*: at least its visible
-        text, and at most its limit. One that ends normally is charged its text, since no client has kept a
-        report back. Any other answer is finished once its body begins, so that is charged its limit.
+        The estimate includes hidden reasoning. A stream whose client left is charged for the time from its
+        headers to *until*: at least its visible text, and at most its output limit. A stream that ended
+        normally is charged only its visible text, because no disconnect prevented a report. A non-streamed
+        answer is fully generated once its body begins, so it is charged its output limit.
         """
         has_ended = self.is_done or (exchange.end is End.COMPLETE and bool(self.unreported))
         is_left = exchange.fault is None and exchange.end not in (None, End.COMPLETE)
@@ -212,7 +217,11 @@ class TokenMeter(UsageReader):
         return min(_MAX_OUTPUT, limit * self._answers)
 
     def settle(self, exchange: Exchange) -> Tokens:
-        """Return the tokens to charge for an ended request, and set `estimated`."""
+        """Return the (prompt, output) tokens to charge for an ended request.
+
+        They are the API's reported usage plus an estimate of whatever it did not report. The estimated part
+        is also stored in `estimated`.
+        """
         tokens, output = self.tokens, self.unreported
         if self._is_priced(exchange) and self._lacks_final_report(exchange):
             reported = tokens or (0, 0)
@@ -250,7 +259,10 @@ class TokenMeter(UsageReader):
         return self.is_priced_upstream or (bool(self.quota_prices) and self.streams and exchange.is_external)
 
     def _lacks_final_report(self, exchange: Exchange) -> bool:
-        """Whether the API may bill more than it reported. An error before any output costs nothing."""
+        """Return whether the API may bill for more tokens than its usage reports have shown.
+
+        An error before any output is assumed to cost nothing.
+        """
         if exchange.observer is None:
             return _was_given_up(exchange)
         is_parsed_body = self.is_object and self.unreported is not None  # also after the client has left
@@ -286,7 +298,7 @@ class TokenMeter(UsageReader):
 
 
 def _was_given_up(exchange: Exchange) -> bool:
-    """Whether the client or the gateway stopped waiting for an upstream that had the request."""
+    """Return whether the client left or a timeout passed after the request was sent, with no response."""
     if not exchange.is_forwarded:
         return False
     fault = exchange.fault

@@ -32,7 +32,7 @@ _MEDIA_INPUTS: Final = ("input_audio_tokens", "input_image_tokens", "input_video
 
 
 def most_usd(meter: TokenMeter, prices: PriceList, wall: float) -> float:
-    """Return the reservation for a request: the most that it can use, at the highest rate of each kind."""
+    """Return the US dollars to reserve for a request: its greatest possible usage at the highest rates."""
     request = meter.request_cost
     prompt, output = meter.most_tokens()
     if request.may_fill_context:
@@ -55,7 +55,7 @@ def most_usd(meter: TokenMeter, prices: PriceList, wall: float) -> float:
 
 
 def running_charge(exchange: Exchange, meter: TokenMeter, prices: PriceList, wall: float) -> Charge:
-    """Return what stays booked for a running request if the gateway is killed before its next save."""
+    """Return the provisional charge of a running request, which stays booked if the gateway is killed."""
     charge = _with_cache(meter, meter.tokens_if_killed(exchange))
     charge.usd = charge.usd_at(prices.rates(charge.input_tokens, wall, meter.request_cost.tier).text)
     return charge
@@ -64,7 +64,9 @@ def running_charge(exchange: Exchange, meter: TokenMeter, prices: PriceList, wal
 def final_charges(
     meter: TokenMeter, prices: PriceList, wall: float, cached_share: float = 0.0
 ) -> dict[Basis, Charge]:
-    """Return the charges of a request that `meter` has settled.
+    """Price an ended request, and return its charges by basis, such as reported or estimated usage.
+
+    `meter.settle` must have been called first.
 
     Args:
         cached_share: The part of an estimated prompt that the API probably had in its cache.
@@ -145,7 +147,10 @@ def _unreported_units(meter: TokenMeter, estimated: Charge, reported: Units) -> 
 
 
 def _hides_tool_calls(meter: TokenMeter, units: Units) -> bool:
-    """Return whether hosted tools may have run uncounted. A chat completion does not list their calls."""
+    """Return whether the API may have run billable tools, such as web search, that were not counted.
+
+    For example, a chat completion does not list such calls.
+    """
     if not meter.request_cost.hosted_calls:
         return False
     return meter.was_scanned or (meter.path.endswith(b"/completions") and "web_searches" not in units)

@@ -39,7 +39,7 @@ _ATTACHMENTS: Final = (
 
 @dataclass(slots=True)
 class RequestCost:
-    """What a request says about its own cost.
+    """The features of a request body that affect its price, such as media, hosted tools and service tier.
 
     Attributes:
         most_prompt_tokens: A generous bound on the input that can be seen or counted.

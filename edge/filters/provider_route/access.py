@@ -1,4 +1,4 @@
-"""The callers that a restricted backend serves, from its provider's `accessPolicy`."""
+"""Decide which sites may call a backend whose provider has an `accessPolicy`."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Map the edge's network, candidate, model and path to a private backend by exact match.
+"""Route an edge's request to a provider gateway's backend, by network, candidate, model and path.
 
-An unknown candidate gets 403, as does a site that the provider's access policy does not select. An unknown
+All four must match exactly. An unknown candidate gets 403, as does a site that the provider's access policy
+does not select. An unknown
 model or path gets 404. Routing headers and the caller's credential are stripped. The backend sees the
 provider's attribution headers and the token from `credential_inject`.
 A paid API gets only the headers that `edge.filters.hop_headers` allows.
@@ -170,10 +171,10 @@ class ProviderRoute(_FilterMetadata):
         return None
 
     def _route_id(self, candidate: str, grid: bytes, fields: dict[bytes, bytes]) -> str:
-        """Return the ID under which a request's route is listed, which is usually its candidate's.
+        """Return the key under which to look up the request's backend route, usually its candidate's ID.
 
-        Up to 0.9.0 a paid API had the ID of its site's cluster. Older edges and hand-written routes still
-        use that ID.
+        Up to 0.9.0 a paid API had the stable ID of its site's cluster. Older edges and hand-written routes
+        still use that ID.
         """
         former = fields.get(FORMER_CANDIDATE)
         if former is not None:
@@ -227,7 +228,10 @@ class ProviderRoute(_FilterMetadata):
 
 
 def _served(routes: Routes, route_id: str, grid: bytes) -> dict[str, BackendRoute] | None:
-    """Return the routes by model that an edge of the network *grid* has under *route_id*."""
+    """Return the backend routes, by model, for the candidate *route_id* and the Grid network *grid*.
+
+    Routes for any network are the fallback. Returns None if there are none.
+    """
     by_grid = routes.get(route_id)
     return None if by_grid is None else by_grid.get(grid) or by_grid.get(None)
 
@@ -269,9 +273,9 @@ def _reference(credential: CredentialRef | None) -> str | None:
 
 
 def _stored_response_route(served: Mapping[str, BackendRoute], request: Request) -> BackendRoute | None:
-    """Return the route for a bodiless request that names a stored response by ID, or None.
+    """Return the backend route for a bodiless request such as `GET /v1/responses/ID`, or None.
 
-    That is the route whose paths allow creating responses.
+    Such a request names no model, so it takes the first route that allows the Responses API's path.
     """
     path = match_path(request.path)
     if path is None or path["id"] is None or request.body:

@@ -60,7 +60,10 @@ class Charge:
         self.requests = self.reserved = 0
 
     def exceeded(self, usage: Usage) -> str | None:
-        """Return "request" or "token" for the limit that was used up before this request, or None."""
+        """Return which limit, "request" or "token", was already used up when this request arrived.
+
+        Returns None if neither was. The token limit applies only to requests that run a model.
+        """
         if self.requests_before + usage.other_requests >= self.allowance.requests:
             return "request"
         has_tokens = self.tokens_before + usage.other_tokens < self.allowance.tokens
@@ -115,7 +118,9 @@ class Quota(_FilterMetadata):
             spend = context.spend_counter()
         prices = ModelPrices(options.prices)
         first_prices = state.get_or_create(name, ModelPrices, partial(ModelPrices, options.prices))
-        prices.cost_reporters = first_prices.cost_reporters  # a reload must not make them free again
+        # An upstream that has reported a cost is known not to be free. That knowledge is carried over, so
+        # that a reload does not make it count as free again.
+        prices.cost_reporters = first_prices.cost_reporters
         tenants = {tenant: _allowance(limits, options) for tenant, limits in options.tenants.items()}
         default = _allowance(options.default, options)
         return cls(
@@ -171,7 +176,9 @@ class Quota(_FilterMetadata):
         charge = self.charges.get(exchange)
         if charge is None:
             return
-        if reply.status >= 400 and not (reply.local and exchange.is_forwarded):  # or the model may have run
+        # If the gateway itself fails a request that it has forwarded, as on a timeout, the model may have
+        # run. That request is not refunded.
+        if reply.status >= 400 and not (reply.local and exchange.is_forwarded):
             self._settle(charge, 0, refund=True)
         usage, allowance = charge.usage, charge.allowance
         if usage is None:
@@ -179,7 +186,9 @@ class Quota(_FilterMetadata):
         theirs = _UPSTREAM_HEADERS[reply.received]
         if theirs:
             reply.fields = [pair for pair in reply.fields if pair[0] not in theirs]
-            reply.received -= theirs  # or rate_limit would remove ours by the same names
+            # The `rate_limit` filter removes the upstream's `x-ratelimit-*` headers by name. If these names
+            # stayed listed as received, it would remove the headers that are set below.
+            reply.received -= theirs
         reset = _duration(self.counts.reset_s(self.wall()))
         if allowance.requests != UNLIMITED:
             _report(reply, b"requests", allowance.requests, usage.requests + usage.other_requests, reset)
@@ -229,9 +238,10 @@ class Quota(_FilterMetadata):
             self.sync.mark(usage)
 
     def _check(self, exchange: Exchange, charge: Charge, usage: Usage, may_ask: bool) -> Response | None:
-        """Check the quota against the counts known locally; return None if the request may pass.
+        """Check the tenant's quota against the locally known counts; return None, a refusal or WAIT.
 
-        Returns WAIT if only other processes' reservations exceed the limit, so that the store can be asked.
+        None lets the request pass. WAIT means that only other processes' reservations exceed the limit, so
+        the store is asked for fresh counts.
         """
         sync, exceeded = self.sync, charge.exceeded(usage)
         if sync is not None:
@@ -327,7 +337,10 @@ def _unavailable(exchange: Exchange) -> Response:
 
 
 def _report(reply: Reply, unit: bytes, limit: int, used: int, reset: bytes) -> None:
-    """Set the `x-ratelimit-*` headers for requests or tokens. The quota with the least left wins."""
+    """Set the response's `x-ratelimit-*` headers for one *unit*, requests or tokens.
+
+    If several quotas apply, the headers describe the one with the least left.
+    """
     names = b"x-ratelimit-limit-" + unit, b"x-ratelimit-remaining-" + unit, b"x-ratelimit-reset-" + unit
     remaining, other = max(0, limit - used), reply.get(names[1])
     if other is not None:
@@ -338,7 +351,7 @@ def _report(reply: Reply, unit: bytes, limit: int, used: int, reset: bytes) -> N
 
 
 def _duration(seconds: int) -> bytes:
-    """Format as OpenAI does: `7s`, `6m0s` or `1h0m5s`."""
+    """Format *seconds* as in OpenAI's `x-ratelimit-reset-*` headers: `7s`, `6m0s` or `1h0m5s`."""
     if seconds < 60:
         return b"%ds" % seconds
     rest = b"%dm%ds" % (seconds // 60 % 60, seconds % 60)

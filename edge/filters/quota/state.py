@@ -25,7 +25,7 @@ def _batch(limit: int | None, percent: float) -> int:
 
 
 class Usage:
-    """One tenant's use of one window.
+    """The requests and tokens that one tenant has used in one quota window.
 
     requests, tokens: through this process, including the reservations of running requests.
     held: those reservations alone, which end with this process.
@@ -95,13 +95,19 @@ class WindowCounts:
         self.rows: dict[str, Usage] = {}
 
     def advance(self, wall: float) -> None:
-        """Start a new window if one is due. A clock step back of under one window keeps the counts."""
+        """Start a new quota window with empty counts if the Unix time *wall* is past the current one.
+
+        If the clock steps back into the previous window, the counts are kept.
+        """
         window = int(wall) // self.window_s
         if window > self.window or window < self.window - 1:
             self.window, self.rows = window, {}
 
     def usage(self, tenant: str, wall: float) -> Usage | None:
-        """Return the tenant's usage, or None if the table is full; evicting would reset a quota."""
+        """Return the tenant's counts for the current quota window, creating them if needed.
+
+        Returns None if the table is full, because evicting another tenant would reset its quota.
+        """
         self.advance(wall)
         usage = self.rows.get(tenant)
         if usage is None and len(self.rows) < MAX_TENANTS:

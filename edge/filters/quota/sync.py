@@ -105,12 +105,16 @@ class QuotaSync:
 
     def mark(self, usage: Usage) -> None:
         """Queue a tenant's counts for the next exchange with the store."""
-        if usage.window > self._window:  # or an outage would accumulate past windows
+        # Counts of past windows are dropped, because they would otherwise pile up while the store is down.
+        if usage.window > self._window:
             self._window, self._changed = usage.window, {}
         self._changed[usage] = None
 
     def wait(self, usage: Usage, then: Callable[[bool], None]) -> None:
-        """Call *then* once the store has counted *usage* as it is now, or has failed to in time."""
+        """Call *then* once the store has recorded the tenant's current quota counts, or has timed out.
+
+        Its argument says whether the store answered.
+        """
         self._waiting.setdefault(usage, []).append(self.store.wait(then))
 
     def commands(self) -> list[Command]:

@@ -7,9 +7,10 @@ from edge.shared_memory import SharedMemory
 
 
 class WorkerCounts:
-    """The quota counts of all workers, by window and tenant, in shared memory.
+    """The quota counts of all worker processes, by window and tenant, in shared memory.
 
-    A dead worker's successor adds to its counts. Reservations have their own table, which ends with a worker.
+    A worker that replaces a dead one keeps its counts. Token reservations are in a separate table, from which
+    a dead worker's are cleared.
     """
 
     def __init__(self, memory: SharedMemory, name: str) -> None:
@@ -19,11 +20,16 @@ class WorkerCounts:
         self._window: int | None = None
 
     def read(self, usage: Usage) -> bool:
-        """Update the other workers' share of *usage*. Return False if the table is full."""
+        """Read the other workers' quota counts from shared memory into *usage*.
+
+        Returns False if the shared table has no room for the tenant.
+        """
         requests, tokens, held = self._rows(usage)
         if min(requests, tokens, held) < 0:
             return False
-        all_held = int(self._held.total(held))  # first: `add` moves tokens from here to the other table
+        # Another worker may move tokens from reserved to used between the two reads. Reading the reservations
+        # first can count those tokens twice, but never misses them.
+        all_held = int(self._held.total(held))
         usage.other_requests = max(0, int(self._used.total(requests)) - usage.requests)
         usage.other_tokens = max(0, int(self._used.total(tokens)) + all_held - usage.tokens)
         usage.other_held = max(0, all_held - usage.held)

@@ -85,7 +85,11 @@ class RateLimit(_FilterMetadata):
         return refuse(exchange, 429, _REFUSED, retry_after_s=wait_s)
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
-        """Report the current bucket level in `x-ratelimit-*`. Of several limiters, the lowest wins."""
+        """Report the tokens left in the client's bucket in the `x-ratelimit-*` response headers.
+
+        The upstream's own headers are removed. If several limiters apply, the one with the fewest tokens left
+        is reported.
+        """
         key = (exchange.tenant or "") if self.per_tenant else self._key(exchange)
         level = self.buckets.level(key, self.rate, self.burst, exchange.reply_at or exchange.started_at)
         upstream_headers = _UPSTREAM_HEADERS[reply.received]

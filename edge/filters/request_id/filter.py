@@ -46,7 +46,7 @@ class RequestId(_FilterMetadata):
         return None
 
     def sent_headers(self, _: Exchange) -> list[bytes]:
-        """Return the header of the request ID, which a paid API receives too."""
+        """Return the name of the request ID header, so that paid APIs get it too."""
         return [self.header]
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:

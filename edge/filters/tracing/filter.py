@@ -88,7 +88,7 @@ class Tracing(_FilterMetadata):
         )
 
     def sent_headers(self, _: Exchange) -> list[bytes]:
-        """Return the header that this filter sets, which a paid API receives too."""
+        """Return the header name `traceparent`, so that it is not stripped from requests to a paid API."""
         return [_TRACEPARENT]
 
     def on_head(self, exchange: Exchange) -> Response | None:
@@ -96,6 +96,7 @@ class Tracing(_FilterMetadata):
         parent = _PARENT.fullmatch(fields.get(_TRACEPARENT, b""))
         flags = 0
         if parent is None:
+            # W3C Trace Context requires `tracestate` to be discarded if `traceparent` is missing or invalid.
             fields.pop(b"tracestate", None)
             trace_id, parent_id = b"%032x" % (random.getrandbits(128) or 1), b""
         else:

@@ -41,7 +41,7 @@ class UpstreamRewrite:
         return cls(options)
 
     def sent_headers(self, exchange: Exchange) -> list[bytes]:
-        """Return the chosen cluster's `keep_headers`, which a paid API receives too."""
+        """Return the header names in the chosen cluster's `keep_headers`, so that paid APIs get them too."""
         rule = self._rule_for(exchange)
         return [] if rule is None else list(self._kept_headers.get(rule.name, ()))
 

@@ -1,4 +1,4 @@
-"""What a client is told about money: why a paid API is closed to it, and what its tenant has spent."""
+"""Build the responses about spending: errors for a used-up cap or budget, and a tenant's spend report."""
 
 from __future__ import annotations
 
@@ -41,7 +41,10 @@ NO_OUTPUT_PRICE: Final = LocalFault(
 
 
 def refusal_at_cap(claim: Claim, spend: Mapping[Scope, Spend], wall: float, request: Request) -> LocalFault:
-    """Return the refusal of a request whose tenant's budget, or another of its caps, is used up."""
+    """Return the error for a request that a used-up spending limit blocks, with the limit's reset time.
+
+    It is a 429 if the tenant's own budget is used up, and a 503 if an upstream's or account's cap is.
+    """
     reached = reached_caps(claim.caps, spend)
     tenant = Payer("tenant", claim.usage_key.tenant)
     if tenant in reached:

@@ -124,7 +124,8 @@ class Usage(_FilterMetadata):
         del self._spend_answers[exchange]
 
     def on_body(self, exchange: Exchange) -> Response | None:
-        self.journal.release(exchange)  # an earlier attempt's
+        # This hook runs again after a failover, when the previous attempt may still hold a reservation.
+        self.journal.release(exchange)
         self.journal.usage_requests.end_attempt(exchange)
         if isinstance(exchange.rewriter, (AttemptsRemover, PlainTranscript)):
             exchange.rewriter = None
@@ -180,7 +181,7 @@ class Usage(_FilterMetadata):
         return tariff
 
     def bills(self, candidate: Candidate) -> bool:
-        """Return whether a probe of *candidate* costs money, and so has to pass this filter.
+        """Return whether a health probe to *candidate* costs money, so that this filter must meter it.
 
         `grid_route` calls this.
         """
@@ -258,7 +259,9 @@ class Usage(_FilterMetadata):
         is_free = is_free_by_tariff(tariff, self.journal.cost_reporters, wall) is True
         meter.is_free_upstream = is_free
         reserved_usd = most_usd(meter, tariff.prices, wall)
-        if reports_cost and not reserved_usd:  # no price bounds the cost, so the request runs alone
+        # This upstream reports costs, but has no prices that bound a request's cost in advance. The request
+        # reserves all that is left of the cap, so that such requests run one at a time.
+        if reports_cost and not reserved_usd:
             reserved_usd = _ALL_THAT_IS_LEFT_USD
         return Claim(
             tariff,
@@ -385,7 +388,7 @@ class Usage(_FilterMetadata):
 
 
 def _billed_as(exchange: Exchange, tariff: Tariff | None, *, awaits_price: bool) -> str:
-    """Return the upstream's name in the usage file.
+    """Return the name under which the attempt's upstream is recorded in the usage file.
 
     APIs that share a price, or lack one, get separate names, because they still send separate bills.
     """
@@ -397,7 +400,7 @@ def _billed_as(exchange: Exchange, tariff: Tariff | None, *, awaits_price: bool)
 
 
 def _is_openais(tariff: Tariff | None) -> bool:
-    """Return whether the model is listed as OpenAI's, and may be asked for its usage."""
+    """Return whether the tariff's model is priced as OpenAI's or Azure's, and `request_usage` is on."""
     if tariff is None or tariff.prices.listing is None:
         return False
     return tariff.request_usage and tariff.prices.listing.vendor in ("openai", "azure")

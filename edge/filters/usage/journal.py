@@ -1,4 +1,4 @@
-"""The usage that has yet to be added to one usage file, and the requests that wait for that file."""
+"""Buffer usage records and spending reservations in memory until the next save to the usage file."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class _Running:
 
 
 class Journal:
-    """One process's view of a usage file, kept across reloads. It does no I/O.
+    """One process's unsaved usage and waiting paid requests, kept across reloads. It does no I/O.
 
     tariffs: the tariffs of the current configuration.
     statement: the result of the last transaction.
@@ -80,9 +80,10 @@ class Journal:
         )
 
     def is_capped(self, claim: Claim) -> bool:
-        """Return whether the last transaction shows that an upstream or account cap of *claim* is used up.
+        """Return whether a spending cap of the claim's upstream or account was used up at the last save.
 
-        This is False if the tenant has a budget, because that transaction may lack the tenant's spend.
+        This is always False if the tenant has a budget, because that save's result may lack the tenant's
+        spend.
         """
         tariff = claim.tariff
         if self.statement.today != claim.usage_key.day or tariff.budgets.of(claim.usage_key.tenant).has_cap:
@@ -115,7 +116,10 @@ class Journal:
         running.estimate = estimate
 
     def release(self, exchange: Exchange) -> bool:
-        """Undo a request's reservation and its running estimate. Return whether the request had begun."""
+        """Drop a request's spending reservation and refund its provisional charge.
+
+        Returns whether the request was being tracked, that is, whether `begin` had been called for it.
+        """
         if exchange not in self._begun:
             return False
         if self._begun.pop(exchange) is not None:
@@ -149,15 +153,18 @@ class Journal:
                 self.cost_reporters.add(tariff.payee)
 
     def read_spend(self, tenant: str, tell: Callable[[CommitResult | None], None]) -> None:
-        """Call *tell* with the next transaction's result, which will include the spend of *tenant*.
+        """Ask for the spend of *tenant*, and call *tell* with the result of the next save to the usage file.
 
-        It is called with None if the file is unusable.
+        *tell* gets None if the file is unusable.
         """
         self._next_readers.append((tenant, tell))
         self._ask_to_save()
 
     def take_batch(self, wall: float) -> Batch:
-        """Return the next batch for the usage file. `on_saved` or `on_unsaved` must follow."""
+        """Remove and return the unsaved usage, with the current reservations, to write to the usage file.
+
+        The caller must then call `on_saved` or `on_unsaved`.
+        """
         reservations: list[Reservation] = []
         for running in self._running.values():
             charge = self._update_charge(running)
@@ -182,9 +189,9 @@ class Journal:
         self._tell_readers(statement)
 
     def on_unsaved(self, batch: Batch) -> None:
-        """Keep the entries of a failed *batch* for the next try, and refuse its waiting requests.
+        """Handle a failed write to the usage file: keep the batch's entries, and refuse its waiting requests.
 
-        They cannot be sent, because a restart would forget their cost.
+        Those paid requests cannot be sent, because a restart would forget their cost.
         """
         self._entries.add(batch.entries)
         self._announce(dict.fromkeys(batch.claims, Admission.UNSAVED))

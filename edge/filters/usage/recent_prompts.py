@@ -45,7 +45,10 @@ def prompt_blocks(request: Mapping[str, object], body_bytes: int) -> Blocks:
 
 
 class RecentPrompts:
-    """The prompts that this process has seen answered, by tenant and upstream. Times are monotonic."""
+    """Checksums of recently answered prompts, by tenant and upstream, to estimate prompt cache hits.
+
+    Times are monotonic.
+    """
 
     def __init__(self) -> None:
         self._prompts: OrderedDict[tuple[str, Payee], deque[_Prompt]] = OrderedDict()

@@ -1,4 +1,4 @@
-"""Ask an upstream for the usage of a stream, and do without it where the upstream refuses that.
+"""Ask for a stream's token usage with `stream_options`, and resend without it if the upstream refuses.
 
 An API need not say what it objects to. So until a priced one has accepted the field, any refusal that blames
 nothing else may be about it, and that request is sent again without the field.
@@ -113,7 +113,10 @@ class UsageRequests:
         return refused_at is not None and exchange.clock() - refused_at < _REMEMBER_S
 
     def _amend(self, exchange: Exchange, reply: Reply) -> bool:
-        """Remove the usage request from the body if *reply* may be refusing it. Return whether to resend."""
+        """Remove `stream_options.include_usage` from the request if the error *reply* may be about it.
+
+        Returns whether it was removed, in which case the request is sent again.
+        """
         if reply.status not in (400, 422) or not self._may_object(exchange):
             return False
         kind = _kind_of(exchange, self._asked.pop(exchange))
