@@ -43,10 +43,13 @@ class NotReady(StrEnum):
 
 
 class Loaded(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Summary of an overlay that a gateway loaded. Timestamps are Unix seconds on the gateway's clock.
+    """A summary of an overlay that a gateway loaded, as its `/status` response shows it.
 
-    revision: None for formats without revisions.
-    label: the revision as sent in request headers.
+    Timestamps are Unix seconds on the gateway's clock.
+
+    Attributes:
+        revision: None for formats without revisions.
+        label: The revision as sent in request headers.
     """
 
     revision: int | None

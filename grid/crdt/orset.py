@@ -22,7 +22,10 @@ Dot = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """The adds that a replica has seen: a count per origin (`upto`), plus those after a gap (`beyond`)."""
+    """An OR-Set's record of which add operations a replica has seen, each identified as (origin, count).
+
+    `upto` has each origin's highest count without a gap, and `beyond` has the adds that came after a gap.
+    """
 
     upto: Mapping[str, int] = field(default_factory=dict)
     beyond: frozenset[Dot] = frozenset()

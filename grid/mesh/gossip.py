@@ -55,9 +55,9 @@ REFRESH_S: Final = 10.0
 MIN_PUBLISH_S: Final = 1.0
 """The fewest seconds between metrics-only updates. Other changes are published at once."""
 MIN_LARGE_PUBLISH_S: Final = 5.0
-"""The fewest seconds between metrics-only updates that exceed a datagram.
+"""The fewest seconds between metrics-only gossip updates if the site's state exceeds one datagram.
 
-Every site must fetch such an update.
+The interval is longer because every other site must fetch such an update over TCP.
 """
 NAME_CONFLICT_S: Final = 60.0
 """The seconds for which a site name conflict is reported after it was last detected."""
@@ -342,7 +342,7 @@ def _without_times(capacity: ProviderCapacity) -> tuple[object, ...]:
 
 
 def _without_metrics(capacity: ProviderCapacity) -> tuple[object, ...]:
-    """Return the fields whose changes are published at once: everything except metric values."""
+    """Return a provider's fields other than its metric values. A change in these is gossiped at once."""
     return (
         capacity.provider,
         capacity.models,

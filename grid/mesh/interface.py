@@ -69,7 +69,7 @@ class GossipMesh(Protocol):
         ...
 
     def name_conflict_updates(self) -> int:
-        """Count the membership updates in which another process took over this site's name."""
+        """Return how many gossip updates have shown another live process using this site's name."""
         ...
 
     def has_synced(self) -> bool:

@@ -1,4 +1,4 @@
-"""Judge an InferenceProvider's settings, for the running operator and for `--check`.
+"""Validate an InferenceProvider's settings, for the running operator and for `grid-operator --check`.
 
 Credential references are checked for shape only. Probes can use only the mounted Secrets.
 """

@@ -211,7 +211,10 @@ def _count_sample(
 
 
 def is_stable(admitted: AdmissionState, policy: HysteresisPolicy) -> bool:
-    """Check that only a new sample or limit, and not time alone, can change the state."""
+    """Return whether a provider is open and cannot close through the passing of time alone.
+
+    Only a new load sample, or a limit such as a drain, can then change its admission state.
+    """
     return admitted.reason is _OPEN and admitted.bad < policy.failures
 
 
@@ -228,7 +231,10 @@ def _apply_limit(admitted: AdmissionState, limit: AdmissionLimit, now: float) ->
 def _apply_first_sample(
     admitted: AdmissionState, sample: LoadSample, policy: HysteresisPolicy, now: float
 ) -> AdmissionState:
-    """Apply the first sample without hysteresis, since there is no earlier state to flap from."""
+    """Return a new provider's admission state, decided by its first load sample alone.
+
+    No hysteresis applies, since there is no earlier state to flap from.
+    """
     if sample.pressure is None:
         return _transition(admitted, policy.missing, AdmissionReason.METRICS_MISSING, now)
     if sample.pressure >= policy.enter:
@@ -243,10 +249,10 @@ def _close_if_overloaded(admitted: AdmissionState, policy: HysteresisPolicy, now
 
 
 def _start_recovery(admitted: AdmissionState, now: float) -> AdmissionState:
-    """Let existing sessions back in after a limit.
+    """Return the recovering state, open to existing sessions, after a limit such as a drain has ended.
 
-    The limit kept the healthy streak at zero. A healthy sample that arrives as the limit ends starts a new
-    streak, which is restored here because a change of state would reset it.
+    The limit kept the count of healthy samples at zero. A healthy sample that arrives as the limit ends
+    starts a new streak, which is restored here because a change of state would reset it.
     """
     released = _transition(admitted, _EXISTING_ONLY, AdmissionReason.RECOVERING, now)
     return replace(released, good=admitted.good, good_since=admitted.good_since)

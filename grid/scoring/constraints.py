@@ -89,7 +89,10 @@ def refuse(offer: Offer, view: GatewayView) -> Refusal | None:
 
 
 def _is_open(offer: Offer) -> bool:
-    """Check the constraints that do not depend on the gateway."""
+    """Return whether an offer passes the constraints that are the same for every gateway.
+
+    It must be trusted, not Unavailable, not expired, and open to at least existing sessions.
+    """
     return (
         offer.trusted
         and offer.phase is not _UNAVAILABLE

@@ -1,4 +1,4 @@
-"""Turn a provider's load into `load_percent`, a bounded and damped factor of its weight.
+"""Reduce an overloaded provider's traffic weight in damped steps, published as `load_percent`.
 
     excess, in bursts              load_percent
     8 or more, once                10
@@ -6,7 +6,8 @@
     1.5 or more, twice in a row    at most 50
     1 or less, for 20 s            one step up: 10, 25, 50, 100
 
-The excess is the backlog beyond twice that of the least loaded equal. A burst is the queue that chance
+The excess is the backlog beyond twice that of the least loaded provider of the same model. A burst is the
+queue that chance
 alone causes. Gateways count their own requests and scrapes are old, so only gross differences count.
 """
 
@@ -57,10 +58,14 @@ def backlog(signals: Signals, waiting: int | None, weights: Weights) -> float:
 
 
 def weigh(before: LoadWeight, own: float, least: float, running: int, now: float) -> LoadWeight:
-    """Return the percentage of its weight that load leaves a provider, after one more scrape.
+    """Return a provider's updated load weight after one more scrape: the percentage of its weight to use.
 
-    own, least: the `backlog` of the provider, and of the least loaded one that serves the same model.
-    running: its running requests, or 0 if unknown. A larger server has larger bursts.
+    The percentage falls if its backlog far exceeds that of other providers, and recovers in steps.
+
+    Args:
+        own: The provider's `backlog`, in waiting requests.
+        least: The backlog of the least loaded provider that serves the same model.
+        running: The provider's running requests, or 0 if unknown. A larger server has larger bursts.
     """
     excess = (own - _PEER_FACTOR * least) / max(_SMALLEST_BURST, 2 * math.sqrt(running))
     if excess > _CALM:

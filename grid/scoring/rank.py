@@ -7,7 +7,7 @@ Stable ids make the order total. Candidates whose scores are within the dead ban
 so metric noise causes no new revision.
 
 Load chooses between providers: if no fresh offer is open, those that only load closed are ranked as open.
-A paid API never keeps a healthy own server closed that has room.
+An open paid API is no reason to keep one of the grid's own servers closed, if that is healthy and has room.
 """
 
 from __future__ import annotations
@@ -172,7 +172,9 @@ def _last_resorts(passed: Mapping[str, Offer], view: GatewayView) -> dict[str, O
         if offer.external or offer.overflow or not offer.is_last_resort:
             continue
         if has_open_server and offer.reason is AdmissionReason.RECOVERING:
-            continue  # its hold-down costs no money
+            # Another server of the grid is open, so waiting out this server's hold-down sends no traffic to a
+            # paid API.
+            continue
         # Only its metrics can be stale, and an edge would prefer the fresh API to a stale server.
         opened[stable_id] = replace(offer, admission=_OPEN, freshness=_FRESH)
     return opened
@@ -194,7 +196,9 @@ def _rows(passed: Mapping[str, Offer], context: RankingContext) -> list[Row]:
         admission, nearness = ADMISSION_ORDER[admitted(offer, view)], TIER_ORDER[tier]
         stale = 0 if offer.freshness is _FRESH else 1
         if by_geography:
-            nearness += offer.category is _API  # also after owned capacity of unknown location
+            # A paid API has the unknown tier, and must rank after the grid's own servers of unknown location
+            # too.
+            nearness += offer.category is _API
             rows.append((admission, nearness, negated_score, stale, stable_id, offer))
         else:
             rows.append((admission, stale, negated_score, nearness, stable_id, offer))

@@ -87,7 +87,10 @@ def _path_end(path: list[x509.Certificate]) -> float:
 
 
 def _path(chain: list[x509.Certificate], root: x509.Certificate) -> list[x509.Certificate]:
-    """Return the verified path from the leaf to *root*, or an empty one."""
+    """Verify *chain* against the CA *root*, and return the certificates from the leaf to that CA.
+
+    Returns an empty list if the chain is invalid.
+    """
     try:
         start = max(each.not_valid_before_utc for each in (*chain, root))
         policy = PolicyBuilder().store(Store([root])).time(start)

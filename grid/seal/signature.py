@@ -57,7 +57,7 @@ def _public_key(certificate: bytes) -> _PublicKey | None:
 
 
 def _algorithm(key: _PrivateKey | _PublicKey) -> tuple[Any, ...]:
-    """Return the trailing arguments of the key's `sign` or `verify`."""
+    """Return the hash and padding arguments that `sign` and `verify` need for this type of key."""
     if isinstance(key, ec.EllipticCurvePrivateKey | ec.EllipticCurvePublicKey):
         return (ec.ECDSA(SHA256()),)
     if isinstance(key, rsa.RSAPrivateKey | rsa.RSAPublicKey):

@@ -16,7 +16,10 @@ from grid.swim.tuning import Tuning, dissemination_rounds, exchange_interval
 from grid.swim.view import MembershipView
 
 PEERS_SAVED_AT_ONCE = 4
-"""Peer addresses saved per reconnect interval: a sample of a large grid, and soon all of a small one."""
+"""How many random live members' addresses a node remembers in each reconnect interval, for rejoining.
+
+That is a sample of a large grid, and soon all of a small one.
+"""
 
 SUSPECTS_AT_ONCE = 8
 """Suspects pinged per period. If a whole region fails, other nodes cover the rest."""
@@ -64,9 +67,10 @@ class AntiEntropy:
                 self.rejoin.remember(member.address)
 
     def _ping_suspects(self, now: float) -> None:
-        """Ping suspects directly, because gossip misses a fraction e**-budget of the members.
+        """Send a direct ping to some of the suspected members, in case their refutation missed this node.
 
-        Otherwise missed refutations cause two false deaths per 10**5 node-periods at 32 members and 5% loss.
+        Gossip misses a fraction e**-budget of the members. Without these pings, missed refutations cause two
+        false deaths per 10**5 node-periods at 32 members and 5% loss.
         """
         for site in sample(self._rng, list(self._view.suspects), SUSPECTS_AT_ONCE):
             member = self._view.table.get(site)

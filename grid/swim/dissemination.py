@@ -15,9 +15,10 @@ from grid.swim.messages import Lane
 LANES = tuple(Lane)
 UPDATES_SHARE = 4
 SMALLEST = 16
-"""The limit at which filling a message stops, both in free bytes left and in updates skipped.
+"""Two limits for filling a gossip message: the fewest free bytes, and the most updates to skip.
 
-An update is skipped if it is too large for the remaining space.
+Filling stops when fewer bytes than this are left, or when this many updates were too large for the remaining
+space.
 """
 
 

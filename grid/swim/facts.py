@@ -24,7 +24,10 @@ Key = tuple[Lane, str]
 """Identifies a fact as (lane, origin)."""
 
 FETCH_TRIES = 5
-"""How often an announced payload is fetched before it is left to the periodic push/pull."""
+"""How many times a node tries to fetch a large gossip payload that a peer announced by digest.
+
+After that, the payload is left to the periodic push/pull.
+"""
 
 
 def digest_of(payload: bytes) -> bytes:

@@ -23,7 +23,10 @@ from grid.swim.tuning import MAX_ADDRESSES, Tuning, fanout
 from grid.swim.view import MembershipView
 
 LEAVE_COPIES = 8
-"""Minimum recipients of a leave. At 5% packet loss, all copies are lost once in 10**10 times."""
+"""The fewest members to which a leaving node announces its departure, if it knows that many.
+
+At 5% packet loss, all copies are lost once in 10**10 times.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +153,10 @@ class SwimNode:
         return self._take()
 
     def offer(self, now: float, *, whole: bool = False) -> bytes:
-        """Build a push/pull request with all members and fact digests. *whole* adds our large payloads."""
+        """Build a push/pull request with all members, this site's facts, and digests of other sites' facts.
+
+        With *whole*, this site's large payloads are included too, instead of only their digests.
+        """
         return self._sender.offer(now, whole=whole)
 
     def answer(self, text: bytes, now: float) -> tuple[bytes, list[Output]]:
@@ -196,6 +202,8 @@ class SwimNode:
             view.apply(update, now)
         if message.facts:
             self._apply_facts(message, now)
+        # A ping for another site can arrive here, for example after this node took over that site's address.
+        # It gets no ack, because it was not meant for this node.
         if message.kind is MessageKind.PING and message.about != view.me.site:
             view.counts["misdirected"] += 1
             return

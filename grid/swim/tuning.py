@@ -27,22 +27,25 @@ MAX_RELAYS: Final = 1024
 """Maximum concurrent indirect probes on behalf of other members."""
 
 SMALL_GROUP: Final = 32
-"""The largest group that uses the base number of indirect probes (k).
+"""The largest number of members for which SWIM uses its base number of indirect probes (k).
 
-It has one false suspicion in fifty periods at 5% loss.
+A group of this size has one false suspicion in fifty periods at 5% loss.
 """
 INDIRECT_PROBE_LOSS: Final = 0.185
 """Probability that an indirect probe (four datagrams) fails at 5% loss: 1 - .95**4."""
 
 OWN_COPIES: Final = 8
-"""Minimum direct recipients of a node's own updates, which covers a whole grid of nine."""
+"""How many members, at least, get a node's own updates directly from it, if it knows that many.
+
+That covers a whole grid of nine.
+"""
 
 MIN_PERIOD_S: Final = 0.05
 MAX_FANOUT: Final = 16
 BACKLOG_PER_TARGET: Final = 12_000
-"""The bytes of pending state for which a gossip round gets one more target.
+"""A gossip round is sent to one member for every this many bytes of site state waiting to be sent.
 
-Each state then goes out five times in 10 s.
+The configured fanout is the minimum. Each state then goes out five times in 10 s.
 """
 
 

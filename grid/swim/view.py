@@ -38,7 +38,7 @@ from grid.swim.sampling import RandomSource
 from grid.swim.tuning import Tuning, own_budget, retransmit_budget, suspicion_timeout
 
 STRIKES = 2
-"""How often another instance must outbid our refutation before a name conflict is reported.
+"""How often another process with our site name must override our refutation before we report a conflict.
 
 Once is not enough, because a late packet from a stopped process can do that.
 """
@@ -98,9 +98,10 @@ class MembershipView:
         return member.encoded if member else None
 
     def update_to_refute(self, update: MemberUpdate) -> bytes | None:
-        """Return our encoded record of a sender if the sender must refute it, or else None.
+        """Return our encoded record of a message's sender if the sender needs to refute it, or else None.
 
-        It must if our record wins over *update* and shows it as suspect, gone, or another instance.
+        That is so if our record takes precedence over the sender's own *update*, and shows the sender as
+        suspect, gone, or as another process.
         """
         member = self.table.get(update.site)
         if member is None or member.update is update or not member.update.overrides(update):
@@ -177,7 +178,8 @@ class MembershipView:
     def _add_tombstone(self, update: MemberUpdate, now: float) -> None:
         """Record a member that failed or left before this node started, since statuses may still show it.
 
-        Only young nodes do this, or two nodes would keep restoring each other's expired tombstones.
+        Only a recently started node does this, or two nodes would keep restoring each other's expired
+        tombstones.
         """
         self.table.put(update, encode_update(update), now)
         self.notify(MemberDown(update.site) if update.state is MemberState.DEAD else MemberLeft(update.site))
@@ -232,10 +234,10 @@ class MembershipView:
         self.notify(SuspicionRefuted(self.me.incarnation))
 
     def _may_refute_instance(self, update: MemberUpdate, now: float) -> bool:
-        """Decide whether to refute another instance with our name.
+        """Return whether to refute a membership update from another process that uses our site name.
 
-        Two live instances would refute each other forever, so report the conflict and pause for one suspicion
-        timeout.
+        Two live processes would refute each other forever. After repeated rounds, this reports a name
+        conflict and returns False for one suspicion timeout.
         """
         if now < self._silent_until:
             return False

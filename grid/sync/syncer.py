@@ -133,7 +133,7 @@ class OverlaySyncer:
                 await self._check()
 
     async def _check(self) -> None:
-        """Revert a change to the file. Call it under the lock."""
+        """Restore the output file to the last good overlay if it was changed or deleted. Hold the lock."""
         try:
             found = await asyncio.to_thread(file.read, self.output)
         except OSError:
@@ -155,7 +155,7 @@ class OverlaySyncer:
         return step
 
     async def _apply(self, step: SyncStep) -> None:
-        """Commit a step and record it in metrics and logs.
+        """Carry out a sync step: write the file if needed, adopt the new state, and update metrics and logs.
 
         Decide the step and call this under one hold of the lock. A step from an older state would undo a
         newer overlay.

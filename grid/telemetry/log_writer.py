@@ -18,7 +18,7 @@ from typing import Final, Protocol
 MAX_LINES: Final = 4096
 """The most log writes that can wait in the queue, a few megabytes. Further lines are dropped."""
 FLUSH_TIMEOUT_S: Final = 2.0
-"""How long an exit waits for a stuck reader."""
+"""The most seconds that the process waits at exit for queued log lines to be written."""
 
 
 class Output(Protocol):
@@ -51,7 +51,10 @@ class BackgroundLogWriter:
         self.submit(line.encode())
 
     def submit(self, lines: bytes | bytearray) -> None:
-        """Queue whole lines. Only one thread may call this at a time."""
+        """Queue complete log lines for the writer thread, or drop them if the queue is full.
+
+        Only one thread may call this at a time.
+        """
         try:
             self._waiting.put_nowait(lines)
         except queue.Full:
@@ -60,7 +63,7 @@ class BackgroundLogWriter:
             self._writer.start()
 
     def drain(self) -> bool:
-        """Wait until all is written, or return False if the reader is stuck."""
+        """Wait until all queued log lines are written. Returns False if that takes over two seconds."""
         with self._waiting.all_tasks_done:
             return self._waiting.all_tasks_done.wait_for(lambda: self.is_idle, FLUSH_TIMEOUT_S)
 

@@ -113,7 +113,10 @@ def _ask_gateway(snapshot: Snapshot, name: str, config: Path, now: datetime) -> 
 
 
 def _is_silent(address: str) -> bool:
-    """Return whether nothing answers `/readyz` at *address*. False if the address is not a fixed one."""
+    """Return whether nothing answers `/readyz` at *address*.
+
+    Returns False for an address that cannot be tried, such as one with an environment variable.
+    """
     place = None if "${" in address else split(address)
     if place is None or not place[1]:
         return False

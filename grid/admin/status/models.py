@@ -67,7 +67,7 @@ def second_names(snapshot: Snapshot) -> dict[str, str]:
 
 
 def lacks_answers(snapshot: Snapshot, probes: ProbeResults) -> bool:
-    """Return whether a probe that succeeded is still missing from the gateways' reported outcomes."""
+    """Return whether a successful `--probe` request does not show yet in the gateways' reported outcomes."""
     reporting = [each for each in snapshot.gateways if each.report and each.report.outcomes is not None]
     models = {name for name, failure in probes.models.items() if failure is None}
     keys = {key for key, failure in probes.offers.items() if failure is None}

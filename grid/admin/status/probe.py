@@ -29,9 +29,10 @@ _REQUESTS: dict[str, dict[str, object]] = {
     "/v1/completions": {"prompt": "hi", "max_tokens": 1},
 }
 _MEDIA_PATHS = ("/v1/audio/speech", "/v1/audio/transcriptions", "/v1/images/generations")
-"""The paths of the audio and image APIs, which are probed only with a request that has no input.
+"""The paths of the audio and image APIs, to which `--probe` sends a request without any input.
 
-A valid request to them needs a voice or a recording, or is expensive.
+The kind of refusal shows whether the model has that API. A valid request would need a voice or a recording,
+or be expensive.
 """
 _INPUT_MISSED = (400, 415, 422)
 _OTHER_API = (400, 404, 405, 501)
@@ -54,7 +55,10 @@ _ABOUT_THE_CALLER = (
     "rate_limit_exceeded",
     "unauthorized",
 )
-"""The edge's error codes for a key's grants and limits. If a server sends one, the edge reports that."""
+"""The edge's error codes that blame the caller's API key or address, and say nothing about the model.
+
+They cover a key's grants and limits. If a server sends one of these codes, the edge reports that.
+"""
 _HELD_BACK = ("probe_refused", "upstream_spending_cap")
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
 
@@ -111,11 +115,10 @@ class EdgeClient:
     affinity_key: bytes = field(default=b"", repr=False)
 
     def failure(self, model: str, candidate: str = "") -> ProbeFailure | None:
-        """Probe *model*, and return the failure, or None if it answered.
+        """Send the edge a minimal request for *model*, and return the failure, or None if it answered.
 
-        Raises AdminError if no request can be sent.
-
-        *candidate* is the stable ID of the provider to ask. Without it, the edge chooses.
+        *candidate* is the stable ID of the provider to ask. Without it, the edge chooses. Raises AdminError
+        if no request can be sent.
         """
         failures = []
         # Nothing tells which API a model serves, and an embedding model refuses a chat request. The APIs are

@@ -139,7 +139,7 @@ def gateway_of(
 
 
 def _site_error(name: str, site: GridSite | None, ref: GatewayRef, observed: ObservedState) -> str:
-    """Return why a gateway's sovereignty zone is unknown and what to do about it, or ""."""
+    """Return why a gateway's sovereignty zone cannot be determined, with advice, or "" if it can."""
     if site is not None:
         # Discovery recreates a deleted GridSite without the zone that an administrator gave it.
         is_found = site.metadata.labels.get(LABEL_AUTO_DISCOVERED) == "true" and site.spec.trust is None

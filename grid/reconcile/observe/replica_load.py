@@ -42,7 +42,9 @@ def combine(pages: Collection[ScrapeResult]) -> ScrapeResult:
     The provider is unhealthy only if every replica is.
     """
     signals, stamps = [page.signals for page in pages], [page.sampled_at for page in pages]
-    full = 1.0 if len(pages) > 1 else math.inf  # however long its queue, one replica cannot fill the others
+    # With several replicas, each queue ratio is capped at 1 before averaging. Otherwise one replica with a
+    # very long queue would make the whole provider look full.
+    full = 1.0 if len(pages) > 1 else math.inf
     return ScrapeResult(
         Signals(
             queue=_mean(min(each.queue, full) for each in signals if each.queue is not None),
@@ -71,10 +73,11 @@ def with_counters(
 
 
 def concurrency(pages: Mapping[str, ScrapeResult], histories: Mapping[str, ReplicaHistory]) -> int:
-    """Return a provider's learned concurrency over all replicas, or 0 if too few have been full.
+    """Estimate how many requests a provider runs at once over all replicas, or return 0 if unknown.
 
-    A replica that has not been full counts as the average of the full ones, or as somewhat more than it was
-    seen to run if that is higher.
+    A replica's limit is learned when requests queue at it. More than half of the replicas must have a learned
+    limit, or one if they report for a whole pool. Any other replica counts as the average of those, or as
+    somewhat more than it was seen to run if that is higher.
     """
     replicas = [histories[name].learned for name, page in pages.items() if page.running is not None]
     full = [each.value for each in replicas if each.value]

@@ -1,4 +1,7 @@
-"""Combine the reads of one status address, behind which each read may reach another replica."""
+"""Merge the recent `/status` responses of one gateway into a single status.
+
+The gateway's address may lead to a different replica each time.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from msgspec.structs import replace
 from grid.contract.status import GatewayStatus, Outcome, latest_outcomes, merge_limits
 
 _READS = 3
-"""How many recent reads are kept. A gateway counts as ready if any of them found a ready replica.
+"""How many recent `/status` responses of a gateway are kept. It counts as ready if any of them is.
 
 This matters during a rollout, when some reads reach a replica that is not ready.
 """
@@ -44,7 +47,10 @@ class StatusHistory:
         return latest if latest.outcomes is UNSET else replace(latest, outcomes=self._outcomes)
 
     def _merge_outcomes(self, read: tuple[Outcome, ...], now: float) -> None:
-        """Keep each candidate's newest outcome while some replica still reports it."""
+        """Merge the request outcomes of one `/status` response, keeping the newest for each candidate.
+
+        An outcome is dropped once no replica has reported it for 60 seconds.
+        """
         read_at = self._read_at | {(each.candidate, each.at): now for each in read}
         kept = [each for each in self._outcomes if now - read_at[each.candidate, each.at] < _KEEP_OUTCOMES_S]
         self._outcomes = latest_outcomes((*kept, *read))

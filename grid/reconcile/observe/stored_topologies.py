@@ -31,5 +31,7 @@ def _parse(data: Mapping[str, str]) -> tuple[Mapping[str, Upstream], bool]:
     try:
         topology = parse_topology(data.get(TOPOLOGY_KEY, "").encode())
     except TopologyRejected:
-        return {}, True  # a damaged topology must not lose its scope
+        # A damaged topology is assumed to have had a grid id. Otherwise its rewrite could lose the
+        # restriction of its routes to that grid.
+        return {}, True
     return {each.name: each for each in topology.clusters}, bool(topology.grid_id)

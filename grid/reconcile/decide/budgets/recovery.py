@@ -86,12 +86,11 @@ def _all_time_total(slots: Amounts) -> int:
 def _take_echoes(
     table: SlotTable, echoes: list[Amounts], spent_under_leader: Amounts, *, is_recovering: bool
 ) -> None:
-    """Raise this site's totals to each peer's copy (echo) of them, plus this leader's own spend.
+    """Raise this site's spend totals to each peer's copy (echo) of them, plus the spend under this leader.
 
-    Only an echo that is certainly from an earlier leader is used.
-
-    That is certain if we have gossiped nothing yet (*is_recovering*), or if the echo exceeds our own slot.
-    Any other echo may be our own gossip, and is ignored.
+    Only an echo that is certainly from an earlier leader is used. That is certain if we have gossiped nothing
+    yet (*is_recovering*), or if the echo exceeds our own total. Any other echo may be our own gossip, and is
+    ignored.
     """
     before = dict(table.slots[table.site])
     for cents in echoes:

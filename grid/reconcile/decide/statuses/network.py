@@ -130,9 +130,10 @@ def network_status(
 
 
 def _has_changed(status: NetworkStatus, stored: NetworkStatus) -> bool:
-    """Return whether *status* differs from *stored*.
+    """Return whether a GridNetwork's new *status* differs from the *stored* one, and so needs a write.
 
-    A `recovery` field that only *stored* lacks is no difference, because the API may have refused it.
+    A `spendLedger.recovery` field that only *stored* lacks is no difference, because the API may have refused
+    it.
     """
     if status.spend_ledger and stored.spend_ledger and stored.spend_ledger.recovery is None:
         ledger = status.spend_ledger.model_copy(update={"recovery": None})

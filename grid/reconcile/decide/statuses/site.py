@@ -125,7 +125,10 @@ def _offered_kinds(capacities: Iterable[ProviderCapacity]) -> dict[str, tuple[bo
 
 
 def _needs_refresh(site: GridSite, probed_at: float, refresh_before: str) -> bool:
-    """Check whether lastProbeTime is old and there is a newer probe. UTC timestamps sort as text."""
+    """Return whether a GridSite's `lastProbeTime` is older than both *refresh_before* and the last probe.
+
+    The UTC timestamps are compared as text.
+    """
     stored = (site.status.last_probe_time if site.status else None) or ""
     return stored < refresh_before and stored < write_instant(int(probed_at))
 
