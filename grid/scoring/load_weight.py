@@ -7,8 +7,8 @@
     1 or less, for 20 s            one step up: 10, 25, 50, 100
 
 The excess is the backlog beyond twice that of the least loaded provider of the same model. A burst is the
-queue that chance
-alone causes. Gateways count their own requests and scrapes are old, so only gross differences count.
+queue that chance alone causes. Gateways count their own requests and scrapes are old, so only gross
+differences count.
 """
 
 from __future__ import annotations

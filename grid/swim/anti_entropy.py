@@ -122,7 +122,11 @@ class AntiEntropy:
             self.exchange(message.sender.address, now)
 
     def on_welcome(self, message: Message, now: float) -> None:
-        """Push/pull after a join if digests differ, and always the first time, as digests omit tombstones."""
+        """Handle a peer's answer to our join request: start a push/pull if its digest differs.
+
+        A node that has never synchronised starts one even if the digests match, because digests omit
+        tombstones.
+        """
         if message.digest == self._view.digest:
             self._view.agreed_at = now
             if self._view.counts["merged"]:

@@ -64,7 +64,7 @@ async def _read_workloads(gateway: GatewayView, kube: KubeApi) -> _Workloads:
 
 
 def _with_pods(gateway: GatewayView, workloads: _Workloads) -> GatewayView:
-    """Mark a gateway that has no status report as not running if its workloads have no ready pod."""
+    """Return *gateway*, marked as not running if it has neither a status report nor a ready pod."""
     if gateway.report is not None:
         return gateway
     why = ""

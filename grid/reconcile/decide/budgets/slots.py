@@ -63,7 +63,7 @@ class SlotTable:
                 self.raise_to(site, key, micro_usd - mark)
 
     def in_use(self, cents: Amounts) -> Iterator[tuple[SpendKey, int]]:
-        """Yield the gossiped amounts of the counters in use, in millionths of a dollar."""
+        """Yield gossiped spend in millionths of a dollar, for the tracked tenants and periods only."""
         return ((key, amount * MICRO_PER_CENT) for key, amount in cents.items() if key in self.keys)
 
     def held(self, peers: Mapping[str, SpendGossip], turn: int) -> dict[str, Amounts]:
