@@ -278,7 +278,9 @@ def next_revision(previous: Overlay | None, digest: str) -> int:
 def _needs_renewal(previous: Overlay, max_age_s: float, now: float) -> bool:
     """Check whether an overlay is past half its validity, has another max age, or is dated in the future."""
     generated_at = previous.generated_at or 0.0
-    return not generated_at <= now < generated_at + max_age_s / 2 or previous.max_age_s != max_age_s
+    # The stored max age is the difference of two timestamps, each rounded to milliseconds.
+    has_other_max_age = abs((previous.max_age_s or 0.0) - max_age_s) > 0.002
+    return has_other_max_age or not generated_at <= now < generated_at + max_age_s / 2
 
 
 def _rank_all(

@@ -196,6 +196,12 @@ def test_revision_and_validity(
     assert due or write(found.overlay) == write(first)
 
 
+def test_a_max_age_that_floats_cannot_hold_does_not_rewrite_an_unchanged_overlay() -> None:
+    odd, offers = target(max_age_s=30.1), by_capability(GRID)
+    first = render(odd, offers, GEOGRAPHY, None, NOW).overlay
+    assert not render(odd, offers, GEOGRAPHY, first, NOW + 1).due
+
+
 def test_revisions_continue_from_the_stored_overlay() -> None:
     stored = dataclasses.replace(rendered(GRID).overlay, revision=41)
     assert next_revision(stored, "sha256:other") == 42
