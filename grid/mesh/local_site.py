@@ -55,6 +55,8 @@ class CertificateFile:
                 self.server_name = _dns_name(self._pem)
         except OSError:
             self._pem, self.server_name = b"", ""
+            # The error may be transient, so the same file must be read again when it is back.
+            self._seen = (0, 0)
         return self._pem
 
 

@@ -57,3 +57,14 @@ def test_a_certificate_is_read_again_when_it_changes_and_never_a_key(tmp_path: P
     assert (held.pem(), held.server_name) == (b"", "")
     file.unlink()
     assert held.pem() == b""
+
+
+def test_the_same_certificate_is_read_again_after_it_was_unreadable(tmp_path: Path) -> None:
+    pem = Authority(tmp_path).leaf("here", names=("here.grid.internal",)).certificate.read_bytes()
+    held, file = CertificateFile(tmp_path), tmp_path / "tls.crt"
+    file.write_bytes(pem)
+    assert held.pem() == pem
+    away = file.rename(tmp_path / "away")
+    assert held.pem() == b""
+    away.rename(file)
+    assert (held.pem(), held.server_name) == (pem, "here.grid.internal")
