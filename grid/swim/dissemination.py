@@ -8,6 +8,7 @@ Sources: SWIM 2002, 4.1, and memberlist's TransmitLimitedQueue.
 
 from __future__ import annotations
 
+from collections.abc import Container
 from dataclasses import dataclass
 
 from grid.swim.messages import Lane
@@ -64,12 +65,13 @@ class BroadcastQueue:
         if transmits is not None:
             del self._tiers[transmits][key]
 
-    def take(self, room: int, budget: RetransmitLimit) -> tuple[list[str], int]:
+    def take(self, room: int, budget: RetransmitLimit, skip: Container[str] = ()) -> tuple[list[str], int]:
         """Pick the updates that fit in *room* bytes, and return their keys and the bytes left.
 
-        Each counts as sent once more, and leaves the queue when it reaches the retransmit limit.
+        Each counts as sent once more, and leaves the queue when it reaches the retransmit limit. The keys
+        in *skip*, which the message already has, are left as they are.
         """
-        taken = self._fitting(room)
+        taken = self._fitting(room, skip)
         for key, size, transmits in taken:
             room -= size
             self.drop(key)
@@ -77,13 +79,15 @@ class BroadcastQueue:
                 self._add(key, size, transmits + 1)
         return [key for key, _, _ in taken], room
 
-    def _fitting(self, room: int) -> list[tuple[str, int, int]]:
+    def _fitting(self, room: int, skip: Container[str]) -> list[tuple[str, int, int]]:
         taken: list[tuple[str, int, int]] = []
         passed = 0
         for transmits, tier in enumerate(self._tiers):
             for key, size in tier.items():
                 if room < SMALLEST or passed >= SMALLEST:
                     return taken
+                if key in skip:
+                    continue
                 if size <= room:
                     taken.append((key, size, transmits))
                     room -= size
@@ -121,7 +125,9 @@ class Outbox:
 
         They count as sent once more.
         """
+        pending = len(self.updates)
         updates, unused = self.updates.take(room // UPDATES_SHARE, budget)
+        has_more_updates = pending > len(updates)
         room -= room // UPDATES_SHARE - unused
         facts: list[tuple[Lane, str]] = []
         self._turn = (self._turn + 1) % len(LANES)
@@ -129,8 +135,8 @@ class Outbox:
             if queue := self.lanes[lane]:
                 origins, room = queue.take(room, budget)
                 facts += [(lane, origin) for origin in origins]
-        if room >= SMALLEST and len(self.updates) > len(updates):
-            updates += [site for site in self.updates.take(room, budget)[0] if site not in updates]
+        if room >= SMALLEST and has_more_updates:
+            updates += self.updates.take(room, budget, skip=set(updates))[0]
         return updates, facts
 
     def forget(self, site: str) -> None:

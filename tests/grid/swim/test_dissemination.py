@@ -81,6 +81,14 @@ def test_claims_get_the_whole_budget_when_there_are_no_facts() -> None:
     assert not outbox.is_empty
 
 
+def test_an_update_counts_as_sent_once_for_each_message_that_carries_it() -> None:
+    outbox = Outbox()
+    for number in range(10):
+        outbox.updates.put(f"site-{number}", 50)
+    messages = [outbox.take(1300, RetransmitLimit(9))[0] for _ in range(10)]
+    assert [len(sites) for sites in messages] == [10] * 9 + [0]
+
+
 def test_forgotten_updates_are_no_longer_sent() -> None:
     outbox = Outbox()
     outbox.updates.put("east", 45)
