@@ -174,9 +174,21 @@ def _inline(loaded: LoadedConfig) -> Iterator[tuple[Path, dict[str, Any]]]:
 
 def _has_affinity(loaded: LoadedConfig) -> bool:
     """Return whether any filter has session affinity enabled."""
-    entries = (entry for chain in loaded.gateway.filter_chains for entry in chain.filters)
-    affinities = [entry.options.get("affinity") for entry in entries if entry.filter in _SESSION_FILTERS]
-    return any(isinstance(affinity, dict) and affinity.get("enabled", True) for affinity in affinities)
+    for chain in loaded.gateway.filter_chains:
+        if any(
+            entry.filter in _SESSION_FILTERS and _binds_sessions(entry.options) for entry in chain.filters
+        ):
+            return True
+    return False
+
+
+def _binds_sessions(options: Mapping[str, Any]) -> bool:
+    """Return whether a routing filter's unvalidated options enable `affinity` or `session_affinity`."""
+    for option, is_enabled_by_default in (("affinity", True), ("session_affinity", False)):
+        settings = options.get(option)
+        if isinstance(settings, dict) and settings.get("enabled", is_enabled_by_default):
+            return True
+    return False
 
 
 def _merge(top: Model, inline: Model) -> Model | None:

@@ -104,17 +104,17 @@ def test_strategy_selection(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("affinity", "refused"),
     [
-        pytest.param("{secret_file: s}", False, id="affinity"),
-        pytest.param("{secret_file: s, enabled: false}", True, id="affinity that is off"),
+        pytest.param("affinity: {secret_file: s}", False, id="affinity"),
+        pytest.param("session_affinity: {enabled: true}", False, id="affinity without a secret"),
+        pytest.param("session_affinity: {header: X-Id}", True, id="affinity that is off by default"),
+        pytest.param("affinity: {secret_file: s, enabled: false}", True, id="affinity that is off"),
     ],
 )
 def test_sessions_are_hashed_when_a_filter_extracts_them(
     tmp_path: Path, affinity: str, refused: bool
 ) -> None:
     text = TEXT.format(more=", load_balancer_strategy: {consistent_hash: {key: session}}")
-    text = text.replace(
-        "[{filter: load_b", f"[{{filter: grid_route, affinity: {affinity}}}, {{filter: load_b"
-    )
+    text = text.replace("[{filter: load_b", f"[{{filter: grid_route, {affinity}}}, {{filter: load_b")
     read = load(write(tmp_path, text), {})
     if refused:
         with pytest.raises(ConfigRejected, match="needs a grid_route with affinity"):
