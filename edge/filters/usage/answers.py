@@ -22,7 +22,7 @@ _UNSAVED: Final = "upstream_spending_unsaved"
 _BUDGET: Final = "budget_exhausted"
 _RETRY_S: Final = 5
 
-PASSING_REFUSALS: Final = {
+TRANSIENT_REFUSALS: Final = {
     Admission.WAIT: LocalFault(
         503, _CAP, "Running requests have reserved the rest of the paid API's spending cap.", None, _RETRY_S
     ),

@@ -22,7 +22,7 @@ from edge.chain import WAIT, Chain, Exchange, Reply, Response, Traits, recheck, 
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.metering.meter import TokenMeter
 from edge.filters.metering.pricing import add_to_spend, final_charges, most_usd, running_charge, total_usd
-from edge.filters.usage.answers import NO_OUTPUT_PRICE, PASSING_REFUSALS, refusal_at_cap, spend_response
+from edge.filters.usage.answers import NO_OUTPUT_PRICE, TRANSIENT_REFUSALS, refusal_at_cap, spend_response
 from edge.filters.usage.journal import Journal
 from edge.filters.usage.options import Options, read_budgets, read_tariffs
 from edge.filters.usage.recent_prompts import prompt_blocks
@@ -306,7 +306,7 @@ class Usage(_FilterMetadata):
         if verdict is Admission.CAPPED:
             return self._refuse_at_cap(exchange, claim)
         cause = Cause.SPENDING_UNSAVED if verdict is Admission.UNSAVED else Cause.SPENDING_CAP
-        return exchange.skip_paid_api(cause, PASSING_REFUSALS[verdict])
+        return exchange.skip_paid_api(cause, TRANSIENT_REFUSALS[verdict])
 
     def _refuse_at_cap(self, exchange: Exchange, claim: Claim) -> Response:
         refusal = refusal_at_cap(claim, self.journal.statement.spend, self._wall(), exchange.request)
