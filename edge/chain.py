@@ -25,6 +25,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
+from edge.config.conditions import ReplyPredicate
 from edge.exchange import Exchange, Hooks, refuse
 from edge.filter_traits import Filter, Traits
 from edge.request_state import Attempt, NextUpstream
@@ -59,12 +60,14 @@ class Step:
     name: the filter type, as in the configuration.
     applies: a condition evaluated when the step is reached; None means always.
     open_on_error: log an exception from the filter and continue.
+    applies_to_reply: a further condition for the filter's `on_reply` alone, on the status and the headers.
     """
 
     name: str
     filter: Filter
     applies: Callable[[Exchange], bool] | None = None
     open_on_error: bool = False
+    applies_to_reply: ReplyPredicate | None = None
 
 
 class Chain(Hooks):
@@ -118,6 +121,8 @@ def _wrap_hook(step: Step, method: str) -> Callable[..., Any]:
     `on_end` ignores the condition: the request may have changed since the filter acquired a resource for it.
     """
     call: Callable[..., Any] = getattr(step.filter, method)
+    if step.applies_to_reply is not None and method == "on_reply":
+        call = _conditional_on_reply(step.applies_to_reply, call)
     if step.applies is not None and method not in ("on_end", "on_refused"):
         call = _conditional(step.applies, call)
     if step.open_on_error and method in ("on_head", "on_body"):
@@ -128,6 +133,13 @@ def _wrap_hook(step: Step, method: str) -> Callable[..., Any]:
 def _conditional(applies: Callable[[Exchange], bool], call: Callable[..., object]) -> Callable[..., object]:
     def when(exchange: Exchange, *rest: object) -> object:
         return call(exchange, *rest) if applies(exchange) else None
+
+    return when
+
+
+def _conditional_on_reply(applies: ReplyPredicate, call: Callable[..., object]) -> Callable[..., object]:
+    def when(exchange: Exchange, reply: Reply) -> object:
+        return call(exchange, reply) if applies(reply.status, reply.get) else None
 
     return when
 

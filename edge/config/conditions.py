@@ -13,6 +13,8 @@ from edge.config.strict import StrictModel, rule
 
 RequestPredicate = Callable[[bytes, bytes, Mapping[bytes, bytes]], bool]
 """A test of a request, called with its method, raw path and headers."""
+ReplyPredicate = Callable[[int, Callable[[bytes], bytes | None]], bool]
+"""A test of a response, called with its status and a function that returns a header's value."""
 
 
 class RequestMatch(StrictModel):
@@ -36,7 +38,8 @@ class RequestMatch(StrictModel):
 
     @rule
     def _check_not_empty(self) -> None:
-        if not self.model_fields_set:
+        # With a key but no value, `unless: {path_prefix: }` would turn its filter off for every request.
+        if all(value is None for value in (self.path, self.path_prefix, self.methods, self.headers)):
             raise ValueError("needs at least one of path, path_prefix, methods, headers")
 
 
@@ -94,9 +97,7 @@ def compile_request(conditions: Sequence[Condition]) -> RequestPredicate | None:
     )
 
 
-def compile_reply(
-    conditions: Sequence[ReplyCondition],
-) -> Callable[[int, Callable[[bytes], bytes | None]], bool] | None:
+def compile_reply(conditions: Sequence[ReplyCondition]) -> ReplyPredicate | None:
     """Compile *conditions* into one predicate of (status, header getter); None if there are none."""
     if not conditions:
         return None

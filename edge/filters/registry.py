@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
-from edge.chain import Chain, Exchange, Filter, Reply, Step
+from edge.chain import Chain, Exchange, Filter, Step
 from edge.config.conditions import compile_reply, compile_request
 from edge.config.load import LoadedConfig
 from edge.config.model import ClientCertMode, FilterEntry, Listener
@@ -133,16 +133,14 @@ def _step(
     document = loaded.document
     filter_ = _filter(entry, path, loaded, context, problems)
     reply_test = compile_reply(entry.response_conditions)
-    if reply_test is not None:
-        if hasattr(filter_, "on_reply"):
-            filter_ = ConditionalReplyFilter(filter_, reply_test)
-        elif not isinstance(filter_, PlaceholderFilter):
-            at = (*path, "response_conditions")
-            problems.append(document.problem(at, f"{entry.filter} does not process responses"))
+    may_process_responses = hasattr(filter_, "on_reply") or isinstance(filter_, PlaceholderFilter)
+    if reply_test is not None and not may_process_responses:
+        at = (*path, "response_conditions")
+        problems.append(document.problem(at, f"{entry.filter} does not process responses"))
     applies = _applies(entry)
     if not loaded.is_intact((*path, "conditions")):
         applies = applies or (lambda _: True)  # the condition is invalid, but the step is conditional
-    return Step(entry.filter, filter_, applies, entry.failure_mode == "open")
+    return Step(entry.filter, filter_, applies, entry.failure_mode == "open", reply_test)
 
 
 def _filter(
@@ -177,24 +175,6 @@ def _applies(entry: FilterEntry) -> Callable[[Exchange], bool] | None:
     if test is None:
         return None
     return lambda exchange: test(exchange.request.method, exchange.request.path, exchange.request.fields)
-
-
-class ConditionalReplyFilter:
-    """Apply `response_conditions` to a filter's `on_reply`, leaving its other hooks unconditional."""
-
-    def __init__(self, filter_: Filter, test: Callable[[int, Callable[[bytes], bytes | None]], bool]) -> None:
-        self.traits = filter_.traits
-        for phase in ("on_head", "on_body", "on_recheck", "on_stream", "on_end", "sent_headers"):
-            if hasattr(filter_, phase):
-                setattr(self, phase, getattr(filter_, phase))
-        on_reply = getattr(filter_, "on_reply", None)
-        if on_reply is not None:
-
-            def when(exchange: Exchange, reply: Reply) -> None:
-                if test(reply.status, reply.get):
-                    on_reply(exchange, reply)
-
-            self.on_reply = when
 
 
 def _chain(listener: Listener, steps: list[Step], context: FilterContext) -> Chain:

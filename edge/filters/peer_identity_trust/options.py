@@ -29,7 +29,9 @@ class TrustedPeer(StrictModel):
 
     @model_validator(mode="after")
     def _check_not_empty(self) -> TrustedPeer:
-        if not self.model_fields_set - {"name"}:
+        # A template that lacks a value leaves `cert_digest:` empty. An entry without criteria would match
+        # every certificate of the CA.
+        if not self.model_dump(exclude={"name"}, exclude_none=True):
             raise ValueError("needs cert_digest, spiffe_id, dns_name, organization or serial_number")
         return self
 

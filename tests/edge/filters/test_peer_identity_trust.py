@@ -98,6 +98,7 @@ def test_other_certificates(certificate: bytes | None) -> None:
         pytest.param([], id="nobody"),
         pytest.param([{}], id="a peer without a field"),
         pytest.param([{"name": "east"}], id="a peer with only a name"),
+        pytest.param([{"name": "east", "cert_digest": None}], id="a digest that a template left empty"),
         pytest.param([{"cert_digest": DIGEST.upper()}], id="capital digits"),
         pytest.param([{"cert_digest": "__EDGE_US_EAST_CERT_SHA256__"}], id="a placeholder"),
     ],

@@ -11,6 +11,9 @@ import yaml
 from edge.config.problems import ConfigRejected
 from edge.filters.registry import FILTERS
 from edge.server.config_dump import dump
+from edge.server.usage_saver import _usage_filters
+from tests.edge.kit.exchanges import exchange
+from tests.edge.kit.filter_bench import run_reply
 from tests.edge.kit.in_process_gateway import built, write
 from tests.plugins.skips import CORPUS
 
@@ -136,6 +139,11 @@ def test_a_production_chain_is_valid(tmp_path: Path) -> None:
             id="a condition on answers for a filter that sees none",
         ),
         pytest.param(
+            ["timeout, timeout_ms: 5, conditions: [{unless: {path_prefix: }}]", ROUTER, "load_balancer"],
+            "unless: needs at least one of path",
+            id="an empty condition that would turn its filter off",
+        ),
+        pytest.param(
             ["timeout, timeout_ms: 5, name: a", "body_limit, max_bytes: 5, name: a", ROUTER, "load_balancer"],
             "name: 'a' appears twice",
             id="two filters of one name",
@@ -153,6 +161,20 @@ def test_a_production_chain_is_valid(tmp_path: Path) -> None:
 )
 def test_invalid_chains(tmp_path: Path, filters: list[str], said: str) -> None:
     assert any(said in line for line in problems(tmp_path, chain(*filters)))
+
+
+@pytest.mark.parametrize(("status", "marked"), [(200, False), (503, True)])
+def test_response_conditions_decide_which_responses_a_filter_changes(tmp_path, status, marked):
+    headers = 'headers, response_set: [{name: X-Failed, value: "1"}]'
+    text = chain(f"{headers}, response_conditions: [{{when: {{status: [503]}}}}]", ROUTER, "load_balancer")
+    reply = run_reply(exchange(chain=built(write(tmp_path, text)).chains["main"]), status)
+    assert (reply.get(b"x-failed") is not None) is marked
+
+
+def test_usage_is_saved_even_if_its_filter_has_response_conditions(tmp_path):
+    usage = f"usage, file: {tmp_path}/usage.db, response_conditions: [{{when: {{status: [200]}}}}]"
+    config = built(write(tmp_path, chain(AUTH, MODEL, ROUTER, usage, "load_balancer")))
+    assert len(list(_usage_filters(config))) == 1
 
 
 def test_problems_of_all_filters_are_reported_with_positions(tmp_path: Path) -> None:
