@@ -52,7 +52,10 @@ class ReloaderView(Protocol):
 
 
 class Endpoints(Protocol):
-    """The routes of the admin address. `/readyz` and `/status` can also have their own addresses."""
+    """The source of the admin HTTP routes: all pages together, and `/readyz` and `/status` singly.
+
+    Those two can also be served on addresses of their own.
+    """
 
     def pages(self) -> Iterator[AdminRoute]: ...
     def readyz(self) -> AdminRoute: ...

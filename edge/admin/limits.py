@@ -1,7 +1,8 @@
-"""Find the money limits that cannot apply to the routes that the gateway has now.
+"""Find the budgets and spending caps that have no effect on the gateway's current routes.
 
 An overlay adds and removes routes while the gateway runs, so `praxis-edge -t` cannot check this. The gateway
-reports it in `/status?limits`, and the operator, which knows whether a budget is enforced, judges it.
+reports the findings in `/status?limits`, and the operator, which knows whether a budget is enforced, judges
+them.
 """
 
 from __future__ import annotations
@@ -58,6 +59,8 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
             elif not has_tariff and _is_unpriced_api(chain, candidate):
                 unstopped.append(_UNPRICED.format(model=candidate.name, cluster=candidate.cluster))
         for snapshot in _snapshots(chain):
+            # A provider that is down has no candidate in the overlay. Its cap is still configured correctly,
+            # and must not be reported as matching no route.
             for model, cluster, is_external in snapshot.overlay.unavailable_routes:
                 down = Candidate(INFERENCE_MODEL, model, "", cluster, "", external=is_external)
                 matched.update((each.cluster, model) for each in _tariffs_of(chain, down))

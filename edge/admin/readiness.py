@@ -130,7 +130,9 @@ class Readiness:
             draining=self.server.draining,
             certificates_valid=self.certificates.is_valid(now),
             secrets_present=not self.missing_secrets
-            and not self.server.lacks_shared_state()  # earlier operators refuse an unknown reason
+            # Waiting for the store is reported as missing secrets, because an older operator rejects a status
+            # with a reason that it does not know.
+            and not self.server.lacks_shared_state()
             and all(
                 auth.has_keys() or auth.options.allow_api_keys for auth in jwt_filters(self.server.config)
             ),

@@ -100,7 +100,7 @@ def _spend(config: RuntimeConfig | None) -> tuple[SpendReport, ...]:
 
 
 def _scope(route: GridRoute | None, snapshot: Snapshot | None) -> Scope:
-    """Return the overlay's scope, or the expected scope until one is accepted."""
+    """Return the network, gateway and site of the active overlay, or else the expected ones."""
     if snapshot is not None:
         overlay = snapshot.overlay
         return Scope(overlay.network, overlay.gateway, overlay.site)

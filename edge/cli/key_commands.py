@@ -33,12 +33,12 @@ from edge.store.settings import StorePlan
 
 
 class _Outcome(NamedTuple):
-    """The result of an attempt to share a key file.
+    """The result of an attempt to merge a key file with the store that several gateways share.
 
     Attributes:
-        is_shared: A configuration asks for sharing.
-        failure: Why it did not work; empty if it did.
-        warnings: What the operator should know although it worked.
+        is_shared: A configuration turns on key sharing.
+        failure: Why the merge failed; empty if it worked.
+        warnings: Messages for the user about a merge that worked.
         has_other_secret: Some gateway signs its records with another secret, and so ignores ours.
     """
 
@@ -93,7 +93,8 @@ def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> 
 
     Return 1 if a gateway is known to go on accepting the key, and otherwise 0.
     """
-    # The tenant may have keys that this file lacks.
+    # Another gateway may have created keys for the tenant that this file lacks. They are fetched first, so
+    # that they are revoked too.
     before = _share(file, configs, is_new=awaits_first_sync(file))
     try:
         count = revoke_keys(file, args.tenant, args.id)

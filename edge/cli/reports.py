@@ -219,4 +219,5 @@ def _cell(value: object) -> str:
     if isinstance(value, float):
         return f"{value:.4f}"
     text = str(value)
-    return text if text.isprintable() else ascii(text)  # a token's tenant may hold terminal controls
+    # A tenant name can come from a client's token, and must not send control characters to the terminal.
+    return text if text.isprintable() else ascii(text)

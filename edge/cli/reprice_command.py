@@ -1,4 +1,4 @@
-"""`praxis-edge reprice` and `mark-copy`, which correct the books and need no running gateway."""
+"""`praxis-edge reprice` and `mark-copy`, which correct recorded spend without a running gateway."""
 
 from __future__ import annotations
 
@@ -106,7 +106,11 @@ def _store_of(file: Path, args: argparse.Namespace, config: Path) -> StoreOption
 def _correct_for_all(
     file: Path, store: StoreOptions, args: argparse.Namespace, rule: Rule
 ) -> Correction | None:
-    """Correct the day for all gateways of the store. Return None if the month predates the store."""
+    """Reprice a model's day for all gateways that share *store*, and return the change in USD.
+
+    Return None if the spend of that month is not shared through the store. Raises UsageFileError if the store
+    cannot be used.
+    """
     month = args.day[:7]
     try:
         sharing = exchange(store, month)

@@ -27,7 +27,7 @@ class StoreUnusable(UsageFileError):
 
 
 def store_setting(config: Path) -> object:
-    """Return the `store` of *config* as written; None without one. Raises ConfigRejected."""
+    """Return the unvalidated `store` section of the file *config*, or None. Raises ConfigRejected."""
     value = document.read(str(config), read_text(config)).value
     return value.get("store") if isinstance(value, dict) else None
 

@@ -42,6 +42,8 @@ def show_usage(args: argparse.Namespace, config: Path) -> int:
         totals = read_totals(files[0], since, until, daily=args.daily)
         return print_text(usage_report(totals, as_json=args.json, daily=args.daily))
     with ExitStack() as stack:
+        # The report merges in the store's spend. That happens in scratch copies, because this command must
+        # not change a usage file.
         copies = [stack.enter_context(scratch_copy(file)) for file in files]
         first = copies[0]
         prefixes = {each: last_prefix(each) for each in copies}

@@ -38,7 +38,7 @@ class BaseUrl:
 
     @property
     def authority(self) -> str:
-        """The value for the Host header: the host, with the port unless that is the scheme's default."""
+        """The value of the Host header: the host, with the port unless that is the scheme's default."""
         return self.host if self.port == _PORTS["https" if self.is_tls else "http"] else self.address
 
 

@@ -15,11 +15,14 @@ from edge.config.problems import ConfigProblem, ConfigRejected, Path, format_pat
 from forge.spec.parser import scalars
 
 MAX_BYTES = 4 * 1024 * 1024
-_MAX_VALUES = 200_000  # after alias expansion; ten times the largest realistic file
+# A small file with nested aliases can expand exponentially, so both limits apply after alias expansion. The
+# first is ten times the largest realistic file.
+_MAX_VALUES = 200_000
 _MAX_TEXT_BYTES = 4 * MAX_BYTES  # after alias expansion
 _MAX_BRACKETS = 200
 _TAGS = {type(None): "null", bool: "bool", int: "int", float: "float", str: "str"}
-# What a copy from a web page or a chat leaves where YAML's own syntax belongs.
+# Text copied from a web page or a chat often brings Markdown fences and non-breaking spaces. The resulting
+# errors do not point to that cause, so a hint is added.
 _PASTE_FAULTS = (
     (re.compile(r"\ufeff? *(```|~~~)"), "a Markdown fence; delete that line"),
     (
@@ -84,14 +87,17 @@ class YamlDocument:
     blank: set[Path] = field(default_factory=set)
 
     def origin(self, path: Path) -> Path:
-        """Map a path in the valid part of the value back to its path in the file."""
+        """Translate a path in the validated value to the path of the same setting in the file.
+
+        The two differ where validation corrected a misspelt key or dropped an invalid list item.
+        """
         found: Path = ()
         for part in path:
             found = (*found, self.moved.get((*found, part), part))
         return found
 
     def problem(self, path: Path, why: str) -> ConfigProblem:
-        """Create a problem at the nearest known position of *path*."""
+        """Return a ConfigProblem at the line and column of *path*, or of its nearest known parent."""
         near = path = self.origin(path)
         while near and near not in self.positions:
             near = near[:-1]

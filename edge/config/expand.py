@@ -85,10 +85,13 @@ def _path(text: str, info: ValidationInfo) -> str:
 
 
 Address = Annotated[str, AfterValidator(_address)]
-"""An expanded `host:port`. The model that uses it validates it."""
+"""The type of a `host:port` setting in which `${NAME}` is expanded. Each model checks the format."""
 
 Identity = Annotated[str, AfterValidator(_identity)]
-"""An expanded gateway or site name, so that several gateways can share one file."""
+"""The type of a gateway or site name in which `${NAME}` is expanded, so gateways can share a file."""
 
 FilePath = Annotated[str, AfterValidator(_path)]
-"""An expanded path without `..`, resolved against the configuration's directory."""
+"""The type of a file path setting: `${NAME}` is expanded, and `..` is rejected.
+
+A relative path is resolved against the configuration's directory.
+"""

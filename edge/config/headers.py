@@ -56,7 +56,7 @@ def _check_matchable(fields: dict[str, str]) -> dict[str, str]:
 
 
 HeaderMatches = Annotated[dict[str, str], AfterValidator(_check_matchable)]
-"""Header name -> the exact value it must have."""
+"""The type of a setting that matches headers: each header name with the exact value it must have."""
 
 
 class HeaderField(StrictModel):

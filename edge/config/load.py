@@ -75,6 +75,8 @@ class _PartialGateway(Gateway):
     listeners: list[Listener] = Field(default_factory=list)
 
 
+# An invalid name or address is replaced by one of these, so that the rest of its section can still be checked
+# in the same run.
 _PLACEHOLDERS = {"name": "unnamed-{}", "address": "127.0.0.1:0"}
 
 
@@ -208,6 +210,8 @@ def _overlap(one: IpAddress, other: IpAddress) -> bool:
 
 
 def _chains_exist(loaded: LoadedConfig) -> Iterator[tuple[Path, str]]:
+    # A chain that was dropped as invalid has its own error, and must not also be reported as missing. If its
+    # name is unreadable, any listener may have meant that chain.
     dropped = loaded.dropped_names("filter_chains")
     if dropped is None:
         return

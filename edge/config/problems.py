@@ -13,7 +13,10 @@ _MAX_KEY_CHARS = 256
 
 @dataclass(frozen=True, slots=True, order=True)
 class ConfigProblem:
-    """A problem at a path such as `listeners[0].address`. Positions start at 1; 0 is the whole file."""
+    """An error or warning about a setting, with its file, line, column and path.
+
+    A path looks like `listeners[0].address`. Lines and columns start at 1, and 0 means the whole file.
+    """
 
     file: str
     line: int

@@ -1,8 +1,8 @@
-"""Decide which servers of a short form bill, and warn where the file leaves that open.
+"""Decide which servers in a short-form configuration charge money, and warn where that is unclear.
 
-A server bills if it has `spending`, or if `genai-prices` knows its URL. Any other server with a key may be
-a paid relay or the operator's own, and its connection settings do not show which. Without budgets, its
-requests are recorded as unpriced.
+A server bills if it has `spending`, or if `genai-prices` knows its URL. Any other server with a key may be a
+paid relay or the operator's own, and its connection settings do not show which. Without budgets, its requests
+are recorded as unpriced.
 
 Budgets need an assumption, and a warning states it. A fallback is assumed to bill, since it is declared as a
 third party. So is an https server without `ca_file` whose model has a listed price: 0.6.0 limited those, and
@@ -79,7 +79,9 @@ def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing, *, has
         return True
     if billing == "unknown":
         return False
-    if server.spending is not None or has_budgets:  # hidden reasoning must not pass a limit
+    # A model bills for reasoning tokens that its stream does not show. An estimate from the visible text
+    # would miss them, and spend could exceed a limit.
+    if server.spending is not None or has_budgets:
         return True
     return find_listing(_api_url(server), _listed_names(server, upstream.models[model])) is not None
 
@@ -94,7 +96,8 @@ def _billing(server: Server, model: str, *, has_budgets: bool) -> Billing | None
     if server.spending is not None:
         return "priced"
     if find_vendor(_api_url(server)) is not None:
-        # A budget needs a price. Where a release has started without one, its lack is only a warning.
+        # With budgets, a missing price is an error. It is only a warning for the kinds of server that an
+        # earlier release accepted without a price, so that their gateways still start after an upgrade.
         has_always_needed_price = server.has_key and (is_fallback or not server.ca_file)
         return "priced" if has_budgets and has_always_needed_price else "if_listed"
     if find_vendor_by_alias(_api_url(server)) is not None:
@@ -114,7 +117,10 @@ def _is_assumed_to_bill(server: Server, model: str) -> bool:
 
 
 def _assumption(server: Server, model: str) -> str | None:
-    """Say what budgets assume about *model* at *server*; None if they need not assume anything."""
+    """Return the warning text that says which price the budgets assume for *model* at *server*.
+
+    Return None if no assumption is needed.
+    """
     billing = _billing(server, model, has_budgets=True)
     if billing == "unknown":
         return "so it is assumed to be free: its requests are unpriced, and budgets do not limit them"

@@ -262,7 +262,7 @@ def is_short_form(value: object) -> bool:
 
 
 def conflicts(short: ShortForm) -> Iterator[tuple[Path, str]]:
-    """Yield the problems that span settings, each at the setting to change."""
+    """Yield the path and error message of each short-form setting that conflicts with another."""
     is_loopback = ipaddress.ip_address(split_address(short.listen)[0]).is_loopback
     has_tenants = bool(short.keys_file or short.jwt)
     if not (has_tenants or short.allow_anonymous or is_loopback):

@@ -26,13 +26,17 @@ _HEALTH_CHECK = {
     "unhealthy_threshold": 2,
 }
 _TRACE_HEADERS = ("traceparent", "tracestate")
-# For upstreams without prices. Other APIs may refuse `stream_options`, as Mistral and Databricks do.
+# These APIs are known to accept `stream_options`, so they are asked for token usage even without prices.
+# Others may refuse the field, as Mistral and Databricks do.
 _TAKE_STREAM_OPTIONS = ("api.deepseek.com", "api.openai.com", "openrouter.ai")
 
 
 @dataclass(frozen=True, slots=True)
 class Sourced:
-    """A generated value, with the path of the setting at which its problems are reported."""
+    """A value generated from the short form, with the path of the user's setting that it came from.
+
+    Errors in the value are reported at that setting's line.
+    """
 
     source: Path
     value: object
@@ -130,6 +134,7 @@ def forwarding_filters(upstreams: list[Upstream]) -> Iterator[Plain]:
 
 
 def cluster_of(upstream: Upstream, timeout_s: int) -> Sourced:
+    """Return the `clusters` entry of the full configuration for one server of the short form."""
     server, url = upstream.server, parse_base_url(upstream.server.url)
     cluster: Plain = {
         "name": upstream.name,

@@ -87,7 +87,7 @@ class Spending(Caps):
 
     @property
     def typed_prices(self) -> dict[str, float]:
-        """The prices that are set, under the names of `Price`."""
+        """The prices that the user set explicitly, keyed by the field names of `Price`, such as `input`."""
         prices = {name: getattr(self, f"{name}_price") for name in Price.model_fields}
         return {name: usd for name, usd in prices.items() if usd is not None}
 
@@ -103,4 +103,4 @@ def _expand_budget(given: object) -> object:
 
 
 Budgets = Annotated[dict[AnyTenant, Usd | None] | None, BeforeValidator(_expand_budget)]
-"""The budget in USD of each tenant, with a `default` entry for the other tenants."""
+"""The type of a budget setting: USD by tenant, with a `default` entry for the other tenants."""

@@ -15,10 +15,10 @@ class StrictModel(BaseModel):
 
 
 def rule(check: Callable[[M], None]) -> Any:
-    """Declare a cross-field validator; *check* raises ValueError.
+    """Decorate a model's method as a cross-field validator, which raises ValueError to reject it.
 
-    The lenient pass skips it: the violation is already reported, and keeping the object exposes its other
-    problems.
+    The validator is skipped when an invalid configuration is validated again in lenient mode. Its error has
+    been reported by then, and keeping the object exposes its other problems.
     """
 
     def validate(self: M, info: ValidationInfo) -> M:

@@ -126,7 +126,10 @@ class _Walk:
     def _with_known_keys(
         self, model: type[BaseModel], value: Mapping[str, object], details: list[ErrorDetails], at: Path
     ) -> dict[str, object]:
-        """Rename each unknown key to its closest match, or remove it if there is none or that is taken."""
+        """Return a copy of *value* in which each misspelt key is renamed to the model's closest field.
+
+        An unknown key is removed if no field is close, or if that field is already set.
+        """
         known, here = dict(value), self.document.origin(at)
         for key, *below in (detail["loc"] for detail in details if detail["type"] == "extra_forbidden"):
             if not below and key in known:
@@ -136,7 +139,7 @@ class _Walk:
         return known
 
     def _nested(self, model: type[BaseModel], value: Mapping[str, object], at: Path) -> dict[Path, object]:
-        """Return the valid part of each object in the fields of *value*."""
+        """Validate each nested model in the fields of *value*, and return their valid parts by path."""
         parts: dict[Path, object] = {}
         for key, inner in value.items():
             declared = model.model_fields.get(key)
@@ -168,7 +171,10 @@ class _Walk:
         return _MISSING
 
     def _edit(self, value: object, edits: Mapping[Path, object], at: Path) -> object:
-        """Apply *edits*, and record where the items of a shortened list came from."""
+        """Return a copy of *value* with the values at the paths in *edits* replaced or removed.
+
+        When a list loses items, the original index of each remaining one is recorded for error positions.
+        """
         if at in edits or not edits:
             return edits.get(at, value)
         below: dict[Any, dict[Path, object]] = {}
@@ -226,7 +232,11 @@ def _is_part(path: Path, whole: Path) -> bool:
 
 
 def _data_path(loc: tuple[str | int, ...], value: object) -> Path:
-    """Drop the parts of a pydantic location that do not exist in *value*, except a final missing key."""
+    """Convert the location of a pydantic error to a path of keys and indexes in *value*.
+
+    Parts that do not exist in *value*, such as the names of union members, are dropped, except a final
+    missing key.
+    """
     path: list[str | int] = []
     for index, part in enumerate(loc):
         inner = _step(value, part)
@@ -259,7 +269,10 @@ def _keys_at(model: type[BaseModel], loc: Path) -> tuple[str, ...]:
 
 
 def _inner(annotation: Any) -> Any:
-    """Unwrap Optional, list and Annotated."""
+    """Return the type inside an Optional, list or Annotated annotation.
+
+    For a union, that is its first pydantic model, or None if it has none.
+    """
     origin = typing.get_origin(annotation)
     if origin is Annotated or origin is list:
         return _inner(typing.get_args(annotation)[0])

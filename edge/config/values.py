@@ -1,4 +1,4 @@
-"""Names, durations and addresses, as listeners, clusters and filters write them."""
+"""Types and checks for the names, durations and `host:port` addresses in the configuration."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Look up vendors and models in `genai-prices`, which decides who is known to bill.
+"""Look up vendors and models in the `genai-prices` package, to learn which APIs charge money.
 
 Only the data in the installed package is used. It is imported on demand, since that takes half a second.
 """

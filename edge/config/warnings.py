@@ -33,7 +33,10 @@ def find_warnings(document: YamlDocument) -> tuple[ConfigProblem, ...]:
 
 
 def idle_limits(gateway: Gateway) -> Iterator[tuple[Path, str]]:
-    """Yield the budgets and accounts of `usage` filters that no upstream counts towards."""
+    """Yield a path and a warning for each budget or account of a `usage` filter that limits nothing.
+
+    That is the case when no upstream's spend counts towards it.
+    """
     for index, chain in enumerate(gateway.filter_chains):
         for at, entry in enumerate(chain.filters):
             if entry.filter == "usage":

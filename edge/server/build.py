@@ -64,6 +64,8 @@ def build(
     try:
         chains = build_chains(loaded, context)
     except ConfigRejected as rejected:
+        # If the name of an invalid cluster is unreadable, any reference to a missing cluster may have meant
+        # that cluster. Those errors would only distract from the real one.
         problems += [p for p in rejected.problems if found.unusable is not None or "no cluster" not in p.why]
     if chains and plan is not None and plan.settings.keys_secret and plan.keys_file is None:
         why = "has no key file to share: set keys_file, or the file of api_key_auth"
@@ -112,7 +114,7 @@ def _placeholder_clusters(found: ClusterSet) -> dict[str, Cluster]:
 def _digest(
     loaded: LoadedConfig, read: frozenset[FilesystemPath], *sources: TopologyFiles | FileSnapshot
 ) -> str:
-    """Hash the files that were read; empty if one of them changed during the build."""
+    """Return one hash of the configuration files in *read*, or "" if one changed during the build."""
     found = digest(read)
     try:
         is_same = FilesystemPath(loaded.document.file).read_bytes() == loaded.document.text.encode()

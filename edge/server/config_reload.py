@@ -115,10 +115,14 @@ class ConfigReloader:
                 )
             )
             return False
-        except OSError as error:  # retry, since no event signals that an address is free
+        # Another process may hold the new address. No file changes when it lets go, so the empty digest makes
+        # the next check try again.
+        except OSError as error:
             await self._reject(RejectedReload(frozenset(), active_digest, "", (f"cannot bind: {error}",)))
             return False
         except WorkersDisagree:
+            # Each worker reads the files itself, so an edit during the reload makes them disagree. That calls
+            # for another reload. Only unchanged files prove that a worker cannot build the configuration.
             if await self._read_digests() == (active_digest, watched_digest):
                 await self._reject(
                     RejectedReload(frozenset(), active_digest, "", ("a worker cannot build it",))
@@ -260,7 +264,9 @@ def _deleted_files(files: frozenset[Path]) -> frozenset[Path]:
     for file in files:
         with suppress(OSError):
             status = file.stat()
-            if status.st_nlink == 0 and file.stat().st_ino == status.st_ino:  # not one replaced just now
+            # A file that is replaced during the first `stat` also shows no links, but its path then leads to
+            # a new inode. A bind mount of a single file keeps the old inode.
+            if status.st_nlink == 0 and file.stat().st_ino == status.st_ino:
                 deleted.add(file)
     return frozenset(deleted)
 

@@ -1,7 +1,8 @@
-"""Remember that a new gateway's file has yet to get its content from the store.
+"""Track whether a new gateway's key or usage file still awaits its first sync with the store.
 
 Until then the gateway is not ready, since it would refuse everybody's key or admit used-up budgets. An empty
-file `NAME.joining` keeps that true across a restart. A gateway without one stays ready in an outage.
+marker file `NAME.joining` keeps that state across a restart. A gateway without a marker stays ready in an
+outage of the store.
 """
 
 from __future__ import annotations
@@ -23,10 +24,12 @@ def _marker(file: Path) -> Path:
 
 
 class FirstSync:
-    """Tracks whether a new *file* still awaits its first sync. Create this before anything writes the file.
+    """Tracks whether a new key or usage *file* still awaits its first sync with the shared store.
+
+    Create this before anything writes the file.
 
     Attributes:
-        is_awaited: The file still lacks what the store has.
+        is_awaited: The file still lacks the store's data.
     """
 
     def __init__(self, file: Path) -> None:
@@ -40,7 +43,8 @@ class FirstSync:
         if not self.is_awaited:
             log.info("not ready until the store has filled a new file", extra={"file": str(self._file)})
         self.is_awaited = True
-        with suppress(OSError):  # whoever writes the file reports that
+        # If the directory is not writable, the code that writes the file itself reports the error.
+        with suppress(OSError):
             self._marker.touch()
 
     def end(self) -> None:

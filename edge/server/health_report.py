@@ -20,7 +20,8 @@ _UNABLE = (State.FAILING, State.DOWN)
 class HealthReport:
     """Logs and counts changes in server health, and passes health check results to the registry.
 
-    stands_for_breaker: whether to feed the circuit breaker's metric too, as the short form does.
+    stands_for_breaker: returns whether to count the changes in the circuit breaker's metric too, which is so
+        for a short-form configuration.
     """
 
     def __init__(

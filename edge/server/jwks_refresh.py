@@ -89,7 +89,8 @@ async def _fetch(issuer: Issuer) -> bytes:
     if found.get("issuer") != options.issuer:
         raise ValueError(f"its discovery document names the issuer {found.get('issuer')!r}")
     jwks_url = secure_url(str(found.get("jwks_uri")), allow_http=options.allow_http)
-    # Kubernetes names its API server's own address, which the cluster's CA vouches for, or a public bucket.
+    # The bearer token must not reach a third party. Kubernetes points `jwks_uri` either at its API server's
+    # own address, which needs the token and which the cluster's CA verifies, or at a public bucket.
     is_vouched_for = options.ca_path is not None and jwks_url.startswith("https:")
     is_same_origin = urlsplit(jwks_url)[:2] == urlsplit(url)[:2]
     return await _get(jwks_url, issuer, token if is_same_origin or is_vouched_for else None)

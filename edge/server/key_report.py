@@ -26,7 +26,10 @@ _MAX_ANSWER_BYTES = 64 * 1024
 
 
 async def report_key_access(config_file: Path, current: Callable[[], RuntimeConfig]) -> None:
-    """Answer each connection with the key files that cannot be read, until cancelled."""
+    """Serve the local socket that tells `praxis-edge key revoke` which key files are unreadable.
+
+    This runs until cancelled, and does nothing outside Linux.
+    """
     if sys.platform != "linux":
         return
     address = _address(config_file)

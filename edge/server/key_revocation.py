@@ -37,7 +37,10 @@ def api_key_filters(config: RuntimeConfig) -> dict[str, ApiKeyAuth]:
 
 
 def removed_keys(config: RuntimeConfig) -> list[tuple[ApiKeyAuth, set[bytes]]]:
-    """Return each active filter with the digests it accepts that are no longer listed on disk. Blocks."""
+    """Return each active `api_key_auth` filter with the hashes of its keys that were removed on disk.
+
+    Revoked keys count as removed, and filters that lost no key are left out. Blocks.
+    """
     active = config.loaded
     try:
         edited = load_partial(Path(active.document.file), active.load_context.environ)
@@ -63,7 +66,8 @@ def _options(loaded: LoadedConfig, filter_id: str) -> Mapping[str, object]:
         for entry in chain.filters:
             if entry.filter == "api_key_auth" and filter_id.startswith(f"{chain.name}/"):
                 given = entry.options
-                # Beside an unknown option, a missing one may only be misspelt.
+                # If every option is known, a missing `keys` or `file` was removed on purpose, which revokes
+                # its keys. Beside an unknown option it may only be misspelt, and its keys must keep working.
                 if given and given.keys() <= ApiKeyAuth.config.model_fields.keys():
                     return {"keys": [], "file": None, **given}
                 return given

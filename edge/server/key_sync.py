@@ -28,7 +28,7 @@ _FULL_SYNC_S: Final = 60  # repairs records that were removed without a new stam
 
 
 class KeySync:
-    """Merges the key file with the store whenever either has changed."""
+    """Merges the gateway's API key file with the shared store whenever either has changed."""
 
     def __init__(self) -> None:
         self._shared: SharedKeys | None = None

@@ -1,6 +1,6 @@
-"""Go on sharing the month that has ended, since that is when its bill is read and corrected.
+"""Keep syncing last month's spend with the store, since a bill is read and corrected afterwards.
 
-No cap depends on it, so it runs beside the usage saver, and no request waits for its exchanges.
+No cap depends on that month, so the sync runs beside the usage saver, and no request waits for it.
 """
 
 from __future__ import annotations
@@ -34,7 +34,9 @@ async def share_past_month(file: Path, plan: StorePlan, month: str) -> None:
         with closing(UsageConnection(file)) as connection:
             for version in count(1):
                 await asyncio.sleep(_INTERVAL_S)
-                if not await asyncio.to_thread(file.exists):  # the saver must be the one to notice that
+                # Writing would create a deleted usage file again. The usage saver must be the one to find it
+                # missing, because it warns about the new file and fills it from the store.
+                if not await asyncio.to_thread(file.exists):
                     continue
                 with suppress(StoreFailure, UsageFileError):
                     await link.exchange()

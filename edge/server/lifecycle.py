@@ -135,7 +135,9 @@ class Server:
                 self._refresh(self.open[model.name], model, config)
         for name in [name for name in self.open if name not in config.chains]:
             self._retire(self.open.pop(name))
-        while self.inherited:  # those of listeners that stayed open
+        # The supervisor passes a socket for every listener. Those of listeners that stayed open are not
+        # needed, and would leak.
+        while self.inherited:
             self.inherited.popitem()[1].close()
         self._retire_chains(config)
         self._usage_saver.follow(config)
@@ -185,7 +187,7 @@ class Server:
         await self._key_sync.close()
 
     def cut_drain_short(self) -> None:
-        """End all drains now, including those of listeners replaced by a reload."""
+        """Stop waiting for requests on all draining listeners, including those that a reload replaced."""
         for listener in self.engine.listeners:
             listener.cut_drain_short()
 
@@ -255,7 +257,7 @@ class Server:
             reload_certificates(kept.tls, model.name)
 
     def _count_all(self, key: str, own: int) -> int:
-        """Publish this worker's connection count under *key*, and return that of all workers."""
+        """Publish this worker's connection count under *key*, and return the sum over all workers."""
         shared = self.process.state.shared
         if shared is None:
             return own
@@ -274,7 +276,7 @@ class Server:
         self._group.create_task(_drain(old.listener, within_s))
 
     def _retire_chains(self, config: RuntimeConfig) -> None:
-        """Mark the old chains as replaced, so that unsent requests move to the new configuration."""
+        """Mark the old filter chains as replaced, so that requests not yet sent upstream use the new ones."""
         for name, chain in (self.config.chains if self.config else {}).items():
             if chain is not config.chains.get(name):
                 chain.successor = config.chains.get(name)
@@ -351,12 +353,14 @@ def connection_counts(shared: SharedMemory) -> SharedTable:
 def reload_certificates(tls: ListenerTls, listener: str) -> None:
     try:
         tls.reload()
-    except TlsConfigError as unusable:  # changed since validation; another reload follows
+    # The files were valid when the configuration was built, so they have changed since, as during a rotation.
+    # That change triggers another reload.
+    except TlsConfigError as unusable:
         log.warning("certificate kept", extra={"listener": listener, "file": unusable.what})
 
 
 def warn_of_restart(before: RuntimeConfig, after: RuntimeConfig) -> None:
-    """Log the changes that a reload cannot apply."""
+    """Log a warning if `admin` or `runtime.threads` has changed, which only a restart applies."""
     old, new = before.loaded.gateway, after.loaded.gateway
     if old.admin != new.admin:
         log.warning("needs a restart", extra={"option": "admin"})

@@ -95,7 +95,10 @@ def _descriptors() -> int:
 
 
 def raise_descriptor_limit() -> None:
-    """Lift the soft limit of open files, whose usual 1024 a batch of 500 requests would use up."""
+    """Raise the soft limit of open files to 65,536, or to the hard limit if that is lower.
+
+    A batch of 500 requests would use up the usual limit of 1024.
+    """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = _WANTED_DESCRIPTORS if hard == resource.RLIM_INFINITY else min(hard, _WANTED_DESCRIPTORS)
     if soft != resource.RLIM_INFINITY and soft < wanted:

@@ -17,7 +17,7 @@ from grid.telemetry.metrics import Cell
 
 @dataclass(slots=True)
 class OverloadState:
-    """The reason why new requests are shed, or None."""
+    """Holds the name of the exceeded resource limit while new requests get 503, and otherwise None."""
 
     overload_reason: str | None = None
 
@@ -36,6 +36,8 @@ class OverloadedExchange(Exchange):
 
 @dataclass(slots=True)
 class ChainService:
+    """Serves one listener by running each of its requests through the current filter chain."""
+
     chain: Chain
     now: Callable[[], float]
     overload_state: OverloadState

@@ -1,10 +1,11 @@
-"""Send and receive one month's shares and reservations.
+"""Exchange one month's spend records (shares) and reservations with the Redis or Valkey store.
 
 A month has three keys, which start with `PREFIX:spend:MONTH:`.
 
-shares    a hash of the shares that `edge.money.shares` explains, and of each session's latest exchange number
-changes   a sorted set of the shares' names in the order of their last change, so that a reader can resume
-reserved  a hash of each process's reservations and claims. They lapse by the store's clock
+- `shares`: a hash of the shares that `edge.money.shares` explains, and of each session's latest exchange
+  number.
+- `changes`: a sorted set of the shares' names in the order of their last change, so that a reader can resume.
+- `reserved`: a hash of each process's reservations and claims. They expire by the store's clock.
 
 A store that does not know a session's latest exchange was emptied or restored. It gets every share again, in
 a session with a new name, since a backup that is restored later has a high number under the old one.
@@ -74,12 +75,13 @@ return cjson.encode({{cursor, news, others}})
 """
 
 _Held = list[tuple[Item, NonNegativeFloat, NonNegativeFloat]]
-"""The reserved USD of each item, and the part of them that is already booked."""
+"""A list of reservations: each spend item, its reserved USD, and the part that is already charged."""
 _RUNNING_AND_CLAIMED: Final = TypeAdapter(tuple[_Held, _Held])
 _SHARE: Final = TypeAdapter(Share)
 _BREAKDOWN: Final = TypeAdapter(Breakdown)
-# A place in a queue is sent as an item of this kind, whose name has the real item and the time of arrival.
-# 0.7.0 takes it for an unknown tenant's, whereas it would refuse a further field.
+# A request's place in a queue is sent as an item of this kind, whose name has the real item and the time of
+# arrival. A gateway of 0.7.0 on the same store takes it for an unknown tenant's item, whereas it would refuse
+# an extra field.
 _WAITING: Final = "waiting"
 _PLACE: Final = TypeAdapter(tuple[Item, NonNegativeFloat])
 
@@ -115,7 +117,7 @@ class SpendLink:
         return bool(self._unsent)
 
     def on_saved(self, news: Iterable[Share | Breakdown]) -> None:
-        """Forget the received shares, which the file now has, and queue *news* for the next exchange."""
+        """Note that the usage file has saved the received spend records, and queue *news* to be sent."""
         in_store = set(self.received) if self.needs_all and not self._is_refill else set()
         for each in news:
             if each not in in_store:
@@ -124,12 +126,13 @@ class SpendLink:
         self.needs_all = False
 
     def rewind(self) -> None:
-        """Reset the read position, so that the next exchange receives all shares again."""
+        """Reset the read position, so that the next exchange fetches all the month's spend records again."""
         self._cursor = 0
 
     async def exchange(self, held: Sequence[Reservation] = (), claimed: Sequence[Reservation] = ()) -> None:
-        """Send the queued shares, receive new ones, and replace this process's reservations in the store.
+        """Send queued spend records to the store, fetch new ones, and replace our reservations there.
 
+        *held* are this process's granted reservations, and *claimed* those that its waiting requests ask for.
         Raises StoreFailure.
         """
         text = json.dumps([_totals(held), _totals(claimed)]) if held or claimed else ""
@@ -144,7 +147,7 @@ class SpendLink:
         await self._connection.close()
 
     async def _exchange_page(self, held: str) -> bool:
-        """Make one round trip, and return whether another is needed."""
+        """Exchange one page of spend records with the store, and return whether another is needed."""
         command: list[bytes | str | int] = ["EVAL", _SCRIPT, len(self._keys), *self._keys]
         command += self._session, self._exchanges, self._cursor, self._process, held
         page = list(islice(self._unsent.items(), _PAGE))

@@ -94,7 +94,8 @@ class SpendReporter:
     def _tariffs(self) -> Iterator[tuple[Journal, Tariff]]:
         for journal in self._journals:
             for tariff in journal.tariffs:
-                if tariff.prices.is_known or tariff.payee in journal.cost_reporters:  # or it would show 0
+                # An upstream with no price and no reported cost would show a spend of 0, as if it were free.
+                if tariff.prices.is_known or tariff.payee in journal.cost_reporters:
                     yield journal, tariff
 
 

@@ -60,12 +60,12 @@ class SpendSync:
 
     @property
     def has_rival(self) -> bool:
-        """Whether another process was deciding on claims during the last transaction."""
+        """Whether another process was also trying to reserve money during the last transaction."""
         return self._link.has_rival
 
     @property
     def is_up(self) -> bool:
-        """Whether the last exchange succeeded."""
+        """Whether the last exchange of spend with the store succeeded."""
         return self._is_up
 
     @property
@@ -77,7 +77,7 @@ class SpendSync:
         return self._has_news or self._link.needs_all or not self._is_up
 
     async def before(self, batch: Batch, *, needs_store: bool) -> Sharing:
-        """Prepare a transaction on the usage file, and return what it needs to know about the store.
+        """Prepare a transaction on the usage file, and return the store's data that the transaction needs.
 
         When needed, this first exchanges data with the store, which announces the reservations that the batch
         asks for. With *needs_store*, those are refused while the store is down.
@@ -112,7 +112,10 @@ class SpendSync:
         )
 
     def after(self, batch: Batch, statement: CommitResult | None) -> None:
-        """Note the transaction's result, which is None if it failed. `publish` or `before` must follow."""
+        """Record the result of a transaction on the usage file, and queue its changes for the store.
+
+        *statement* is None if the transaction failed. Call `publish` or `before` next, to send the changes.
+        """
         held_before = self._held
         if statement is None:
             self._held = [each for each in self._held if not each.since]  # its waiting requests are refused
@@ -127,16 +130,18 @@ class SpendSync:
                     self._version,
                 ):
                     self._credited[share.item] = share.amount
-            if statement.is_new_file:  # it lacks the shares that were received earlier
+            # A usage file that was deleted and created again lacks the shares that were received earlier.
+            if statement.is_new_file:
                 self._link.rewind()
             if statement.earlier is not None:
                 self._follow_copy(statement.earlier)
         self._has_news = bool(batch.claims) or self._link.has_unsent or self._held != held_before
 
     async def publish(self) -> None:
-        """Send the last transaction's result to the store, in place of the claims that it announced.
+        """Send the spend and the granted reservations of the last usage file transaction to the store.
 
-        Without news, this only refreshes the data when that is due.
+        They replace the claims that were announced before it. If nothing has changed, this only fetches the
+        other processes' data when a refresh is due.
         """
         if self._has_news or time.monotonic() >= self._refresh_at:
             self._has_news = False

@@ -1,4 +1,4 @@
-"""Keep the usage files in step with the `usage` filters' journals, and with the store."""
+"""Save the `usage` filters' in-memory journals to their usage files, and sync those with the store."""
 
 from __future__ import annotations
 
@@ -35,11 +35,16 @@ if TYPE_CHECKING:
 log = logging.getLogger("edge.usage")
 
 _SAVE_INTERVAL_S = 1.0
-_WAITING_INTERVAL_S = 0.1  # nothing reports the end of another process's request
+# A request may wait for money that another process has reserved. Nothing signals the end of that process's
+# request, so the saver polls at this interval.
+_WAITING_INTERVAL_S = 0.1
 
 
 class UsageSaver:
-    """Saves every journal that a configuration has used, since requests outlive a reload."""
+    """The background task that writes recorded usage and spend to the usage files and the store.
+
+    It saves every journal that any configuration has used, since requests outlive a reload.
+    """
 
     def __init__(self, wall: Callable[[], float], metrics: EdgeMetrics) -> None:
         self._wall = wall
@@ -61,6 +66,7 @@ class UsageSaver:
         self._is_due = asyncio.Event()
 
     def follow(self, config: RuntimeConfig) -> None:
+        """Start saving the journals of *config*'s `usage` filters, and adopt its prices and store."""
         for journal in self._journals:
             journal.tariffs = []
         self._log_news(config)
@@ -105,7 +111,7 @@ class UsageSaver:
         self._logged = {*warnings, *prices}
 
     async def run(self) -> None:
-        """Save regularly, at once when a paid request waits for it, and a last time after `stop`."""
+        """Save usage every second, at once when a paid request waits, and a last time after `stop`."""
         try:
             async with self._group:
                 await self._save_until_stopped()
@@ -175,7 +181,11 @@ class UsageSaver:
             await self._publish(journal, sync, statement)
 
     async def _publish(self, journal: Journal, sync: SpendSync, statement: CommitResult | None) -> None:
-        """Send a transaction's result, unless it can travel with the claims that have arrived meanwhile."""
+        """Send the result of a usage file transaction to the store.
+
+        If more requests already wait for a reservation, the next save is started instead, and sends both
+        together.
+        """
         verdicts = statement.verdicts.values() if statement else ()
         must_retry = Admission.WAIT in verdicts or Admission.WAIT_FOR_BUDGET in verdicts
         if journal.has_waiting and not must_retry and not self._is_stopped:

@@ -24,7 +24,7 @@ class Step:
 
 @dataclass(slots=True)
 class BatchModel:
-    """The requests in a server's batch, by number. budget: the most tokens in one step."""
+    """The requests in a simulated server's batch, by number. `budget` is the most tokens in one step."""
 
     budget: int
     _prefilling: dict[int, int] = field(default_factory=dict)

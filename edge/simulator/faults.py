@@ -11,9 +11,9 @@
 | capacity | fewer requests run at once | running (1) |
 | unhealthy | `/health` answers 503, everything else works | |
 
-Every fault accepts `requests` (end after that many), `seconds` (end after that long) and `share` (the
-affected fraction, fixed by seed and request ID). `hang` and `error` accept `scope: all` to affect `/health`
-and `/metrics` too.
+Every fault accepts `seconds` (end after that long). `requests` (end after that many) and `share` (the
+affected fraction, fixed by seed and request ID) apply to `hang`, `error`, `reset` and `malformed`. `hang` and
+`error` accept `scope: all` to affect `/health` and `/metrics` too.
 """
 
 from __future__ import annotations

@@ -57,7 +57,7 @@ class LatencyModel:
         self.metrics.inter_token.observe(seconds, str(record.model))
 
     def finish(self, record: RequestRecord) -> None:
-        """Note that a request has ended, in any way."""
+        """Remove a request from the simulated batch, however the request ended."""
         if self._steps is not None:
             self._steps.leave(id(record))
 

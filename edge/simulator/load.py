@@ -57,6 +57,7 @@ class LoadModel:
         return min(1.0, len(self._running) / self.capacity) if self.capacity else 1.0
 
     def offer(self, request: int) -> QueueState:
+        """Start, queue or refuse a new request, depending on the free capacity, and return which."""
         if len(self._running) < self.capacity and not self._waiting:
             self._running[request] = 0
             return "running"

@@ -15,7 +15,7 @@ _RECENT = 512  # window of the p99 and error gauges: enough to rank, small enoug
 
 
 class SimMetrics:
-    """Request counters, and gauges that read the load model at scrape time."""
+    """The simulator's Prometheus metrics: request counters, histograms and gauges of the current load."""
 
     def __init__(self, settings: Settings, load: LoadModel) -> None:
         self.metrics = registry = Metrics()

@@ -101,7 +101,9 @@ class SimulatorProcess:
             self._changed.clear()
             self.simulator.apply_capacity_fault()
             if self._is_down():
-                await asyncio.sleep(0)  # those accepted as the listener closed are known only now
+                # Connections that were accepted just as the listener closed appear only on the event loop's
+                # next turn, and must be reset too.
+                await asyncio.sleep(0)
                 self._abort_connections()
             elif self._listener is None:
                 await self._listen(self.port)

@@ -79,7 +79,7 @@ _HELP = {
     "block_tokens": "tokens in a block",
     "tokens": "completion length in random mode",
 }
-"""Help per Settings field. The bearer token has no flag, because argv is visible to other users."""
+"""The `--help` text of each setting. The bearer token has no flag, since other users can see argv."""
 
 _EPILOG = """\
 Each flag has a variable: PRAXIS_SIM_TTFT_MS for --ttft-ms. Set the bearer token in PRAXIS_SIM_BEARER.
@@ -107,7 +107,7 @@ _BOUNDS: Mapping[str, tuple[float, float]] = {
     "block_tokens": (1, 1_000_000),
     "tokens": (1, 1_000_000),
 }
-"""Smallest and largest value, by field of Settings."""
+"""The smallest and largest allowed value of each numeric simulator setting."""
 
 
 def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:

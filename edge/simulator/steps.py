@@ -11,7 +11,7 @@ from edge.simulator.batching import BatchModel, Step
 
 @dataclass(slots=True)
 class StepRunner:
-    """Runs the batch's steps one after another while it has a request.
+    """Runs the simulated batch's steps on the event loop, one after another, while it has requests.
 
     `duration` returns a step's seconds from its number of tokens.
     """

@@ -1,4 +1,4 @@
-"""The reasons for refusing a JWT, as metrics and the access log spell them."""
+"""The reasons for refusing a JWT, under the names that the metrics and the access log use."""
 
 from __future__ import annotations
 

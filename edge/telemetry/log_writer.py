@@ -42,7 +42,10 @@ class LogWriter:
         self.restart(output)
 
     def restart(self, output: Output) -> None:
-        """Begin with empty buffers and no thread, as each forked worker must."""
+        """Reset the writer to empty buffers and a new background writer for *output*.
+
+        Each forked worker must call this, since threads do not survive a fork.
+        """
         self.background = BackgroundLogWriter(output, on_drop=self._count_dropped)
         self._rows: list[AccessRecord] = []
         self._buffer = bytearray()  # one buffer avoids an allocation per line

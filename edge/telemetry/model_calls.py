@@ -50,10 +50,12 @@ def api_path(request: Request) -> bytes:
 
 
 def is_free(request: Request) -> bool:
-    """Return whether a request only lists, retrieves, deletes, cancels or counts tokens."""
+    """Return whether a request runs no model: it only lists, gets, deletes, cancels or counts tokens."""
     path = request.path
     if request.method in _READS:
         return True
+    # A path such as `/v1/chat/completions;/cancel` has a free ending, but a backend may route it to a model.
+    # Only a path that is already normalised is trusted.
     return path != _CHAT and path.endswith(_FREE) and normalise(path) == path
 
 

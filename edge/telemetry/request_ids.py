@@ -16,7 +16,7 @@ class RequestIdGenerator:
         self.restart(prefix)
 
     def restart(self, prefix: str) -> None:
-        """Begin a new sequence, as each forked worker must."""
+        """Restart the ID counter under a new *prefix*, so that forked workers do not repeat IDs."""
         self._prefix = prefix
         self._count = 0
         self._high_digits = f"{prefix}{0:014x}"

@@ -31,7 +31,7 @@ class ActiveRequest(ResponseWriter):
     __slots__ = ()
 
     def begin(self) -> None:
-        """Run the head phase, and the body phase too if the body is complete."""
+        """Start the request: call the handler's `on_head`, and `on_body` too if the body is complete."""
         handler, request, limits = self.handler, self.request, self._downstream.listener.limits
         response = handler.on_head()
         if response is not None:
@@ -73,7 +73,8 @@ class ActiveRequest(ResponseWriter):
             return
         is_compressed = b"content-encoding" in request.fields
         outcome = handler.on_body()
-        if is_compressed and not self._count_body(len(request.body)):  # a filter has unpacked it
+        # A filter may have decompressed the body, which then takes more memory than was counted.
+        if is_compressed and not self._count_body(len(request.body)):
             outcome = handler.refuse(NO_ROOM)
         self._proceed(outcome)
 
@@ -85,7 +86,9 @@ class ActiveRequest(ResponseWriter):
         if size == 0 and self.request.declared_length <= 0:
             return True
         bodies = self._downstream.listener.dispatcher.bodies
-        if not self._body_bytes:  # a reload may change the tenant later
+        # The owner is fixed when the first bytes are counted. A reload may change the request's tenant later,
+        # and the bytes must be released from the tenant that they were added to.
+        if not self._body_bytes:
             self._body_owner = self.handler.body_owner()
         if not bodies.has_room(max(size, self.request.declared_length), self._body_bytes, self._body_owner):
             return False

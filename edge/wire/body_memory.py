@@ -24,14 +24,14 @@ _MOST_SPARE_PERCENT: Final = 15
 _SHARE_PERCENT: Final = 80
 _SPARE_PERCENT_OF_SHARE: Final = 5
 _FEW_PERCENT: Final = 1
-"""The percentage of the limit up to which a tenant may exceed its share for one more body.
+"""A tenant that holds at most this percentage of the body memory may exceed its share by one body.
 
 That body must leave room for several more of its size, up to the same percentage.
 """
 
 
 class BodyMemory:
-    """The count of body bytes in one process.
+    """Counts the bytes of request bodies that one process holds in memory, in total and by tenant.
 
     Attributes:
         limit: The most bytes that may be held.

@@ -1,4 +1,4 @@
-"""Show the newly parsed part of a response body to an observer, or change it, before the client gets it."""
+"""Observe, rewrite or mask each new piece of an upstream response body before the client gets it."""
 
 from __future__ import annotations
 

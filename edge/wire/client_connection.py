@@ -1,6 +1,6 @@
-"""The parts of a listener and a client connection that a request uses.
+"""Base classes with the parts of a listener and of a client connection that a request uses.
 
-These are base classes, not Protocols, so that mypyc compiles their use to direct C access.
+They are not Protocols, so that mypyc compiles their use to direct C access.
 """
 
 from __future__ import annotations

@@ -33,7 +33,7 @@ class ConnectCallbacks(Protocol):
     """Receives the outcome of a connection attempt."""
 
     def on_dialed(self, seconds: float) -> None:
-        """Note how long the attempt took, before its outcome."""
+        """Record how many seconds the connection attempt took. It is called before success or failure."""
 
     def on_connected(self, upstream: UpstreamConnection) -> None:
         """Use the new connection, whose TLS handshake is complete."""
@@ -46,7 +46,10 @@ class ConnectCallbacks(Protocol):
 
 
 class Connector:
-    """Run connection attempts in *group*. `upstreams` holds all open connections, including idle ones."""
+    """Opens upstream connections, each in a task of *group*.
+
+    `upstreams` holds all open connections, including idle ones.
+    """
 
     def __init__(self, dispatcher: Dispatcher, group: asyncio.TaskGroup) -> None:
         self.upstreams: set[UpstreamConnection] = set()
@@ -106,7 +109,8 @@ class Connector:
 
     async def _connect(self, cluster: Cluster, endpoint: Endpoint) -> UpstreamConnection:
         tls, upstream = cluster.tls, UpstreamConnection(self._dispatcher, self.upstreams, cluster, endpoint)
-        began_at = time.monotonic()  # the loop's clock is cached within an iteration
+        # uvloop caches its clock for a whole loop iteration, which is too coarse to time a fast connection.
+        began_at = time.monotonic()
         try:
             async with asyncio.timeout(cluster.timeouts.connect_s):
                 if tls is None:
@@ -157,7 +161,9 @@ class Connector:
             await self._connect_tcp(upstream, lambda: as_protocol(secure))
             await handshake
         except BaseException:
-            if handshake.cancel() or handshake.cancelled():  # otherwise it closes itself with an alert
+            # A failed handshake closes the transport itself, after sending a TLS alert. Only an unfinished
+            # one, as after a timeout, has to be aborted here.
+            if handshake.cancel() or handshake.cancelled():
                 secure.abort()
             raise
 

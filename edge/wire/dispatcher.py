@@ -67,6 +67,9 @@ class Dispatcher:
             self._poll()
 
     def _poll(self) -> None:
-        """Keep the loop from sleeping, since a wake-up costs more than a request."""
+        """Busy-poll: reschedule this call, so that the event loop does not sleep while there is traffic.
+
+        Waking a sleeping loop costs more than a request.
+        """
         if self.is_polling:
             self.loop.call_soon(self._poll)

@@ -16,7 +16,10 @@ from typing import TypeVar
 
 T = TypeVar("T")
 LookUp = Callable[[str], Awaitable[tuple[str, ...]]]
-"""Resolves a name to addresses, preferred first. Raises OSError, or ValueError for an invalid name."""
+"""The type of a DNS lookup function, which returns a name's addresses, preferred first.
+
+It raises OSError, or ValueError for an invalid name.
+"""
 
 
 async def system_lookup(name: str) -> tuple[str, ...]:
@@ -30,7 +33,10 @@ class DnsResolver:
         self._pending: dict[str, asyncio.Task[tuple[str, ...]]] = {}
 
     async def addresses(self, host: str) -> tuple[str, ...]:
-        """Return at least one address or raise OSError. Cancelling a caller leaves the lookup running."""
+        """Resolve *host* to at least one IP address, or raise OSError.
+
+        Concurrent callers share one lookup, which keeps running if a caller is cancelled.
+        """
         if is_address(host):
             return (host,)
         pending = self._pending.get(host)

@@ -124,6 +124,8 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
 
     def eof_received(self) -> bool:
         active = self._active
+        # TCP does not show whether a client has left or only closed its sending side. Completions cost money,
+        # so an EOF cancels the request unless `half_close` is set.
         if active is None or active.wants_body or self._closing or not self.listener.limits.half_close:
             self._client_gone()
             return False
@@ -203,11 +205,11 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
 
     @property
     def _is_ending(self) -> bool:
-        """Whether no request can follow the queued ones."""
+        """Whether no more requests can arrive, because the client has sent EOF or parsing has stopped."""
         return self._half_closed or self._parser.closed
 
     def hold_request(self) -> None:
-        """Pause reading while the head phase waits, since the body has not been admitted."""
+        """Stop reading from the client while a filter has yet to admit the request by its headers."""
         self._pause_reading(pause=True)
 
     def release_request(self) -> None:
@@ -221,7 +223,10 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
                 self._await_body()
 
     def on_request_done(self, *, keep: bool, reset: bool) -> None:
-        """Start the next request or close. *reset* sends a TCP reset, so the response looks incomplete."""
+        """After a response, start the next request if *keep* is set, and otherwise close the connection.
+
+        *reset* closes with a TCP reset, so that the client sees the response as incomplete.
+        """
         self._active = None
         self._served += 1
         requests = self._parser.requests

@@ -94,7 +94,7 @@ class RemoteFault:
 
     @property
     def status(self) -> int:
-        """The client's status: 504 for a timeout, 503 if no upstream was available, else 502."""
+        """The HTTP status for the client: 504 for a timeout, 503 if no upstream was available, else 502."""
         if self.cause in TIMEOUTS:
             return 504
         return 503 if self.cause in UNAVAILABLE else 502

@@ -39,7 +39,7 @@ Only a route that allows more clusters than this raises it.
 
 
 class Forwarder(UpstreamRequest):
-    """One request's upstream attempts."""
+    """Sends one client request upstream, with retries and failover, and relays the response."""
 
     __slots__ = (
         "_attempts",
@@ -110,6 +110,8 @@ class Forwarder(UpstreamRequest):
     def on_connect_failed(self, cause: Cause) -> None:
         """Try the next endpoint, since nothing was sent."""
         self._dial = None
+        # FULL means that the gateway itself ran out of descriptors or memory, which must not count against
+        # the endpoint's health.
         self._drop(ok=None if cause is Cause.FULL else False)
         self._next(cause)
 
@@ -193,7 +195,10 @@ class Forwarder(UpstreamRequest):
             self._fail(cause)
 
     def on_certificate_rejected(self) -> None:
-        """Try elsewhere: the server failed its side of the handshake, so it never read the request."""
+        """Try another endpoint, because the server rejected the gateway's TLS client certificate.
+
+        The server never read the request, so sending it again is safe.
+        """
         self._end_upstream(ok=False)
         self._writer.handler.is_forwarded = False
         self._next(Cause.TLS)
@@ -225,6 +230,8 @@ class Forwarder(UpstreamRequest):
         if reply is None:
             return False
         handler = writer.handler
+        # The client may already have a 200 stream head, sent to keep its connection alive. A response that is
+        # not a stream can then only reach it as an error event, which needs the body.
         is_too_late = writer.has_early_head and not _is_good_stream(reply) and not handler.says_unsent(reply)
         if not is_too_late and not handler.holds(reply):
             return False
@@ -276,7 +283,8 @@ class Forwarder(UpstreamRequest):
         if reader.reply is None:
             return False
         if reader.until is BodyFraming.LENGTH:
-            return float(reader.length or b"0") > self._max_response_bytes  # int() limits leading zeros
+            # `int()` refuses a very long string of digits, which a length with many leading zeros would be.
+            return float(reader.length or b"0") > self._max_response_bytes
         self._response_bytes += sum(map(len, reader.pieces)) if reader.raw is None else reader.raw_bytes
         return self._response_bytes > self._max_response_bytes
 
@@ -383,6 +391,7 @@ class Forwarder(UpstreamRequest):
                 self._cluster.tell(endpoint, ok=ok)
 
     def _is_exhausted(self) -> bool:
+        """Return whether the request has used up its attempts, or the time in which one may start."""
         handler = self._writer.handler
         allowed_s = max(self._cluster.timeouts.attempts_s, handler.failover_limit_s())
         late = self._wheel.now - self._started_at > allowed_s

@@ -18,7 +18,10 @@ from edge.wire.messages import Reply, Request, Response
 from edge.wire.pool import Cluster
 
 WAIT: Final = Response(0)
-"""Returned by `on_head`, `on_body` or `on_unsent` when the outcome comes later; see `Handler.on_wait`."""
+"""The marker that a handler returns to pause a request whose outcome is not known yet.
+
+`on_head`, `on_body` and `on_unsent` may return it. The engine then calls `Handler.on_wait`.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,10 +50,17 @@ class BodyRewriter(Protocol):
 
 
 class BodyObserver:
-    """Reads an upstream response body, before any rewriter. A base class for the same reason as Handler."""
+    """Reads an upstream response body without changing it, before any rewriter does.
+
+    It is a base class, not a Protocol, so that mypyc calls it directly.
+    """
 
     def observe(self, data: bytes, is_framed: bool) -> None:
-        """Take the next piece. is_framed: it consists of HTTP chunks that `scan_chunks` accepted."""
+        """Read the next piece of the response body.
+
+        With *is_framed*, the piece consists of whole HTTP chunks, including their size lines, that
+        `scan_chunks` accepted.
+        """
         raise NotImplementedError
 
 
@@ -83,9 +93,10 @@ class Handler:
         raise NotImplementedError
 
     def on_wait(self, proceed: Callable[[Response | Cluster], None]) -> None:
-        """Take the callback for the outcome after WAIT. It must not be called after `on_end`.
+        """Store the callback that resumes a request after this handler has returned WAIT.
 
-        After a WAIT from `on_head`, the callback ignores its argument and calls `on_head` again.
+        The handler calls *proceed* with the outcome, but never after `on_end`. After a WAIT from `on_head`,
+        the callback ignores its argument and calls `on_head` again.
         """
         raise NotImplementedError
 
@@ -124,7 +135,7 @@ class Handler:
         raise NotImplementedError
 
     def says_unsent(self, reply: Reply) -> bool:
-        """Return whether this error is a trusted report that nothing was forwarded."""
+        """Return whether *reply* is a trusted provider gateway's report that no backend got the request."""
         raise NotImplementedError
 
     def holds(self, reply: Reply) -> bool:
@@ -132,11 +143,14 @@ class Handler:
         raise NotImplementedError
 
     def takes_back(self, reply: Reply) -> bool:
-        """Return whether a held response is a refusal after which the request may go elsewhere."""
+        """Return whether to discard a delayed upstream response, and try the request elsewhere.
+
+        That is so for a refusal which proves that the server did no work.
+        """
         raise NotImplementedError
 
     def is_waiting(self) -> bool:
-        """Return whether the outcome after a WAIT is still to come."""
+        """Return whether the request is paused in a filter, such as a queue, after a result of WAIT."""
         raise NotImplementedError
 
     def withdraw(self) -> None:
@@ -148,7 +162,7 @@ class Handler:
         return False
 
     def early_fields(self) -> list[tuple[bytes, bytes]]:
-        """Return the headers for a stream's head that is sent before there is a response."""
+        """Return extra headers for a 200 event stream head that is sent before the upstream responds."""
         raise NotImplementedError
 
     def on_reply(self, reply: Reply) -> None:

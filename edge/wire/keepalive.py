@@ -8,7 +8,8 @@ from typing import Final
 from edge.wire.timer_wheel import Timer, TimerWheel
 
 COMMENT: Final = b": keep-alive\n\n"
-_LOOKS: Final = 3  # per interval; looking now and then spares each event a timer update
+# The number of checks per interval. Checking now and then is cheaper than resetting a timer for each event.
+_LOOKS: Final = 3
 
 
 class SilenceTimer(Timer):

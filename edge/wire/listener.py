@@ -30,7 +30,7 @@ Their clients can then retry at another gateway.
 """
 _FLUSH_S: Final = 0.05
 _MAX_EXCESS_CONNECTIONS: Final = 64
-"""Connections over max_connections that still get a 503. Further ones are closed, to save memory."""
+"""How many connections over `max_connections` still get a 503. More are closed, to save memory."""
 
 
 class Listener(ListenerContext):

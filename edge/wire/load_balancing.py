@@ -21,7 +21,10 @@ from typing import Final, Literal, Protocol, TypeVar
 
 
 class WeightedEndpoint(Protocol):
-    """An endpoint as a strategy sees it. `weight` is at least 1, and `str()` gives its address."""
+    """An upstream endpoint as a load balancer sees it: its requests in flight and its weight.
+
+    `weight` is at least 1, and `str()` gives the address.
+    """
 
     in_flight: int
     weight: int

@@ -11,13 +11,13 @@ from importlib import import_module
 from typing import Any, Final
 
 ParseRequest = Callable[[bytes, int], tuple[bytes, bytes, bytes, dict[bytes, bytes], int, int] | None]
-"""The C request parser.
+"""The type of the C extension's request head parser.
 
 It returns the method, target, unchecked Host, end-to-end headers, body length and body offset.
 """
 
 ParseResponse = Callable[[bytes, int], tuple[int, list[tuple[bytes, bytes]], bytes | None, int, int] | None]
-"""The C response parser.
+"""The type of the C extension's response head parser.
 
 It returns the status, end-to-end headers, Content-Length as sent, body length (-1 if chunked) and body
 offset.
@@ -25,7 +25,7 @@ offset.
 
 Fields = dict[bytes, bytes] | list[tuple[bytes, bytes]]
 EncodeHead = Callable[[bytes, Fields, bytes], bytes | None]
-"""The C head encoder, which returns the same as `encoder.join_head`."""
+"""The type of the C extension's HTTP head encoder, which returns the same as `encoder.join_head`."""
 
 
 def _load(name: str) -> Any:

@@ -239,12 +239,12 @@ class Cluster:
         return True
 
     def drop(self, endpoint: Endpoint) -> None:
-        """Release the reservation of a failed or non-reusable connection."""
+        """Free the pool slot that `take` reserved, after its connection failed or cannot be reused."""
         endpoint.in_flight -= 1
         endpoint.open -= 1
 
     def tell(self, endpoint: Endpoint, *, ok: bool) -> None:
-        """Report a request's outcome to the watchers."""
+        """Report whether a request to *endpoint* succeeded to the watchers, such as passive health checks."""
         for watcher in self.watchers:
             watcher(endpoint, ok)
 

@@ -83,10 +83,13 @@ def _client(address: IPv4Address | IPv6Address, port: int) -> Peer:
 
 
 class ProxyHeaderReader(asyncio.Protocol, Timer):
-    """A connection's first protocol: it requires a header from *trusted* peers, then hands over.
+    """Reads the PROXY protocol header of a new connection, then hands it over to HTTP or TLS.
 
-    next_protocol: creates the HTTP or TLS protocol for the client that the header names.
-    on_done: called after the hand-over or close, with whether the header was invalid.
+    A peer in *trusted* must send the header. Any other peer is handed over at once.
+
+    Args:
+        next_protocol: Creates the HTTP or TLS protocol for the client that the header names.
+        on_done: Called after the hand-over or close, with whether the header was invalid.
     """
 
     def __init__(

@@ -26,10 +26,10 @@ from edge.wire.native import PARSE_REQUEST, ParseRequest
 
 SCRATCH_BYTES: Final = 64 * 1024
 SCRATCH: Final = memoryview(bytearray(SCRATCH_BYTES))
-"""The shared read buffer. Safe because one thread consumes each read before the next."""
+"""The socket read buffer that all connections share. Each read is consumed before the next."""
 
 _DIRECT_BYTES: Final = SCRATCH_BYTES
-"""Bodies longer than this are read in place."""
+"""The size above which a request body is read directly into its own buffer, to save a copy."""
 
 _INITIAL_BUFFER_BYTES: Final = 256 * 1024
 """A large body's buffer starts at this size, so a declared length alone reserves little."""
@@ -170,7 +170,11 @@ class RequestParser:
                 self._enforce_limits()
 
     def _take_head(self, native: ParseRequest, data: bytes) -> bytes:
-        """Queue the request if the C extension reads its head, and return what llhttp has to parse."""
+        """Parse a request head with the C extension, queue the request, and return the bytes for llhttp.
+
+        If the extension declines the head, or it is over a limit or has an invalid Host, all of *data* is
+        returned.
+        """
         limits = self._limits
         head = native(data, limits.head_bytes)
         if head is None:

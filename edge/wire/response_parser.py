@@ -109,7 +109,7 @@ class ResponseParser:
         self._parser = None
 
     def collect(self) -> bytes:
-        """Return the body data that nobody has taken, and keep it in `pieces` across further reads."""
+        """Return the response body received but not yet forwarded, and keep it in `pieces`."""
         if self.raw is not None:
             self.pieces += chunk_payloads(self.raw)
             self.raw = None
@@ -144,9 +144,10 @@ class ResponseParser:
             self._between_chunks = self._is_between_chunks(data[-1])
 
     def _take_head(self, native: ParseResponse, data: bytes) -> bytes:
-        """Set `reply` if the C extension reads the head, and return what llhttp has to parse.
+        """Parse a response head with the C extension into `reply`, and return the bytes left for llhttp.
 
-        That is nothing for a whole response, and otherwise the body behind a dummy head with its framing.
+        That is nothing for a whole response, all of *data* if the extension declines the head, and otherwise
+        the body behind a dummy head with its framing.
         """
         head = native(data, _MAX_HEAD_BYTES)
         if head is None:

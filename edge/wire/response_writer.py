@@ -29,7 +29,10 @@ _TAIL_BYTES: Final = 1024
 
 
 class ResponseWriter:
-    """The response side of one request. `wants_body` is set while the request body is awaited."""
+    """Writes the response of one request to the client.
+
+    `wants_body` is set while the request body is awaited.
+    """
 
     __slots__ = (
         "_body_bytes",
@@ -89,7 +92,7 @@ class ResponseWriter:
 
     @property
     def has_early_head(self) -> bool:
-        """Whether the client was sent a stream's head before there was a response."""
+        """Whether the client was sent a 200 event stream head, as a keep-alive, before any response."""
         return self._has_early_head
 
     def release_body(self) -> None:
@@ -101,7 +104,7 @@ class ResponseWriter:
             self._body_bytes = 0
 
     def watch_for_silence(self) -> None:
-        """From now on, send comment lines while the stream is silent, if the listener is set to."""
+        """Start sending SSE keep-alive comments while the stream is silent, if the listener enables them."""
         listener = self._downstream.listener
         interval_s = listener.limits.stream_keepalive_s
         if interval_s > 0 and self._silence is None:
@@ -278,6 +281,8 @@ class ResponseWriter:
             self._out.append(chunk(event) if self._chunked else event)
         self._flush()
         self._keep_alive = False
+        # An HTTP/1.0 client takes a normal close for the end of the body. Without an error event, only a TCP
+        # reset shows that the response is incomplete.
         self._finish(End.UPSTREAM_BROKE, reset=self._ends_by_close and not event)
 
     def _sent_bytes(self) -> int:
@@ -288,6 +293,7 @@ class ResponseWriter:
             fields = [(b"content-type", b"text/event-stream"), (b"cache-control", b"no-cache")]
             self._queue_head(Reply(200, fields + self.handler.early_fields(), local=True), None, None)
             self._has_early_head = True
+        # A comment would corrupt a compressed stream, or an event that is only partly sent.
         if not self.paused and not self._is_encoded and is_between_events(self._tail()):
             self._out.append(chunk(COMMENT) if self._chunked else COMMENT)
         self._flush()

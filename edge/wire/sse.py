@@ -1,6 +1,7 @@
-"""End a broken event stream with an error event, so that clients cannot mistake it for a complete one.
+"""Helpers for server-sent events (SSE): detect streams, find event boundaries, encode errors.
 
-The final HTTP chunk is omitted too, for clients that only check the framing.
+A broken stream ends with an error event, so that clients cannot mistake it for a complete one. The final HTTP
+chunk is omitted too, for clients that only check the framing.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ def is_event_stream(content_type: bytes | None) -> bool:
 
 
 def asks_for_stream(body: bytes | bytearray) -> bool:
-    """Whether a request's own `stream` is true, in JSON or in a form. A nested one does not count."""
+    """Whether a JSON or multipart request body sets its top-level `stream` field to true."""
     at = body.rfind(b'"stream"')
     if at < 0:
         return False
