@@ -71,7 +71,8 @@ async def run(running: RunningCluster) -> None:
     links = Links(partition.folder)
     proxy = ServiceProxy(cluster, loop, kubelet.deps.address, settings.pool, interface, partition, links)
     proxy.reload_network()
-    if threading.current_thread() is threading.main_thread():  # only it can handle signals
+    # Python allows signal handlers only in the main thread.
+    if threading.current_thread() is threading.main_thread():
         loop.add_signal_handler(RELOAD_SIGNAL, proxy.reload_network)
     try:
         async with asyncio.TaskGroup() as group:

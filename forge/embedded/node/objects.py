@@ -70,7 +70,10 @@ def owner_reference(owner: Json) -> Json:
 
 @dataclass(frozen=True, slots=True)
 class ObjectClient:
-    """An in-process API client that takes storage names, and writes as the field manager `manager`."""
+    """An in-process API client for controllers, which writes as the field manager `manager`.
+
+    Its methods identify a resource by its name in the store, such as `pods` or `deployments.apps`.
+    """
 
     cluster: Cluster
     manager: str

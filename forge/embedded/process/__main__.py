@@ -35,7 +35,9 @@ _MAX_LOG = 1024 * 1024
 
 
 def main() -> int:
-    gc.freeze()  # no collection scans the modules, not even at the exits that `up` and `down` wait for
+    # Freezing keeps the garbage collector from scanning the imported modules. It would do so at exit too,
+    # which `up` and `down` wait for.
+    gc.freeze()
     parser = argparse.ArgumentParser(prog="python -m forge.embedded.process", description=__doc__)
     parser.add_argument("--dir", type=Path, required=True, help="directory for the socket, records and logs")
     parser.add_argument("--scope", required=True, help="environment ID with which to label processes")

@@ -26,7 +26,7 @@ from forge.errors import OperationFailed
 
 _ATTEMPTS = 3
 _RESPONSE_S = 30.0
-"""The response timeout in seconds, added to the process's grace period."""
+"""Seconds to wait for the supervisor's response, in addition to any grace period in the request."""
 
 _START_S = 60.0
 
@@ -83,10 +83,14 @@ class SupervisorClient:
         except OperationFailed as error:
             if error.code != "FG0506":
                 raise
-            return True  # the daemon of an older Forge, whose lab uses the range already
+            # The daemon of an older Forge does not know this request. Its lab already uses the range.
+            return True
 
     def start_again(self, name: str, scope: str) -> None:
-        """Start a process as it last ran. Raises OperationFailed if the daemon has restarted since."""
+        """Start a stopped process with the command and environment of its last run.
+
+        Raises OperationFailed if the supervisor has restarted since, because it keeps those only in memory.
+        """
         self._change({"op": "start-again", "name": name}, scope)
 
     def stop(self, name: str, scope: str, grace_s: float) -> None:
@@ -97,11 +101,16 @@ class SupervisorClient:
         if self.status(name) is not None:
             request = {"op": "remove", "name": name, "id": identity, "grace_s": grace_s}
             self._change(request, scope, grace_s)
-            if identity:  # the daemon cannot reach the record if the lab's folder has moved
+            # If the lab's folder has moved, the daemon cannot reach the record under its old path, so the
+            # client deletes it.
+            if identity:
                 shutil.rmtree(self.log_folder(identity), ignore_errors=True)
 
     def command(self, name: str, argv: list[str]) -> dict[str, Any] | None:
-        """Resolve argv, env and cwd for an exec in a process's environment, or None without a daemon."""
+        """Return the argv, env and cwd with which to run *argv* in the environment of process *name*.
+
+        Returns None if no supervisor is running.
+        """
         raw = self._request({"op": "command", "name": name, "argv": argv})
         return None if raw is None else dict(raw["ok"])
 
@@ -124,19 +133,20 @@ class SupervisorClient:
         return None if raw is None else dict(raw["ok"])
 
     def host_survey(self, name: str, *, is_cut: bool) -> dict[str, Any] | None:
-        """Return what a fault between a service and this machine would miss, or None without a daemon.
+        """Return the traffic between a service and this machine that a network fault would not affect.
 
-        See `Switch.host_survey` for the content.
-
-        The daemon of an older Forge raises FG0506.
+        *is_cut* means a partition, as opposed to a delay or loss. See `Switch.host_survey` for the content.
+        Returns None if no daemon is running. The daemon of an older Forge raises FG0506.
         """
         raw = self._request({"op": "host_survey", "name": name, "is_cut": is_cut})
         return None if raw is None else dict(raw["ok"])
 
     def bindings(self, name: str, *, offers_ports: bool = False) -> dict[str, Any] | None:
-        """Return the data that shows where a service listens; see `Network.bindings`.
+        """Return a service's bound TCP ports and the sockets of the lab, which show where it listens.
 
-        Returns None if no daemon runs, the daemon is too old, or it cannot see all of the service's sockets.
+        See `Network.bindings` for the content. Returns None if no daemon runs, the daemon is too old, or it
+        cannot see all of the service's sockets.
+
         With *offers_ports*, the daemon first relays the service's ports that have become free on the
         machine's localhost.
         """
@@ -146,7 +156,9 @@ class SupervisorClient:
         except OperationFailed as error:
             if error.code != "FG0506":
                 raise
-            self._knows_bindings = False  # the daemon of an older Forge would log every further request
+            # The daemon of an older Forge does not know this request, and would log an error for every
+            # further one.
+            self._knows_bindings = False
             return None
         return dict(raw["ok"]) if raw and raw["ok"] else None
 
@@ -164,9 +176,9 @@ class SupervisorClient:
                 time.sleep(0.01)
 
     def end(self) -> bool:
-        """Shut the daemon down and remove its directory.
+        """Shut the supervisor daemon down, remove its directory and return True.
 
-        If it still has processes, neither is done, and False is returned.
+        If it still has processes, even stopped ones, this does neither and returns False.
         """
         if not self._files.folder.is_dir():
             return True
@@ -180,10 +192,10 @@ class SupervisorClient:
         return True
 
     def _take_from_daemon(self, lock: int) -> bool:
-        """Ask the daemon to shut down until its lock can be taken.
+        """Ask the daemon to shut down, and wait until its directory lock can be taken.
 
-        Returns False if it refuses. The request is repeated because a daemon that is starting misses the
-        first one.
+        Returns False if it refuses because it still has processes. The request is repeated because a daemon
+        that is starting misses the first one.
         """
         until = time.monotonic() + _RESPONSE_S
         while (raw := self._request({"op": "end"})) is None or raw["ok"]:
@@ -195,6 +207,7 @@ class SupervisorClient:
         return False
 
     def _change(self, request: dict[str, Any], scope: str, wait_s: float = 0.0) -> Any:
+        """Send a request that changes state, starting the daemon if none answers, and return the result."""
         for _ in range(_ATTEMPTS):
             raw = self._request(request, wait_s)
             if raw is not None:
@@ -240,7 +253,9 @@ class SupervisorClient:
                 stderr=subprocess.PIPE,
                 timeout=_START_S,
                 check=False,
-                process_group=0,  # spares it Ctrl-C; with its own session it would look like a stale daemon
+                # A process group of its own keeps the terminal's Ctrl-C away from the launcher. A session of
+                # its own would make predecessor.py take the launcher for a stale daemon.
+                process_group=0,
             )
         except (OSError, subprocess.TimeoutExpired) as error:
             raise _unreachable(str(error)) from error

@@ -65,7 +65,9 @@ class SupervisorDaemon:
             await self._shutdown.wait()
         finally:
             server.close()
-            with contextlib.suppress(FileNotFoundError):  # dir_fd spares a newer daemon's socket
+            # The directory may have been deleted and recreated for a newer daemon. Unlinking through our own
+            # descriptor leaves that daemon's socket alone.
+            with contextlib.suppress(FileNotFoundError):
                 os.unlink(self._files.socket.name, dir_fd=self._folder)
             await self._supervisor.close()
             self._reservation.close()
@@ -76,7 +78,10 @@ class SupervisorDaemon:
         return service_names(self._supervisor.statuses())
 
     def _has_folder(self) -> bool:
-        """Return whether the path still names our directory. Holding it open prevents inode reuse."""
+        """Return whether the daemon's directory is still at its path, and was not deleted or replaced.
+
+        The daemon holds the directory open, so a new one cannot reuse its inode.
+        """
         try:
             return os.path.samestat(self._files.folder.stat(), os.fstat(self._folder))
         except OSError:
@@ -155,7 +160,9 @@ class SupervisorDaemon:
                 loading := self._supervisor.preload(ProcessSpec.parse(request["spec"]))
             ):
                 await asyncio.shield(loading)
-                if client.at_eof():  # after a killed `up`, a late start would escape the `down` that follows
+                # `up` may have been killed while the fork server was importing. A process that started this
+                # late would outlive the `down` that follows.
+                if client.at_eof():
                     raise ConnectionError("the client has left")
             return await self._change(request)
 
@@ -183,7 +190,8 @@ class SupervisorDaemon:
 
     async def _change(self, request: Mapping[str, Any]) -> Any:
         if self._shutdown.is_set():
-            raise ConnectionError("ending")  # no response, so the client retries on a new daemon
+            # A client that gets no response starts a new daemon and repeats the request there.
+            raise ConnectionError("ending")
         supervisor = self._supervisor
         match request["op"]:
             case "create":

@@ -21,8 +21,8 @@ class Datagrams:
     """Relays UDP datagrams between services, through their links and faults.
 
     Args:
-        route: The shapers from one service to another and back.
-        receiver_at: The service at an address.
+        route: Returns the shapers from one service to another and back.
+        receiver_at: Returns the name of the service at an address, or None.
     """
 
     def __init__(
@@ -70,7 +70,9 @@ class Datagrams:
             if data is None:
                 return False
             ancillary = call.ancillary(first)
-            if first.to and self._receiver_at(first.to) and is_wildcard(own):  # else it sends from 127.0.0.1
+            # The kernel would send from 127.0.0.1 on a wildcard socket. IP_PKTINFO makes the datagram come
+            # from the sender's own address.
+            if first.to and self._receiver_at(first.to) and is_wildcard(own):
                 packet_info = struct.pack("4x4s4x", socket.inet_aton(source))
                 ancillary.insert(0, (socket.IPPROTO_IP, _IP_PKTINFO, packet_info))
             to = (in_family(own, first.to),) if first.to else ()
@@ -79,6 +81,8 @@ class Datagrams:
             else:
                 due = shapers[0].datagram_arrival(len(data), self._loop.time())
                 if due is not None and self._delayed < _MAX_DELAYED:
+                    # The sender may close its socket or exit before the delay ends, so a copy of the socket
+                    # is kept for the delivery.
                     kept = socket.socket(fileno=own.detach())
                     self._loop.call_at(due, self._deliver, kept, data, ancillary, to)
                     self._delayed += 1

@@ -1,4 +1,4 @@
-"""The open file limit. A relayed connection uses two descriptors, and a process three."""
+"""Raise the limit on open files, since a relayed connection needs two and a process three."""
 
 from __future__ import annotations
 

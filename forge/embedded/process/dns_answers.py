@@ -54,7 +54,7 @@ def answer(packet: bytes, names: Names, search: Sequence[str]) -> bytes | None:
 
 
 def failure(packet: bytes) -> bytes | None:
-    """Return SERVFAIL, or None if the packet is no query."""
+    """Build the SERVFAIL response to a DNS query, or return None if the packet is not a valid query."""
     response = _empty_response(packet)
     if response is None:
         return None

@@ -33,7 +33,10 @@ def base(outer: Mapping[str, str], programs: str) -> dict[str, str]:
 
 
 def common(env: Mapping[str, str]) -> dict[str, str]:
-    """Return the part of *env* that processes tend to share, such as PATH, locale and MALLOC_*."""
+    """Return the variables of *env* that are usually equal among processes: PATH, locale, MALLOC_* and so on.
+
+    A fork server is started with only these, so that many processes can share it.
+    """
     more = (key for key in env if key in ("PATH", "PYTHONUNBUFFERED") or key.startswith("MALLOC_"))
     return _inherited(env) | {key: env[key] for key in more}
 

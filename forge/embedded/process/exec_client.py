@@ -1,4 +1,4 @@
-"""Stand in for a command that the supervisor runs in a service, as `docker exec` does.
+"""The client of `service exec`, which has the supervisor run a command in a service, like `docker exec`.
 
     exec_client.py SUPERVISOR_FOLDER PROTOCOL SERVICE PROGRAM ARGV...
 
@@ -60,10 +60,14 @@ def _run(folder: str, request: dict[str, object]) -> int:
     supervisor = socket.socket(socket.AF_UNIX)
     supervisor.connect(f"/proc/self/fd/{os.open(folder, os.O_RDONLY | os.O_DIRECTORY)}/socket")
     pid = struct.unpack("3i", supervisor.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
-    ctypes.CDLL(None).prctl(_PR_SET_PTRACER, *map(ctypes.c_ulong, (pid, 0, 0, 0)))  # it takes our streams
+    # The supervisor copies our streams with pidfd_getfd. Under Yama, as on Ubuntu, it needs our permission
+    # for that, because we are not its descendant.
+    ctypes.CDLL(None).prctl(_PR_SET_PTRACER, *map(ctypes.c_ulong, (pid, 0, 0, 0)))
     streams = [0, 1, 2]
     terminal = None
-    if _is_interactive():  # a shell needs a terminal that belongs to its own session
+    # A shell needs a controlling terminal for job control, and ours belongs to another session. So the
+    # command gets a new pseudo-terminal.
+    if _is_interactive():
         terminal, theirs = os.openpty()
         termios.tcsetattr(theirs, termios.TCSANOW, termios.tcgetattr(0))
         _resize(terminal)
@@ -91,7 +95,10 @@ def _resize(terminal: int) -> None:
 
 
 def _mirror(terminal: int, supervisor: socket.socket) -> None:
-    """Connect our terminal to the command's, until the supervisor answers."""
+    """Copy input and output between our terminal and the command's pseudo-terminal, until it exits.
+
+    The supervisor's response signals the exit.
+    """
     signal.signal(signal.SIGWINCH, lambda *_: _resize(terminal))
     settings = termios.tcgetattr(0)
     tty.setraw(0, termios.TCSANOW)

@@ -1,6 +1,7 @@
-"""Run the command of exec_client.py as part of a service.
+"""The supervisor's side of `service exec`, which runs a client's command as part of a service.
 
-The supervisor starts it, because with Yama, as on Ubuntu, it may inspect only its own descendants.
+The client is exec_client.py. The supervisor starts the command itself, because with Yama, as on Ubuntu, it
+may inspect only its own descendants.
 """
 
 from __future__ import annotations
@@ -23,9 +24,11 @@ from forge.embedded.process.socket_calls import take_descriptor
 async def run(
     request: Mapping[str, Any], leader: int | None, adopt: Callable[[int], None], client: asyncio.StreamReader
 ) -> int:
-    """Run the command and return its exit code, or minus the signal that ended it.
+    """Run a `service exec` command with the client's streams and signals, and return its exit code.
 
-    *leader* is the service's first process. Raises OSError.
+    A negative code is the signal that ended it. *leader* is the service's first process, with which the
+    command is stopped. *adopt* receives the descriptor on which the command's socket calls are intercepted.
+    Raises OSError.
     """
     child = _start(request, leader, adopt)
     loop = asyncio.get_running_loop()

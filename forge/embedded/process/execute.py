@@ -14,7 +14,10 @@ from forge.embedded.process import spawn
 from forge.embedded.process.supervised import ResolvedCommand
 
 MAX_OUTPUT = 64 * 1024
-"""Bytes kept per stream. The kubelet keeps 10 KiB."""
+"""The most bytes of a probe's or hook's stdout, and of its stderr, that are kept.
+
+The kubelet keeps 10 KiB.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,9 +32,10 @@ class ExecResult:
 async def run(
     name: str, command: ResolvedCommand, timeout_s: float, adopt: Callable[[int], None] | None = None
 ) -> ExecResult:
-    """Run a command to completion. Raises OperationFailed if it cannot start.
+    """Run a command until it exits or times out, and return its exit code and output.
 
-    With *adopt*, it gets the filter of seccomp.py, whose listener *adopt* takes over.
+    With *adopt*, its socket calls are intercepted by the filter of seccomp.py, and *adopt* receives the
+    descriptor on which they are reported. Raises OperationFailed if the command cannot start.
     """
     child = spawn.start(name, command.argv, command.env, command.cwd, filtered=adopt is not None)
     if adopt is not None and child.listener is not None:

@@ -31,7 +31,11 @@ class Cancel(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class LogLine:
-    """A log line. `at` is in Unix seconds, `stream` is stdout or stderr, and `run` counts starts."""
+    """One line of a process's output.
+
+    `at` is in Unix seconds, `stream` is stdout or stderr, and `run` counts starts. `is_after_gap` means that
+    rotation deleted lines before this one that were not yet read.
+    """
 
     at: float
     run: int
@@ -58,7 +62,8 @@ def follow(
     """Yield existing and new lines until cancelled or the directory is removed."""
     with LogReader(folder, tail) as reader:
         while True:
-            # Check before reading, so that the final lines are not lost.
+            # The process may write its last lines just before the follow is cancelled. Checking before the
+            # read ensures that those lines are still yielded.
             over = not folder.is_dir() or (cancel is not None and cancel.is_set())
             yield from _filter(reader.available(), since, None)
             if over:
@@ -70,7 +75,10 @@ def follow(
 
 
 def _end(folder: Path) -> tuple[int, int]:
-    """Return the current end as (file number, offset), so that a fast writer cannot prolong a read."""
+    """Return where a process's log ends at this moment, as (file number, offset).
+
+    A read stops there, so that a fast writer cannot prolong it forever.
+    """
     for number in reversed(_numbers(folder)):
         try:
             return number, logs.path(folder, number).stat().st_size
@@ -141,7 +149,10 @@ class LogReader:
         return max(0, min(_CHUNK, self._end[1] - self._file.tell()))
 
     def _newer_files(self) -> list[int]:
-        """List newer files. If one exists before reading, the current file is complete."""
+        """List the numbers of the log files after the current one.
+
+        If there is one, the writer has finished the current file.
+        """
         last = self._end[0] if self._end is not None else math.inf
         return [n for n in _numbers(self._folder) if self._number < n <= last]
 

@@ -40,7 +40,7 @@ _RESPONSE_S = 10.0
 
 @dataclass(frozen=True, slots=True)
 class ForkServer:
-    """The command and environment of a fork server.
+    """The command and environment of a fork server, which imports a Python program once and forks it.
 
     Within a lab, processes with equal values share one server.
     """
@@ -79,7 +79,8 @@ def find_server(program: str, env: Mapping[str, str]) -> ForkServer | None:
 
 @cache
 def _declared(program: str) -> list[str]:
-    from importlib.metadata import entry_points  # slow, and most supervisors run no Python script
+    # This import is slow, and most supervisors run no Python script.
+    from importlib.metadata import entry_points
 
     group = f"praxis_forge.preload.{Path(program).name.replace('-', '_')}"
     entries = entry_points(group=group)
@@ -126,7 +127,9 @@ class Fork:
                 listener.listen(socket.SOMAXCONN)
                 self._peer.connect(address)
                 _launch(self.server, listener.fileno())
-        if wire.peer_of(self._peer)[1] != os.geteuid():  # any user can bind an abstract address
+        # Any user can bind an abstract address. Another user's server must not receive the process's
+        # environment, which may hold secrets.
+        if wire.peer_of(self._peer)[1] != os.geteuid():
             raise PermissionError
 
     def _settle(self) -> None:
@@ -188,9 +191,10 @@ class Fork:
 
 
 def _launch(server: ForkServer, listener: int) -> None:
-    """Start a fork server on the socket *listener*.
+    """Start a fork server that accepts clients on the socket *listener*.
 
-    Its output is a broken pipe, so that a module that prints is not preloaded.
+    Its stdout and stderr are a broken pipe. A module that prints on import therefore fails there, and the
+    program is started with a plain exec, which logs that output.
     """
     reader, writer = os.pipe()
     os.close(reader)

@@ -75,14 +75,18 @@ class Imports:
         return all(_version(file) == was and was[0] < self._started_ns for file, was in self._files.items())
 
     def renew_randomness(self) -> None:
-        """Give a child its own generators and multiprocessing key. Python reseeds only the global one."""
+        """Reseed the unseeded random generators and replace the multiprocessing key, in a forked child.
+
+        After a fork, Python reseeds only the global generator, so all children would draw the same numbers
+        from the others.
+        """
         for generator in filter(self._unseeded.get, self._unseeded):
             generator.seed()
         if module := sys.modules.get("multiprocessing.process"):
             module.current_process().authkey = os.urandom(32)
 
     def matches_env(self, env: dict[str, str]) -> bool:
-        """Whether the imports would have read the same values from *env*."""
+        """Whether *env* has the same values as the server for each variable that the imports read."""
         return all(env.get(name) == value for name, value in self._variables.items())
 
 
@@ -99,7 +103,11 @@ def _version(file: str) -> tuple[int, int]:
 
 
 def _serve(listener: socket.socket, imports: Imports) -> list[int]:
-    """Serve until the last client leaves. Returns only in a child, with its client's descriptors."""
+    """Fork a child for each client's request, and exit when the last client has left.
+
+    Only a forked child returns, with the descriptors that its client sent: stdout, stderr and a private
+    channel.
+    """
     clients: dict[int, tuple[socket.socket, int]] = {}
     poll = select.poll()
     poll.register(listener)
@@ -135,7 +143,9 @@ def _serve(listener: socket.socket, imports: Imports) -> list[int]:
         if pid:
             _reap(peer, pid)
         if not clients and not poll.poll(0):
-            os._exit(0)  # before closing, so that the last client outlives the server
+            # The last client waits for its connection to close. Exiting without closing it first ensures that
+            # the server is gone by then.
+            os._exit(0)
         peer.close()
 
 
@@ -156,7 +166,11 @@ def _reap(peer: socket.socket, pid: int) -> None:
 
 
 def _become(program: str, imports: Imports, server: int, given: list[int]) -> None:
-    """Turn this child into the requested process, or exit before any of the program runs."""
+    """Give a forked child the arguments, environment, directory and output that its client asked for.
+
+    If the preloaded modules do not fit that environment, the child exits before any of the program runs, and
+    the client falls back to a plain exec.
+    """
     _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     _prctl(_PR_SET_CHILD_SUBREAPER, 1)
     os.setsid()
@@ -208,13 +222,17 @@ def _prctl(option: int, *arguments: int | bytes) -> None:
 
 def main() -> None:
     listener, program, server = socket.socket(fileno=int(sys.argv[1])), sys.argv[2], os.getpid()
-    _show_in_proc(sys.orig_argv, dict(os.environ))  # a kernel that refuses must not cost the imports
+    # Some kernels refuse PR_SET_MM_MAP, which every child needs. Trying it first makes the server fail before
+    # it spends time on the imports.
+    _show_in_proc(sys.orig_argv, dict(os.environ))
     sys.path.insert(0, str(Path(program).resolve().parent))
     signal.alarm(_IMPORT_TIMEOUT_S)
     gc.disable()
     words = sys.argv[3:]
     imports = Imports([w for w in words if w[0] != "-"], [w[1:] for w in words if w[0] == "-"])
-    gc.freeze()  # a collection in a child would copy every page
+    # A garbage collection in a child would write to every imported object, and so copy the memory pages that
+    # the children share.
+    gc.freeze()
     gc.enable()
     signal.alarm(0)
     given = _serve(listener, imports)

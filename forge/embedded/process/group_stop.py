@@ -1,8 +1,8 @@
-"""Stop all the processes of a run in the order of stop_order.py.
+"""Stop a service gracefully by signalling each of its processes, in the order of stop_order.py.
 
 The first process of `redis-server >>log` or `npm start` is a wrapper that the signal ends at once, while the
-server still saves its data. So the run lasts until its last process has ended.
-What a signal handler starts, such as a last backup, gets only the time.
+server still saves its data. So the run lasts until its last process has ended. A process that a signal
+handler starts, such as a last backup, gets the rest of the grace period but no signal.
 
 Meanwhile the supervisor adopts the orphans. Under Yama, as on Ubuntu, it may only serve the socket calls of
 its descendants, and a worker may need a new connection to hand its job back.
@@ -24,9 +24,10 @@ _SHELLS = frozenset({"sh", "ash", "bash", "busybox", "dash", "ksh", "zsh"})
 
 
 class GroupStop:
-    """A stop in progress, which sends the signal *number* to each process in turn.
+    """The graceful stop of one service, which sends the signal *number* to each of its processes in turn.
 
-    The caller must `close` it.
+    *leader* and *ticks* are the PID and start time of the service's first process. The caller must call
+    `close`.
 
     Attributes:
         made_last_call: A process got the signal because time ran out, while its parent still waited for it.
@@ -94,9 +95,10 @@ class GroupStop:
         )
 
     def _has_wrapper(self, pid: int, living: list[int]) -> bool:
-        """Whether a process has a living ancestor, reached only through ones that ended unsignalled.
+        """Whether a process whose parent has ended still has a living ancestor in the service.
 
-        Such an ancestor may be a wrapper that has signalled the whole tree itself.
+        The search stops at an ended ancestor that Forge itself signalled. A living ancestor may be a wrapper,
+        such as `concurrently`, that has already signalled the whole tree.
         """
         ancestor = self._waiting[pid]
         while ancestor is not None and ancestor not in living:
@@ -120,7 +122,10 @@ class GroupStop:
 
 
 def _upstream(pid: int, living: list[int]) -> list[int]:
-    """Return the processes before this one in a pipeline, apart from its descendants, which wait for it."""
+    """Return the processes whose output reaches the standard input of *pid* through a shell pipeline.
+
+    Its own descendants are left out, because they are signalled only after it has ended.
+    """
     others = set(living).difference(procfs.with_descendants([pid]))
     pipeline = [pid]
     for reader in pipeline:

@@ -21,11 +21,13 @@ _TIMEVAL = struct.Struct("ll")
 
 
 class HeldReceive:
-    """A receive call that waits for a datagram. The event loop keeps it until it is answered.
+    """An intercepted blocking receive call, which the supervisor answers once a datagram arrives.
+
+    The event loop keeps this object alive until then.
 
     Args:
         call: A `recvfrom` or `recvmsg` on an empty socket.
-        own: That socket, which this closes.
+        own: A copy of that socket, which this object closes.
         hand_over: Tries to answer the call from the socket, and returns whether it did. Raises OSError.
     """
 

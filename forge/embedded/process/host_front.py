@@ -1,9 +1,9 @@
-"""A relay that shares the address of a service's listener during a fault with `host`.
+"""A relay that shares a service's listening address, to impair connections from this machine.
 
-A test connects to a service without asking the supervisor, so its connection normally has no relay. This
-relay, the front, shares the listener's address (SO_REUSEPORT), and the kernel gives it the connections that
-lack the lab's mark, which is a special TTL. Its own connections to that address have the mark, and so reach
-the service.
+It exists during a fault between the service and `host`. A test connects to a service without asking the
+supervisor, so its connection normally has no relay. This relay, the front, shares the listener's address
+(SO_REUSEPORT), and the kernel gives it the connections that lack the lab's mark, which is a special TTL. Its
+own connections to that address have the mark, and so reach the service.
 """
 
 from __future__ import annotations
@@ -79,6 +79,8 @@ class HostFront:
         self._route = route
         if route.stalls_streams and self._plug is None:
             self._accept()
+            # A backlog of 0 still admits one connection. This socket, the plug, takes that place, so that the
+            # kernel ignores further SYNs as a broken network would.
             self._plug = socket.socket(
                 family_of(self._endpoint[0]), socket.SOCK_STREAM | socket.SOCK_NONBLOCK
             )
@@ -121,8 +123,9 @@ class HostFront:
         if self._plug is not None and peer == self._plug.getsockname()[:2]:
             client.close()
             return
+        # The kernel gives the front a connection from inside the lab only if the service has closed its
+        # listener. Relaying it would connect the front to itself.
         if _has_lab_mark(client):
-            # The kernel has no other listener for it, and to relay it would connect the front to itself.
             client.close()
             self._on_listener_gone()
             return

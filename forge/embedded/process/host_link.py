@@ -31,7 +31,10 @@ HOST = "machine/host"
 _POLL_S = 0.1
 _REMEMBERED_FRONTS = 256
 _SHORT_CONNECTION_S = 1.0
-"""Seconds that a request in progress when a delay began may take to finish undelayed."""
+"""Seconds that a connection from before a delay fault may stay open before it is reported as unaffected.
+
+A request that was in progress when the fault began normally ends within this time.
+"""
 
 
 class HostLink:
@@ -49,7 +52,8 @@ class HostLink:
         self._relayed: set[PeerConnection] = set()
         self._cut: dict[Ends, socket.socket] = {}
         self._shared: set[int] = set()  # the inodes of the listeners that were given SO_REUSEPORT
-        self._held: set[int] = set()  # and of the sockets that admit only the lab until they have a front
+        # The inodes of the sockets that drop packets from outside the lab until they have a front.
+        self._held: set[int] = set()
         self._error = ""
         self._poll: asyncio.TimerHandle | None = None
 
@@ -63,7 +67,7 @@ class HostLink:
         return relay
 
     def follow(self, route: Route) -> None:
-        """Apply *route* to the open and new connections."""
+        """Apply the delay, loss or cut in *route* to open and new connections from this machine."""
         if route == self.route == DIRECT:
             return
         if route != self.route:
@@ -90,10 +94,10 @@ class HostLink:
         self._error = ""
 
     def before_bind(self, own: socket.socket, port: int) -> None:
-        """During a fault, make a TCP socket drop this machine's packets until a relay covers it.
+        """During a fault, make a TCP socket that a service is binding drop packets from outside the lab.
 
-        The relay is a `HostFront`. Any such relay on *port* is closed first, so that the bind finds the port
-        free.
+        The socket stays that way until a `HostFront` relay shares its address. Any such relay on *port* is
+        closed first, so that the bind finds the port free.
         """
         if self.route == DIRECT or own.type != socket.SOCK_STREAM:
             return
@@ -104,7 +108,10 @@ class HostLink:
         self._reconcile_after(0.0 if port else _POLL_S)
 
     def before_connect(self, own: socket.socket) -> None:
-        """Lift the restriction of `before_bind` from a socket that turns out to be a client."""
+        """Let a service's socket accept all packets again, because it connects instead of listening.
+
+        During a fault, `before_bind` makes every bound TCP socket drop packets from outside the lab.
+        """
         if self._held and (inode := os.fstat(own.fileno()).st_ino) in self._held:
             self._held.discard(inode)
             admit_only_the_lab(own, is_on=False)
@@ -171,10 +178,13 @@ class HostLink:
         for front in self._fronts.values():
             front.follow(self.route)
         self._held = {inode for inode in self._held if inode in sockets}
-        is_waiting = bool(self._held.difference(*listeners.values()))  # for a socket to listen
+        # A bound socket may not listen yet, and `listen` is not intercepted, so this polls for it.
+        is_waiting = bool(self._held.difference(*listeners.values()))
         if self.route.stalls_streams:
             for ends, inode in sockets.direct_connections(listeners).items():
-                is_waiting |= not inode  # for the service to accept it
+                # A connection in the accept queue has no socket that could be cut until the service accepts
+                # it.
+                is_waiting |= not inode
                 self._cut_connection(sockets, ends, inode)
         if is_waiting:
             self._reconcile_after(_POLL_S)

@@ -10,7 +10,10 @@ from forge.embedded.process.spec import PortForward, ProcessSpec, ProcessStatus
 LOCALHOST = "127.0.0.1"
 
 Names = Mapping[str, Sequence[str]]
-"""Addresses by lower-case name. The first name of an address is its reverse name."""
+"""The DNS table of a lab: the IP addresses of each lower-case host name.
+
+A reverse lookup of an address gives the first name that has it.
+"""
 
 
 @dataclass(frozen=True, slots=True)

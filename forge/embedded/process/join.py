@@ -1,8 +1,9 @@
-"""Run a command as part of a service whose supervisor, of 0.5.0 or earlier, cannot serve exec_client.py.
+"""Run a `service exec` command in a service whose supervisor is from Forge 0.5.0 or earlier.
 
     join.py SUPERVISOR_FOLDER PROTOCOL SERVICE PROGRAM ARGV...
 
-It imports nothing of Forge, because it starts before every `service exec`.
+Such a supervisor cannot serve exec_client.py. This file imports nothing of Forge, because it starts before
+every `service exec`.
 """
 
 from __future__ import annotations
@@ -30,7 +31,9 @@ def _join(folder: str, protocol: str, service: str) -> None:
     with socket.socket(socket.AF_UNIX) as supervisor, supervisor.makefile("rb") as answers:
         supervisor.connect(f"/proc/self/fd/{directory}/socket")
         pid = struct.unpack("3i", supervisor.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
-        ctypes.CDLL(None).prctl(_PR_SET_PTRACER, *map(ctypes.c_ulong, (pid, 0, 0, 0)))  # for Yama
+        # Under Yama, as on Ubuntu, the supervisor needs our permission to inspect us, because we are not its
+        # descendant.
+        ctypes.CDLL(None).prctl(_PR_SET_PTRACER, *map(ctypes.c_ulong, (pid, 0, 0, 0)))
         request = {"protocol": int(protocol), "op": "adopt", "name": service, "pid": os.getpid()}
         request["fd"] = seccomp["enter"]()
         supervisor.sendall(json.dumps(request).encode() + b"\n")

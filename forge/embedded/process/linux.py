@@ -61,7 +61,10 @@ def pidfd_getfd(pidfd: int, number: int) -> int:
 
 @contextmanager
 def quiet_fork() -> Iterator[None]:
-    """Silence Python 3.12's warning about a preexec_fn in a threaded process. Ours take no lock."""
+    """Silence Python 3.12's warning about a preexec_fn in a threaded process.
+
+    The warning is about deadlocks, and Forge's preexec functions take no lock.
+    """
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", DeprecationWarning)
         yield

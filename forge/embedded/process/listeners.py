@@ -25,9 +25,10 @@ class Port(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Listener:
-    """A listening socket of *process*.
+    """A listening socket of a service's or pod's process.
 
-    It is really bound to *address*, and its host reaches it at the *loopbacks*.
+    `address` is where the socket is really bound. `loopbacks` are the addresses, 127.0.0.1 or ::1 or both, at
+    which its own service or pod reaches it. `is_wildcard` means that the process asked for 0.0.0.0 or ::.
     """
 
     process: str
@@ -48,7 +49,10 @@ class Target(NamedTuple):
 
 
 def loopback_of(address: Address) -> str | None:
-    """Return 127.0.0.1 or ::1 if the address means `localhost`."""
+    """Return 127.0.0.1 or ::1 if connecting to *address* reaches localhost, and otherwise None.
+
+    The wildcards 0.0.0.0 and :: count as localhost.
+    """
     host = _WILDCARDS.get(address[0], address[0])
     return host if host in (LOCALHOST, LOCALHOST_6) else None
 
@@ -63,9 +67,9 @@ class Listeners:
         self._by_port: dict[Port, list[Listener]] = {}
 
     def place(self, process: str, host: Host, wanted: str, port: Port, *, is_dual_stack: bool) -> Listener:
-        """Return the listener, with its real address, for a `bind` to a wildcard or to localhost.
+        """Choose the real address for a socket that a process binds to a wildcard or to localhost.
 
-        The port in that address is 0 if the kernel may choose any.
+        The returned listener is not recorded yet. The port in its address is 0 if the kernel may choose any.
         """
         loopback = _WILDCARDS.get(wanted, wanted)
         is_wildcard = wanted in _WILDCARDS
@@ -74,7 +78,9 @@ class Listeners:
             return Listener(process, host, (LOCALHOST, LOCALHOST_6), own_address, is_wildcard)
         if loopback == LOCALHOST and (is_wildcard or publishes_unchanged(host, port)):
             return Listener(process, host, (loopback,), own_address, is_wildcard)
-        address = (loopback, 0 if is_wildcard else port.number)  # a host has no IPv6 address of its own
+        # A service or pod has no IPv6 address of its own, so an IPv6-only wildcard listener gets a free port
+        # on ::1 instead.
+        address = (loopback, 0 if is_wildcard else port.number)
         for known in self.on(port):
             if known.address[0] != loopback:
                 continue
@@ -87,9 +93,15 @@ class Listeners:
     def target(
         self, caller: Host, wanted: Address, port: Port, publisher: Host | None, running: Collection[str]
     ) -> Target | None:
-        """Return where a call to localhost goes, or None if it is refused.
+        """Return the real destination of a service's or pod's connection to localhost, or None to refuse it.
 
-        publisher: the host that publishes this port on the machine. running: the names of the live processes.
+        The caller's own listener on the port comes first. Otherwise the lab's only listener on the port
+        answers, and several are refused as ambiguous. If the lab has none, the connection goes to the
+        machine's localhost.
+
+        Args:
+            publisher: The service that publishes this port on the machine, if any.
+            running: The names of the running processes.
         """
         candidates = self.hosts_on(port)
         if caller.address in candidates:
@@ -97,7 +109,8 @@ class Listeners:
         elif publisher is not None:
             candidates &= {publisher.address} if publishes_unchanged(publisher, port) else set()
         if not candidates and publisher and publishes_unchanged(publisher, port) and wanted[0] == LOCALHOST:
-            # Its published port would take the connection even before it listens, and past every fault.
+            # The service does not listen yet. Its published port on the machine would accept the connection
+            # anyway, and would bypass every fault, so the caller is sent to the service's own address.
             return Target((publisher.address, port.number), publisher.address)
         if not candidates:
             return Target(wanted)

@@ -48,7 +48,12 @@ class Localhost:
         self._on_free_ports: deque[tuple[Port, Listener, int]] = deque(maxlen=_RECENT_FREE_PORTS)
 
     def report(self, process: str) -> dict[str, object]:
-        """Return a process's TCP sockets, the ports that it found taken, and the lab's own ports."""
+        """Return the data from which Forge tells on which TCP ports a process listens.
+
+        `ports` holds (inode, requested port) for each socket that the process bound, and `refused` the ports
+        that it found in use. `inodes` lists the bound sockets of the whole lab, and `loans` the addresses of
+        the machine's localhost that are relayed to the lab.
+        """
         inodes: list[int] = []
         for sockets in self._bound.values():
             inodes += sockets
@@ -60,15 +65,16 @@ class Localhost:
         return {"ports": ports, "inodes": inodes, "loans": loans, "refused": refused}
 
     def note_socket(self, process: str, own: socket.socket, port: int) -> None:
-        """Remember a socket that a process binds to a port of its choice."""
+        """Record that a process binds the socket *own* to the fixed *port*. UDP sockets are ignored."""
         if own.type == socket.SOCK_STREAM:
             self._bound.setdefault(process, {})[os.fstat(own.fileno()).st_ino] = port
 
     def bind_to_free_port(self, process: str, own: socket.socket, wanted: Address) -> int:
-        """Bind a socket to port 0 at the *wanted* address, and return the error number, or 0.
+        """Bind a process's socket to port 0 at the *wanted* address, and return the error number, or 0.
 
-        It clashes with nothing, and may be a client that needs a route to other machines. It is recorded as a
-        listener only if its process then asks for the same port in the other IP family.
+        The address is not changed, because a free port clashes with nothing, and the socket may be a client
+        that needs a route to other machines. It is recorded as a listener only if its process then asks for
+        the same port in the other IP family.
         """
         code = _bind(own, wanted)
         if code == 0:
@@ -78,6 +84,7 @@ class Localhost:
         return code
 
     def _add_twin(self, new: Listener, port: Port) -> None:
+        """Record as a listener the socket that got this port from a bind to port 0 in the other IP family."""
         for free_port, twin, inode in self._on_free_ports:
             is_twin = (free_port, twin.process) == (port, new.process) and twin.address[
                 0
@@ -87,7 +94,7 @@ class Localhost:
                 self._bound.setdefault(twin.process, {})[inode] = port.number
 
     def _clashes(self, new: Listener, port: Port, own: socket.socket) -> bool:
-        """Whether this bind would fail in a container, as 127.0.0.1 does beside 0.0.0.0."""
+        """Whether a bind would fail with EADDRINUSE in a container, as 127.0.0.1 does beside 0.0.0.0."""
         for rival in self._listeners.rivals(new, port):
             is_lent_since = rival.address in ((LOCALHOST, port.number), (LOCALHOST_6, port.number))
             if is_lent_since and borrowed_ports.is_borrowed(*port):
@@ -125,10 +132,15 @@ class Localhost:
         return code
 
     def target(self, host: Host, own: socket.socket, wanted: Address, *, is_probe: bool) -> Target | None:
-        """Return where a call to localhost goes, or None if it is refused."""
+        """Return the real destination of *host*'s connection to localhost, or None to refuse it.
+
+        A health check (*is_probe*) never reaches the listener of another service or pod.
+        """
         port = _port(own, wanted)
+        # A health check of `localhost` that another service answered would report this one as healthy
+        # although it does not listen.
         if is_probe and self._is_anothers(host, port):
-            return None  # another's answer says nothing of this host's health
+            return None
         return self._listeners.target(host, wanted, port, self._publisher(port), self._running)
 
     def _is_anothers(self, host: Host, port: Port) -> bool:
@@ -166,9 +178,11 @@ class Localhost:
         return None
 
     def _offer_to_machine(self, port: Port) -> None:
-        """Let the machine's own localhost reach the lab's only wildcard listener on a port, if it is free.
+        """Relay a port of the machine's localhost to the lab's listener on that port, or stop doing so.
 
-        While its process is down the port stays claimed, or its clients would reach another copy of the lab.
+        The port is relayed if exactly one service or pod listens on it, with a wildcard address, and the
+        machine's port is free. While that process is down the port stays claimed, or its clients would reach
+        another copy of the lab.
         """
         endpoints: dict[str, list[Address]] = {}
         process = ""

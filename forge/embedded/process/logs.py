@@ -36,7 +36,7 @@ def path(folder: Path, number: int) -> Path:
 class LogWriter:
     """The writer of a process's rotating log files.
 
-    It starts a new file, because the previous one may end mid-line.
+    A new writer always starts a new file, because the previous one may end mid-line.
     """
 
     def __init__(self, folder: Path, bounds: LogBounds) -> None:

@@ -12,9 +12,10 @@ from forge.embedded.process import procfs
 
 DNS_PORT = 53
 DAEMON_SOCKETS = ("/run/systemd/resolve/io.systemd.Resolve", "/var/run/nscd/socket", "/run/nscd/socket")
-"""The sockets of daemons that look names up for the C library.
+"""The Unix sockets of systemd-resolved and nscd, which look up names for the C library.
 
-When they do not answer, the library asks DNS by itself.
+Forge makes them seem absent to a lab's processes. The library then sends DNS queries itself, which the lab's
+name server can answer.
 """
 
 _DOCKER_RESOLVER = "127.0.0.11"

@@ -1,11 +1,12 @@
-"""Find and signal every process of one run, as a cgroup does for a container.
+"""Find and signal all processes of a service or container, as a cgroup would allow.
 
 A process group is not enough. Each PostgreSQL backend starts a session of its own and writes its title over
-its environment, and a daemon also leaves its parent. So a run is tied together in two ways, without root:
+its environment, and a daemon also leaves its parent. So the processes of one run, which is one start of the
+service, are tied together in two ways, without root:
 
-- Its first process adopts the orphans among its descendants, as PID 1 of a container does.
-- Each process inherits a tag, which finds it after the first one has exited. The tag is the value of
-  RLIMIT_LOCKS, which Linux has ignored since 2.4.25, and is made of the first process's PID and start time.
+- The first process, the leader, adopts the orphans among its descendants, as PID 1 of a container does.
+- Each process inherits a tag, which finds it after the leader has exited. The tag is the value of
+  RLIMIT_LOCKS, which Linux has ignored since 2.4.25, and is made of the leader's PID and start time.
 """
 
 from __future__ import annotations
@@ -27,9 +28,9 @@ _FREEZE_S = 5.0
 
 
 def lead() -> None:
-    """Make this process the leader of a run, which adopts orphans and tags its descendants.
+    """Make this process a service's first process, which adopts orphans and passes a tag to its descendants.
 
-    It takes no lock, so it may be called between fork and exec.
+    The tag lets Forge find them all later. This takes no lock, so it may be called between fork and exec.
     """
     linux.adopt_orphans()
     add(os.getpid(), os.getpid())
@@ -57,16 +58,18 @@ def find(leader: int, ticks: int) -> list[int]:
 
 
 def freeze(leader: int, ticks: int) -> None:
-    """Send SIGSTOP to all processes of *leader*'s run, and wait up to 5 s until they have stopped.
+    """Send SIGSTOP to *leader* and all processes that it started, and wait up to 5 s until they stop.
 
-    A signal takes effect only when its target is scheduled.
+    *ticks* is the leader's start time. The wait is needed because a signal takes effect only when its target
+    is scheduled.
     """
     deadline = time.monotonic() + _FREEZE_S
     before: list[int] = []
     while time.monotonic() < deadline:
         were_stopped = all(map(procfs.is_stopped, before))
         found = find(leader, ticks)
-        if were_stopped and found == before:  # otherwise one of them may have forked meanwhile
+        # A process that was still running during the search may have forked a child that the search missed.
+        if were_stopped and found == before:
             return
         send(found, signal.SIGSTOP)
         before = found
@@ -74,7 +77,7 @@ def freeze(leader: int, ticks: int) -> None:
 
 
 def thaw(leader: int, ticks: int) -> None:
-    """Send SIGCONT to all processes of *leader*'s run.
+    """Send SIGCONT to *leader* and all processes that it started. *ticks* is the leader's start time.
 
     Children come first, so that no parent sees them stopped.
     """
@@ -82,9 +85,10 @@ def thaw(leader: int, ticks: int) -> None:
 
 
 def kill(leader: int, ticks: int) -> bool:
-    """Kill all processes of *leader*'s run without waiting, and return whether there were any.
+    """Kill *leader* and all processes that it started, and return whether there were any.
 
-    They are all stopped first, so that none reacts to the end of another.
+    *ticks* is the leader's start time. They are all stopped first, so that none reacts to the end of another.
+    This does not wait for them to exit.
     """
     stopped: dict[int, None] = {}
     while True:

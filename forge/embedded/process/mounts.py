@@ -41,10 +41,11 @@ def rewriter(root: str, targets: Iterable[str]) -> Callable[[str], str]:
 
 
 def materialise(root: str, mounts: Sequence[BindMount]) -> None:
-    """Create the mounts under *root*, replacing earlier ones and keeping other files.
+    """Create the symlinks under *root* that emulate a process's bind mounts, replacing earlier ones.
 
-    Files that were written into a mount with another mount inside it are first moved to its source. Raises
-    OperationFailed for a missing source, a duplicate target or a filesystem error.
+    Other files under *root* are kept. Files that were written into a mount with another mount inside it are
+    first moved to its source. Raises OperationFailed for a missing source, a duplicate target or a filesystem
+    error.
     """
     wanted = {_normal(m.target): m for m in mounts}
     if len(wanted) != len(mounts) or "/" in wanted:
@@ -84,7 +85,7 @@ def _remove_path(location: Path) -> None:
 
 
 def clear(root: str) -> None:
-    """Save new files to their mount sources, and then remove *root* if it exists. Raises OSError.
+    """Remove a process's directory of emulated mounts, *root*, without losing data. Raises OSError.
 
     Files that the process wrote into a mount with another mount inside it lie under *root*, so they are moved
     to that mount's source first. Symlinks are not followed, so the sources themselves are kept.

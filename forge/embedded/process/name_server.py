@@ -25,7 +25,8 @@ class NameServer:
     """
 
     def __init__(self, names: Callable[[], Names], upstream: Address, search: Sequence[str]) -> None:
-        from forge.embedded.process import dns_answers  # slow to import, and many labs look nothing up
+        # This import is slow, and many labs never look up a name.
+        from forge.embedded.process import dns_answers
 
         self._answers = dns_answers
         self._names = names

@@ -52,7 +52,9 @@ def _move_new_files(location: Path, source: Path) -> None:
         destination = source / Path(folder).relative_to(location)
         for path in (Path(folder, name) for name in (*files, *folders)):
             is_link = path.is_symlink()
-            if is_link and path.readlink().is_absolute():  # one of the mount's own
+            # Forge's own links to the entries of the source are absolute. Moving one would overwrite the file
+            # that it points to.
+            if is_link and path.readlink().is_absolute():
                 continue
             if is_link or not path.is_dir():
                 _keep_newer(path, destination / path.name)

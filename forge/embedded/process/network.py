@@ -62,7 +62,8 @@ class Network:
         self._switch = switch
         self._hosts: dict[str, Host] = {}  # by process name
         self._attached: set[str] = set()  # the processes that run with the filter
-        self._filtered: set[str] = set()  # and those whose last run had it
+        # The processes whose last run had the filter, even if they have exited since.
+        self._filtered: set[str] = set()
         self._localhost = Localhost(self._hosts, self._attached, self.host_link)
         self._nat = UdpNat(names)
         self._published: dict[str, list[Address]] = {}  # by process name
@@ -75,11 +76,14 @@ class Network:
         return self._unimpaired if self._switch is None else self._switch.host_link(name)
 
     def bindings(self, name: str) -> dict[str, object] | None:
-        """Return the data that shows where a process listens, or None if some of its sockets are hidden.
+        """Return the data from which Forge tells on which ports a process listens.
 
         It holds `Localhost.report`, the lab's published addresses, the inodes of the `HostFront` relays, and
         the ports of the machine's localhost that each process has connected to. Those are kept after an exit,
         because a job may have written there.
+
+        Returns None if the process is not running with the seccomp filter, or the kernel hides some of its
+        sockets.
         """
         if name not in self._attached or name in self._with_unseen_sockets:
             return None
@@ -132,7 +136,10 @@ class Network:
         return name in self._filtered
 
     def adopt(self, name: str, listener: int, role: Role) -> None:
-        """Answer the calls on a seccomp *listener* as those of process *name*, until all its users exit."""
+        """Handle the socket calls that are reported on a seccomp *listener* as calls of the process *name*.
+
+        The listener is closed once all processes under its filter have exited.
+        """
         self._loop.add_reader(listener, self._on_ready, _Caller(name, self._hosts[name], role), listener)
 
     def detach(self, name: str) -> None:
@@ -157,7 +164,9 @@ class Network:
 
     def _on_ready(self, caller: _Caller, listener: int) -> None:
         events = _events(listener)
-        if not events & select.POLLIN:  # asking for a call would block
+        # The listener also becomes ready when its last process exits. Reading a call when none is waiting
+        # would block the whole supervisor.
+        if not events & select.POLLIN:
             if events & select.POLLHUP:
                 self._loop.remove_reader(listener)
                 os.close(listener)
@@ -176,9 +185,10 @@ class Network:
                 call.proceed()
 
     def _note_failure(self, caller: _Caller, call: SocketCall, error: OSError) -> None:
-        """Record an error that lets a call bypass the lab's network.
+        """Record that a process's traffic may bypass links and faults, because handling a call failed.
 
-        Other errors mean that the call is invalid or its thread is gone, and are ignored.
+        That applies if the kernel denied access or the supervisor ran out of resources. Other errors mean
+        that the call is invalid or its thread is gone, and are ignored.
         """
         if call.name == "bind" and isinstance(error, PermissionError):
             self._with_unseen_sockets.add(caller.process)
@@ -228,6 +238,8 @@ class Network:
     def _connect(self, caller: _Caller, call: SocketCall) -> bool:
         wanted = call.address()
         if wanted is None:
+            # nscd and systemd-resolved would look up names without the lab's name server. If their sockets
+            # seem absent, the C library sends DNS queries itself.
             if call.path() not in machine_resolver.DAEMON_SOCKETS or not machine_resolver.asks_dns():
                 return False
             call.finish(errno.ENOENT)
@@ -242,8 +254,10 @@ class Network:
             code = self._begin_connect(caller, own, wanted)
             if code is None:
                 return False
+            # A blocking `connect` must not return before the handshake is over. Left to the kernel, the call
+            # only waits for the connection that has already begun.
             if code == errno.EINPROGRESS and os.get_blocking(own.fileno()):
-                return False  # the kernel now only waits for the connection that has begun
+                return False
         call.finish(code)
         return True
 

@@ -14,7 +14,7 @@ from forge.embedded.process.relay import Connection
 from forge.embedded.process.shapers import BLOCKED, DIRECT, Route, Shaper
 
 _MIN_TTL = {socket.AF_INET: (socket.IPPROTO_IP, 21), socket.AF_INET6: (socket.IPPROTO_IPV6, 73)}
-"""The options IP_MINTTL and IPV6_MINHOPCOUNT."""
+"""The socket option, by address family, that drops packets below a TTL: IP_MINTTL or IPV6_MINHOPCOUNT."""
 _SO_MEMINFO = 55
 _DROPS = struct.Struct("32xI")  # SK_MEMINFO_DROPS
 _TEARDOWN_S = 0.2
@@ -25,9 +25,9 @@ _HALF_OPEN_S = 900.0
 
 
 class Side(IntEnum):
-    """The client or server end of a connection.
+    """The client or the server end of a relayed connection.
 
-    Its value is the index in a Route of the shaper for the data that this end sends.
+    The value is also an index into a Route: it selects the shaper for the data that this end sends.
     """
 
     CLIENT = 0
@@ -93,7 +93,11 @@ class PeerConnection(Connection):
             self._loop.call_later(_POLL_S, self._await_packet, count, deadline)
 
     def _survivors_packets(self) -> int:
-        """Count the discarded packets of the end that still runs. Its keepalives count too."""
+        """Return how many packets the relay has discarded from the service that is still running.
+
+        TCP keepalives count too. A rising count shows that the service has tried to use the half-open
+        connection.
+        """
         end = self._server if self._gone is Side.CLIENT else self._client
         count: int = _DROPS.unpack(end.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _DROPS.size))[0]
         return count

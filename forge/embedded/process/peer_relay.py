@@ -18,18 +18,24 @@ from forge.probes.exemption import mark_as_lab
 WILDCARDS = ("0.0.0.0", "::", "::ffff:0.0.0.0")  # noqa: S104 - compared, not bound
 _BACKLOG = 4096
 _ACCEPT_PAUSE_S = 0.1
-_HANDSHAKE_S = 1.0  # a client that takes longer has given up, as HAProxy's health check does
+# A client that has not completed its handshake after this many seconds has given up, as HAProxy's health
+# check does.
+_HANDSHAKE_S = 1.0
 _LISTENER_POLL_S = 0.2
-_LAST_SYN_S = 130.0  # Linux has given up on a connection by then
+# With default settings, Linux stops resending a connection's SYN within this many seconds.
+_LAST_SYN_S = 130.0
 _IP_BIND_ADDRESS_NO_PORT = 24
 
 
 class PeerRelay:
-    """A TCP relay to another service's *endpoint*, which connects from the address *source*. Raises OSError.
+    """A TCP relay that carries one service's connections to another service's *endpoint*.
 
-    It listens on the endpoint's address, so a client sees only another port. While its route is cut or the
-    server is down, its backlog is full, so the kernel ignores new connections as a broken network would.
-    It stays full until a restarted server listens, or a connection that waited would seem to have reached it.
+    It connects from the address *source*, and listens on the endpoint's IP address, so a client sees only
+    another port. While its route is cut or the server is down, its backlog is kept full, so the kernel
+    ignores new connections as a broken network would. The backlog stays full until a restarted server
+    listens, or a connection that waited would seem to have reached that server.
+
+    Creating it raises OSError.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, source: str, endpoint: Address) -> None:
@@ -53,12 +59,17 @@ class PeerRelay:
         return bool(self._connections)
 
     def connect(self, client: socket.socket) -> int:
-        """Begin to connect another process's socket, and return the error number of its `connect`."""
+        """Begin to connect a service's socket to this relay, and return the error number for its `connect`.
+
+        The result is ECONNREFUSED if the server is reachable but does not listen.
+        """
         if self._listener_poll is not None and not self._route.stalls_streams:
             if not has_listener(self._endpoint):
                 return errno.ECONNREFUSED
             self._set_server(is_down=False)
         server = None
+        # The server is dialled before the client is connected. A closed port then refuses the client, instead
+        # of accepting and resetting it.
         if self._plug is None:
             server = self._dial()
             if server is None:
@@ -75,6 +86,8 @@ class PeerRelay:
         is_unreachable = route.stalls_streams or self._is_server_down
         if is_unreachable and self._plug is None:
             self._accept()
+            # A backlog of 0 still admits one connection. This socket, the plug, takes that place, so that the
+            # kernel ignores further SYNs.
             self._plug = socket.socket(self._family)
             self._plug.settimeout(0)
             self._loop.remove_reader(self._listener)
@@ -199,7 +212,9 @@ def begin_connect(client: socket.socket, address: Address) -> int:
     """Connect another process's socket without waiting, and return the error number."""
     if not os.get_blocking(client.fileno()):
         return client.connect_ex(in_family(client, address))
-    os.set_blocking(client.fileno(), False)  # its owner is waiting for us, and cannot notice
+    # A blocking connect would stall the supervisor. The socket's owner shares this flag, but it is waiting
+    # for our answer and cannot notice the change.
+    os.set_blocking(client.fileno(), False)
     try:
         return client.connect_ex(in_family(client, address))
     finally:

@@ -18,7 +18,10 @@ _PROC = Path("/proc")
 
 
 def end(folder: Path, timeout_s: float) -> None:
-    """Stop stale daemons, waiting up to *timeout_s* for each. The caller must hold the directory lock."""
+    """Stop supervisor daemons that still run for an earlier, deleted directory at the path *folder*.
+
+    This waits up to *timeout_s* for each. The caller must hold the directory lock.
+    """
     for entry in _PROC.iterdir():
         if entry.name.isdigit() and _serves(entry, folder):
             with suppress(OSError):  # already exited

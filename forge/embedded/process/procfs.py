@@ -22,7 +22,7 @@ MARKER = "PRAXIS_FORGE_ID"
 _PF_FORKNOEXEC = 0x40
 _PROC = Path("/proc")
 _KILL_TIMEOUT_S = 5.0
-"""How long to wait after SIGKILL. Only a process in uninterruptible sleep takes longer."""
+"""Seconds to wait for processes to exit after SIGKILL. Only one in uninterruptible sleep takes longer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,13 +48,17 @@ def start_ticks(pid: int) -> int | None:
 def is_zombie(pid: int) -> bool:
     """Return whether the process has exited but has not been reaped."""
     fields = _stat(pid)
-    return fields[:1] == [b"Z"] and int(fields[17]) <= 1  # its other threads may still hold its files
+    # A process shows as a zombie once its main thread has exited, but its other threads may still run and
+    # hold its files.
+    return fields[:1] == [b"Z"] and int(fields[17]) <= 1
 
 
 def is_stopped(pid: int) -> bool:
-    """Return whether a process runs no more of its program until SIGCONT."""
+    """Return whether a process is stopped by a signal, or will stop as soon as it leaves the kernel."""
     state = _stat(pid)[:1]
-    if state == [b"D"]:  # it takes the signal on leaving the kernel, and after vfork that needs its child
+    # A process in uninterruptible sleep takes SIGSTOP only when it leaves the kernel. After vfork that needs
+    # its child to run, which may be stopped too, so a pending SIGSTOP counts as stopped.
+    if state == [b"D"]:
         pending = read(f"/proc/{pid}/status").partition(b"\nShdPnd:")[2].partition(b"\n")[0]
         return bool(int(pending or b"0", 16) & 1 << (signal.SIGSTOP - 1))
     return state == [b"T"]
@@ -136,7 +140,10 @@ def kill_once(prefix: str, known: Collection[ProcessIdentity] = ()) -> set[int]:
 
 
 def kill_all(prefix: str, known: Collection[ProcessIdentity] = ()) -> int:
-    """Repeat `kill_once` until no process remains or it times out. Returns the number killed."""
+    """Kill the processes whose PRAXIS_FORGE_ID starts with *prefix*, and the *known* ones.
+
+    This repeats until none remains, for at most 5 s. Returns the number killed.
+    """
     deadline = time.monotonic() + _KILL_TIMEOUT_S
     killed: set[int] = set()
     while True:
@@ -192,9 +199,9 @@ def _has_marker(environ: Path, wanted: bytes) -> bool:
 
 
 def names_in(folder: str | int) -> list[str]:
-    """List a directory, or return [] if it cannot be read.
+    """List the names in a directory, or return [] if it cannot be read.
 
-    Like `read`, this costs a fraction of what pathlib does.
+    This avoids pathlib, which is several times slower.
     """
     try:
         return os.listdir(folder)  # noqa: PTH208

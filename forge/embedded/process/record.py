@@ -52,7 +52,10 @@ def load(folder: Path) -> Iterator[ProcessRecord]:
 
 
 def orphaned_status(status: ProcessStatus) -> ProcessStatus:
-    """Adjust a status for a dead supervisor: running and starting processes become BROKEN."""
+    """Return a recorded status as it stands after the process's supervisor has died.
+
+    The PID and ports are cleared, and a running or starting process becomes BROKEN.
+    """
     if status.phase not in (ProcessPhase.RUNNING, ProcessPhase.STARTING):
         return replace(status, pid=None, ticks=None, ports=())
     return replace(
@@ -73,6 +76,8 @@ def recover(folder: Path, scope: str) -> list[ProcessRecord]:
     Call this only at start-up, with exclusive use of the directory.
     """
     records = list(load(folder))
+    # A copied lab folder has the records of the original's processes, under another scope. Those processes
+    # may still be running, and must not be killed.
     own = [record for record in records if record.scope == scope]
     known = [procfs.ProcessIdentity(s.pid, s.ticks, r.boot) for r in own if (s := r.status).pid and s.ticks]
     for record in own:

@@ -30,7 +30,7 @@ _ACCEPTS = 64
 
 _DIAL_S = 5.0
 _ACCEPT_PAUSE_S = 0.1
-"""The pause after running out of descriptors, which keeps accept from spinning."""
+"""Seconds to stop accepting after running out of file descriptors, so that the event loop does not spin."""
 
 _RESET = struct.pack("ii", 1, 0)
 
@@ -38,10 +38,10 @@ Address = tuple[str, int]
 
 
 class TcpRelay:
-    """Relay TCP from the *listen* addresses. All must bind, except *optional* ones that the host lacks.
+    """A TCP proxy that spreads the connections to its *listen* addresses over a set of endpoints.
 
-    *route* returns the shapers that delay a client's data. While one is cut, its connections stay open and
-    carry nothing.
+    Every address must be bindable, except *optional* ones that this machine lacks. *route* returns the
+    shapers that delay a client's data. While a shaper is cut, its connections stay open and carry nothing.
     """
 
     def __init__(
@@ -128,7 +128,11 @@ class TcpRelay:
         return True
 
     def _forget(self, link: Connection) -> None:
-        """Drop a connection that has ended. Until then, this method keeps the relay alive for `recheck`."""
+        """Drop a connection that has ended.
+
+        Each open connection holds this bound method, which keeps the relay from being garbage-collected, so
+        that later faults still reach the connection.
+        """
         self._links.discard(link)
 
     def _pause(self, listener: socket.socket) -> None:
@@ -264,9 +268,10 @@ class Connection:
 
 
 class _Pump:
-    """One direction of a connection. What it reads waits in a queue until it is due and the sink has room.
+    """Copies one direction of a relayed connection, from the socket *source* to the socket *sink*.
 
-    An empty piece is the end of the stream, and None a reset, so that neither overtakes delayed data.
+    Data waits in a queue until its delay is over and the sink has room. The end of the stream is queued as an
+    empty piece, and a reset as None, so that neither overtakes delayed data.
     """
 
     def __init__(
@@ -293,7 +298,8 @@ class _Pump:
         self._held = self._closed = self._at_eof = self._reading = self._writing = False
 
     def follow(self, shaper: Shaper | None, round_trip_s: float, *, is_held: bool) -> None:
-        if shaper is not self._shaper:  # what waits for a fault must not outlast it
+        # When a fault ends or changes, data that it had delayed must not keep waiting for the old delay.
+        if shaper is not self._shaper:
             now = self._loop.time()
             latest = now + (shaper.delay_s if shaper else 0.0)
             self._queue = deque((min(due, latest), data) for due, data in self._queue)

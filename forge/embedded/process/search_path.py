@@ -34,7 +34,11 @@ def search_path(outer: Mapping[str, str], programs: Path) -> str:
 
 
 def _is_installed_apart(programs: Path, path: str, outer: Mapping[str, str]) -> bool:
-    """Whether Forge has an environment to itself, or the user has activated another."""
+    """Whether Forge's Python is not the project's own, and so must not come first on a service's PATH.
+
+    That is so if pipx or `uv tool` installed Forge, its command is linked into PATH from elsewhere, or the
+    user has activated another virtualenv.
+    """
     is_tool = any((programs.parent / name).exists() for name in _TOOL_RECEIPTS)
     is_linked = _is_found(programs / "praxis-forge", path)
     active = outer.get("VIRTUAL_ENV") or str(programs.parent)

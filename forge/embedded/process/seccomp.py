@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 
 class Syscalls(NamedTuple):
-    """The audit number of an architecture, and its numbers for some system calls."""
+    """The numbers that the seccomp filter needs for one CPU architecture: its AUDIT_ARCH and system calls."""
 
     architecture: int
     seccomp: int
@@ -46,9 +46,10 @@ _SET_MODE_FILTER = 1
 _SPEC_ALLOW, _NEW_LISTENER, _WAIT_KILLABLE_RECV = 4, 8, 32
 _PR_SET_NO_NEW_PRIVS = 38
 _HAND_OVER = 0x4884
-"""The flags of a `sendmsg` that the filter lets through.
+"""The `sendmsg` flags that mark a child's message with its seccomp listener, which is not intercepted.
 
-They are exactly MSG_NOSIGNAL, MSG_CONFIRM, MSG_EOR and MSG_DONTROUTE.
+Nobody could answer that call, because the supervisor does not have the listener yet. The flags are exactly
+MSG_NOSIGNAL, MSG_CONFIRM, MSG_EOR and MSG_DONTROUTE.
 """
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -102,9 +103,12 @@ def enter() -> int:
         if listener >= 0:
             return listener
         code = ctypes.get_errno()
-        if code == errno.EACCES:  # only root may keep the use of setuid programs
+        # An unprivileged process may install a filter only after it has given up gaining privileges through
+        # setuid programs.
+        if code == errno.EACCES:
             _libc.prctl(_PR_SET_NO_NEW_PRIVS, *map(ctypes.c_ulong, (1, 0, 0, 0)))
-        elif code == errno.EINVAL:  # before Linux 5.19
+        elif code == errno.EINVAL:
+            # Kernels before Linux 5.19 do not know this flag.
             flags &= ~_WAIT_KILLABLE_RECV
     raise OSError(code, os.strerror(code))
 

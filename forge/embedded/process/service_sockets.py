@@ -75,7 +75,7 @@ class ServiceSockets:
         return found
 
     def udp_ports(self) -> list[int]:
-        """Return the ports on which the service takes datagrams from anyone."""
+        """Return the ports of the service's unconnected UDP sockets, which accept datagrams from anyone."""
         rows = socket_table("udp")
         return sorted({row.local[1] for row in rows if row.inode in self and not row.remote[1]})
 
@@ -125,7 +125,7 @@ def admit_only_the_lab(own: socket.socket, *, is_on: bool) -> None:
 
 
 def make_unheard(own: socket.socket, client: Address, *, is_on: bool) -> None:
-    """Make the client's kernel discard what a connected socket sends, or take it again.
+    """Make the client's kernel discard all that the connected socket *own* sends, or undo that.
 
     The socket signs its packets (RFC 2385), and a client that expects no signature drops them. On a kernel
     without that option, data still arrives until the sender stalls for lack of acknowledgements.

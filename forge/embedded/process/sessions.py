@@ -39,9 +39,10 @@ def count_running(status: ProcessStatus) -> int:
 
 
 def is_served_by_another(leader: int, address: Address) -> bool:
-    """Whether another program's wildcard listener certainly takes the connections to *address*.
+    """Whether connections to a service's *address* reach another program that listens on 0.0.0.0 or ::.
 
-    *leader* is the first process of the service that should take them.
+    *leader* is the service's first process. Returns False if that is uncertain, because the kernel hides the
+    service's sockets.
     """
     inodes = wildcard_listeners(address)
     if not inodes:
@@ -54,10 +55,11 @@ def is_served_by_another(leader: int, address: Address) -> bool:
 
 
 class OwnedSockets:
-    """The sockets of some processes and their descendants.
+    """Tells whether a socket belongs to one of the processes *pids* or their descendants.
 
-    This runs on the event loop for each new connection, so /proc is read only as far as a question needs,
-    and never twice: a new connection needs a new instance. Instances may share their *tables*.
+    This runs on the event loop for each new connection, so /proc is read only as far as a question needs, and
+    never twice: a new connection needs a new instance. Instances may share *tables*, the cached content of
+    /proc/net.
     """
 
     def __init__(self, pids: Iterable[int], tables: Tables | None = None) -> None:

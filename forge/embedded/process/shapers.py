@@ -49,7 +49,10 @@ class Shaper:
         return min(_WINDOW, in_flight) if self.rate else _WINDOW
 
     def datagram_arrival(self, size: int, now: float) -> float | None:
-        """Return when a datagram arrives, which is after the one before it, or None if it is lost."""
+        """Return the time at which a datagram sent at *now* arrives, or None if it is lost.
+
+        Jitter never reorders datagrams: each arrives after the one before it.
+        """
         if self.random.random() < self.loss or self._busy_until > now + _BACKLOG_S:
             return None
         self._last_datagram = max(self._arrival(size, now), self._last_datagram + 1e-6)
@@ -72,7 +75,10 @@ class Shaper:
 
 
 class Route(NamedTuple):
-    """The shapers from a client to the relay's endpoint and back. None leaves the traffic alone."""
+    """The traffic shapers of a relayed connection: `inbound` from the client, and `outbound` back to it.
+
+    None leaves that direction's traffic alone.
+    """
 
     inbound: Shaper | None = None
     outbound: Shaper | None = None

@@ -44,7 +44,11 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """Where the parts of one message are in the caller's memory, as (address, length)."""
+    """One message of an intercepted send call.
+
+    `to` is its destination, if it has one. `parts` returns where its data lies in the caller's memory, and
+    `control` is where its control data lies, each as (pointer, length).
+    """
 
     to: Address | None
     parts: Callable[[], list[tuple[int, int]]]
@@ -115,21 +119,22 @@ class SocketCall:
         number = self._arguments[0] & 0x7FFFFFFF
         try:
             descriptor = take_descriptor(self._thread, number)
-        except OSError:  # only a process's first thread has its PID
+        except OSError:
+            # pidfd_open takes only the ID of a process, which is that of its first thread. The call came from
+            # another thread.
             status = procfs.read(f"/proc/{self._thread}/status")
             process = int(status.partition(b"\nTgid:")[2].partition(b"\n")[0] or self._thread)
             descriptor = take_descriptor(process, number)
         try:
             self._require_waiting()
-            return socket.socket(
-                proto=0, fileno=descriptor
-            )  # or Python would ask the kernel for the protocol
+            # Without `proto`, Python would make another system call to ask for the socket's protocol.
+            return socket.socket(proto=0, fileno=descriptor)
         except OSError:
             os.close(descriptor)
             raise
 
     def is_interrupted(self) -> bool:
-        """Whether the caller has gone, or has a signal to handle."""
+        """Whether the thread that made the intercepted call has stopped waiting, or has a pending signal."""
         try:
             self._require_waiting()
         except OSError:
@@ -142,17 +147,17 @@ class SocketCall:
         return bool((of_thread | of_process) & ~blocked)
 
     def proceed(self) -> None:
-        """Let the kernel carry the call out."""
+        """Let the kernel execute the intercepted system call unchanged."""
         self._answer(0, 0, _CONTINUE)
 
     def finish(self, error: int) -> None:
-        """End the call with an error number, or 0."""
+        """Answer the intercepted system call with the errno *error*, or 0, instead of executing it."""
         self._answer(0, -error, 0)
 
     def finish_first(self, size: int) -> None:
-        """End a send call, reporting that its first message went out with *size* bytes.
+        """Answer an intercepted send call, reporting that its first message was sent with *size* bytes.
 
-        A `sendmmsg` caller then sends the other messages again.
+        The other messages of a `sendmmsg` count as not sent, so the caller sends them again.
         """
         if self.name == "sendmmsg":
             self._write(self._arguments[1] + _MESSAGE.size, struct.pack("I", size))
@@ -267,7 +272,7 @@ def why_unsupported() -> str:
 
 
 def _try_filter(channel: socket.socket) -> None:
-    """Install the filter, and send the error number or 0."""
+    """Try to install the seccomp filter in this process, and send the errno, or 0, over *channel*."""
     code = 0
     try:
         seccomp.enter()

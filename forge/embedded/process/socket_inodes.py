@@ -31,10 +31,10 @@ _REPLY = struct.Struct("=4xH10x xB66xI")  # the type of nlmsghdr; the state and 
 
 
 def find_inodes(protocol: str, client: Address, server: Address, tables: Tables) -> set[int]:
-    """Return the open `tcp` or `udp` sockets that talk from *client* to *server*, over IPv4 or ::1.
+    """Return the inodes of the open `tcp` or `udp` sockets from *client* to *server*, over IPv4 or ::1.
 
-    The client's address is not enough: Linux gives one port to connections with different servers.
-    *tables* keeps what had to be read from /proc/net.
+    The client's address alone is not enough, because Linux gives one port to connections with different
+    servers. *tables* caches what had to be read from /proc/net.
     """
     if client[0] == "::1" or not has_sock_diag(protocol):
         return read_inodes(protocol, client, server, tables)
@@ -163,7 +163,10 @@ def has_sock_diag(protocol: str) -> bool:
 
 
 def _look_up(protocol: str, client: Address, server: Address) -> tuple[int, int]:
-    """Return the state and inode of the socket that would get the server's reply, or zeros."""
+    """Return the state and inode of the client's socket that talks to *server*, using sock_diag.
+
+    Returns (0, 0) if no socket would receive the server's reply.
+    """
     is_tcp = protocol == "tcp"
     source, destination = (client, server) if is_tcp else (server, client)  # the kernel swaps them for UDP
     request = _REQUEST.pack(

@@ -82,13 +82,17 @@ def start(  # noqa: PLR0913 - independent options
     is_container: bool = False,
     keeps_stdin: bool = False,
 ) -> Child:
-    """Start *argv*, searching the PATH in *env*, through *fork* if that succeeds.
-
-    filtered: with the filter of seccomp.py, if the kernel allows it.
-    is_container: all that it starts ends with it; see members.py.
-    keeps_stdin: its standard input is a pipe that stays open, instead of /dev/null.
+    """Start *argv* as a child process in its own session, searching the PATH in *env*.
 
     Raises OperationFailed, leaving nothing running.
+
+    Args:
+        name: The name for error messages.
+        groups: Supplementary group IDs, which apply only when running as root.
+        fork: A fork server to try first. If it declines, the program is executed as usual.
+        filtered: Intercept the socket calls with the filter of seccomp.py, if the kernel allows it.
+        is_container: All processes that the child starts end with it; see members.py.
+        keeps_stdin: Standard input is a pipe that stays open, instead of /dev/null.
     """
     program = find_program(argv[0], env, cwd) if argv else None
     if program is None:
@@ -182,7 +186,10 @@ def _execute(  # noqa: PLR0913 - those of `start`
 
 
 def _watch(popen: subprocess.Popen[bytes] | Fork) -> int:
-    """Open the child's exit descriptor. On failure, kill the child and raise OSError."""
+    """Return a descriptor that becomes readable when the child exits.
+
+    On failure, this kills the child and raises OSError.
+    """
     try:
         return _exit_descriptor(popen)
     except OSError:

@@ -73,7 +73,10 @@ class BindMount:
 
 @dataclass(frozen=True, slots=True)
 class PortForward:
-    """A host port relayed to the process from each `listen` address. The host may lack `optional` ones."""
+    """A published port: `port` on each of the machine's `listen` addresses, relayed to the port `container`.
+
+    An address in `optional` is skipped if the machine lacks it.
+    """
 
     port: int
     container: int
@@ -161,13 +164,16 @@ class ProcessStatus:
 
     @property
     def ended_runs(self) -> list[tuple[float, float]]:
-        """The start time and duration in seconds of the last runs after which the policy restarted it."""
+        """The start time and duration, in seconds, of up to three recent runs that ended in a restart.
+
+        Only restarts by the restart policy count.
+        """
         return [(start, seconds) for start, seconds in json.loads(self.labels.get("ended-runs", "[]"))]
 
     def with_ended_runs(self, runs: list[tuple[float, float]]) -> ProcessStatus:
-        """Return a copy with the last three *runs* in a label.
+        """Return a copy of the status that stores the last three *runs*, each a start time and a duration.
 
-        A new field would be refused by an older Forge.
+        They are kept in a label, because an older Forge would refuse a status with a new field.
         """
         return replace(self, labels={**self.labels, "ended-runs": json.dumps(runs[-3:])})
 
@@ -182,10 +188,12 @@ class ProcessStatus:
 
 @dataclass(frozen=True, slots=True)
 class Conduct:
-    """How a process is run and stopped. It travels as a label, which an older supervisor accepts and ignores.
+    """Settings for how a supervised process is run and stopped, such as its stop signal and restart limit.
+
+    They are sent to the supervisor as a label, which an older supervisor accepts and ignores.
 
     Attributes:
-        stop_signal: The signal that asks it to end.
+        stop_signal: The signal that asks the process to end.
         grace_s: The time from that signal to SIGKILL.
         signals_all: Its descendants get the signal and the grace period too; see stop_order.py.
         keeps_stdin: Its standard input stays open and empty, instead of being at its end.
@@ -207,9 +215,10 @@ class Conduct:
 
 
 def is_container(labels: Mapping[str, str]) -> bool:
-    """Whether all descendants of a process end with it.
+    """Whether all descendants of the process with these labels must be killed when it ends.
 
-    That is false for a cluster's daemon, whose fork servers also serve others.
+    That is false only for a cluster's daemon, because the fork servers that it starts also serve other
+    clusters and services.
     """
     return labels.get("kind") != "cluster"
 

@@ -26,7 +26,7 @@ class Parent(Enum):
 class Turn(Enum):
     NOW = auto()
     LAST_CALL = auto()
-    """The process is signalled only shortly before SIGKILL."""
+    """The process gets the stop signal only shortly before the grace period ends in SIGKILL."""
     AFTER_PARENT = auto()
     AFTER_WRITER = auto()
 
@@ -50,6 +50,10 @@ class Member:
 
 
 def turn_of(member: Member) -> Turn:
+    """Decide when a process of a stopping service gets the stop signal.
+
+    That is at once, after its parent or the writer of its input has ended, or shortly before SIGKILL.
+    """
     if member.is_fed_by_handler and not member.has_handler:
         return Turn.AFTER_WRITER
     if member.parent is Parent.ENDED:

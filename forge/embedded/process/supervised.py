@@ -48,15 +48,18 @@ from forge.errors import OperationFailed
 
 _READ = 64 * 1024
 _LAST_READS = 32
-"""The most reads from a pipe after exit: 2 MiB, twice the largest unprivileged pipe buffer."""
+"""The most reads with which a process's output pipe is drained after its exit.
+
+They add up to 2 MiB, twice the largest unprivileged pipe buffer.
+"""
 
 _REOPEN_S = 1.0
 _SURVIVOR_POLL_S = 0.05
 _KILL_TIMEOUT_S = 10.0
-"""How long to wait after SIGKILL before reporting that the stop failed."""
+"""Seconds to wait for a process to exit after SIGKILL, before reporting that the stop failed."""
 
 NOT_STARTED = 127
-"""The exit code recorded for a failed restart, as in a shell."""
+"""The exit code recorded when a restart cannot start the program, like a shell's "command not found"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +72,10 @@ class ResolvedCommand:
 
 
 def resolve(spec: ProcessSpec, argv: Sequence[str]) -> ResolvedCommand:
-    """Resolve *argv* with the environment and mounts of *spec*."""
+    """Return the argv, environment and working directory with which *argv* runs as the process *spec*.
+
+    Paths under the spec's mount targets are rewritten to where the mounts really are.
+    """
     follow = mounts.rewriter(spec.root, [m.target for m in spec.mounts])
     env = {**spec.base, **{key: follow(value) for key, value in spec.env.items()}}
     cwd = posixpath.join(spec.root, follow(spec.cwd)) if spec.cwd else spec.root
@@ -184,7 +190,10 @@ class SupervisedProcess:
         child.kill_group()
 
     def _report_forced_end(self) -> str:
-        """Log and return how a stop had to force this run to end, or return "" if it did not."""
+        """Return a message if stopping the process needed SIGKILL or a late signal to its children, or "".
+
+        The message is also written to the process's log.
+        """
         how = self._forced_end
         self._forced_end = ""
         if not how and self._group_stop is not None and self._group_stop.made_last_call:
@@ -262,10 +271,14 @@ class SupervisedProcess:
         if child is None:
             return
         self._loop.remove_reader(child.exited)
+        # During a stop, a wrapper such as `npm start` may exit at once while the server below it still saves
+        # its data. The run ends only with its last process.
         if self._group_stop is not None and self._group_stop.has_survivors():
             self._loop.call_later(_SURVIVOR_POLL_S, self._on_exit)
             return
-        child.kill_group()  # before reaping, while the PID cannot be reused
+        # The group is killed before the child is reaped, because until then its PID cannot be reused by
+        # another process.
+        child.kill_group()
         code = child.collect()
         procfs.kill_once(self._marker)
         if self._network is not None:
@@ -374,7 +387,8 @@ class SupervisedProcess:
 
     def _set(self, **changes: Any) -> None:
         self.status = replace(self.status, **changes)
-        with contextlib.suppress(OSError):  # a full disk must not stop the process; reads use memory
+        # A full disk must not stop the process. Clients get the status from memory while the supervisor runs.
+        with contextlib.suppress(OSError):
             record.write(
                 self._folder, record.ProcessRecord(self.status, self.spec.root, self._scope, procfs.boot_id())
             )

@@ -26,9 +26,10 @@ _UNUSED_FORK_S = 30.0
 
 
 class Supervisor:
-    """Processes by name. *folder* holds records and logs; *scope* must be unique on this host.
+    """Starts, restarts and stops named processes, and keeps their logs.
 
-    *network* gives the processes their names, listeners and links.
+    *folder* holds their records and logs. *scope* is the id with which they are labelled, and must be unique
+    on this machine. *network* gives the processes their names, listeners and links.
     """
 
     def __init__(self, folder: Path, scope: str, network: Network | None = None) -> None:
@@ -56,7 +57,7 @@ class Supervisor:
         return [s for name in sorted({*self._live, *self._recovered}) if (s := self.status(name))]
 
     def log_folder(self, name: str) -> Path | None:
-        """Return the log directory of the current instance."""
+        """Return the log directory of the process *name*, or None if there is no such process."""
         status = self.status(name)
         return None if status is None else self._folder / status.id
 
@@ -110,10 +111,11 @@ class Supervisor:
             raise
 
     def start(self, name: str, spec: ProcessSpec | None = None) -> ProcessStatus:
-        """Start an existing process again.
+        """Start a process that was created earlier, unless it is running, and return its status.
 
-        *spec* is required for a recovered process, and otherwise replaces the current spec if it publishes
-        the same ports. Raises OperationFailed if the process is unknown or cannot start.
+        *spec* is required for a process that was recovered from an earlier supervisor's records. Otherwise it
+        replaces the current spec if it publishes the same ports. Raises OperationFailed if the process is
+        unknown or cannot start.
         """
         if name in self._live:
             process = self._live[name]

@@ -65,7 +65,8 @@ class Switch:
         self._names: dict[str, str] = {}  # by address
         self._addresses: dict[str, str] = {}  # by name
         self._members: dict[str, _Member] = {}
-        self._escapes: dict[str, str] = {}  # what commands in a service did unseen under the present paths
+        # By service, why the traffic of a command in it has bypassed the current impairments.
+        self._escapes: dict[str, str] = {}
         self._relays: dict[tuple[str, str, str, Address], PeerRelay] = {}
         self._used: dict[tuple[str, str], float] = {}  # when a connection or a datagram last took a route
         self._datagrams = Datagrams(self._use_route, self._receiver_at)
@@ -81,7 +82,10 @@ class Switch:
         return self._host_links[name]
 
     def front_inodes(self) -> list[int]:
-        """Return the inodes of the relays that faults with `host` have put before listeners."""
+        """Return the socket inodes of recent `HostFront` relays, which share a service's listening address.
+
+        Such relays exist during a fault between a service and this machine.
+        """
         return [inode for link in self._host_links.values() for inode in link.front_inodes]
 
     def host_survey(self, name: str, *, is_cut: bool) -> dict[str, object]:
@@ -111,7 +115,10 @@ class Switch:
         self.host_link(spec.name).on_start(pid)
 
     def note_unseen(self, name: str, why: str, *, is_command: bool) -> None:
-        """Record that some traffic of a service, or of a command in it, bypasses its links and faults."""
+        """Record that some traffic of a service bypasses its links and faults, for the reason *why*.
+
+        *is_command* means that a command or probe in the service sent it, not the service's program.
+        """
         if not is_command and name in self._members:
             self._members[name].unseen = why
         elif is_command and any(name in pair for pair in self._shapers):
@@ -123,11 +130,13 @@ class Switch:
             self._members[name].localhost_ports.add(port)
 
     def detach(self, name: str) -> None:
-        """Note that a service has exited. Its address and paths stay, for its next run."""
+        """Note that a service has exited. Its address and its impairments are kept for its next run."""
         self._members.pop(name, None)
         self.host_link(name).on_exit()
         for relay, side in self._relays_of(name):
-            with contextlib.suppress(OSError):  # without a free descriptor, its port refuses instead
+            # Making the port silent needs a new socket. If no descriptor is free, connections are refused
+            # instead.
+            with contextlib.suppress(OSError):
                 relay.on_exit(side)
 
     def _relays_of(self, name: str) -> Iterator[tuple[PeerRelay, Side]]:
@@ -215,7 +224,9 @@ class Switch:
         if receiver == sender:
             return None
         if client.type == socket.SOCK_DGRAM:
-            if _has_fixed_port(client):  # its peer may send to that port, which a relay would break
+            # The peer may send its datagrams straight to that well-known port. A socket that is connected to
+            # a relay would not receive them.
+            if _has_fixed_port(client):
                 report("it has connected a UDP socket with a fixed port to another service")
                 return None
             return begin_connect(client, self._datagrams.relay(sender, source, receiver, endpoint).address)

@@ -60,10 +60,10 @@ class UdpNat:
         return self._name_servers[key].address
 
     def way_out(self, host: Host, own: socket.socket, wanted: Address) -> Address:
-        """Return where to send a datagram for *wanted*.
+        """Return the address to which a service's or pod's datagram for *wanted* is really sent.
 
-        A socket on its host's loopback address cannot reach another machine, so it gets the address of a
-        relay.
+        That is normally *wanted*. But a socket that is bound to the loopback address of its service or pod
+        cannot reach another machine, so its datagrams go to a local relay.
         """
         if ip_address(wanted[0]).is_loopback or sockaddr.plain(own.getsockname())[0] != host.address:
             return wanted
@@ -80,7 +80,8 @@ class UdpNat:
         inode = os.fstat(own.fileno()).st_ino
         self._asked[inode] = self._asked.pop(inode, {})
         self._asked[inode][actual] = wanted
-        if len(self._asked) > _MAX_SOCKETS:  # nothing reports that a socket was closed
+        # The supervisor is not told when a socket is closed, so the least recently used entry is dropped.
+        if len(self._asked) > _MAX_SOCKETS:
             del self._asked[next(iter(self._asked))]
 
     def receive(self, call: SocketCall) -> bool:
@@ -129,8 +130,9 @@ def _hand_over(call: SocketCall, asked: dict[Address, Address], own: socket.sock
 
 
 def _is_of_glibc(own: socket.socket) -> bool:
-    """Whether this is glibc's resolver, which asks for ICMP errors, and obeys `with_bare_names_first`.
+    """Whether a UDP socket belongs to glibc's DNS resolver, recognized by its IP_RECVERR option.
 
-    Go's and musl's ask for `db.SEARCH-DOMAIN` first, which must not lead a lab to a real database.
+    Only glibc obeys the option that makes it ask for `db` first. The resolvers of Go and musl ask for
+    `db.SEARCH-DOMAIN` first, which must not lead a lab to a real database.
     """
     return bool(own.getsockopt(*_RECVERR[own.family]))

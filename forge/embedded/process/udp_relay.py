@@ -21,7 +21,7 @@ _MAX_CLIENTS = 4096
 _DATAGRAM = 65_535
 _BATCH = 64
 _MAX_DELAYED = 10_000
-"""The most delayed datagrams of one client."""
+"""The most datagrams of one client that may wait out a link's delay. Further ones are dropped."""
 
 
 class UdpRelay:

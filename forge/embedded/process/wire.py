@@ -20,10 +20,13 @@ from typing import Any
 from forge.errors import ForgeError, NotOurs, OperationFailed
 
 PROTOCOL = 1
-"""The protocol version. Increment it for any change that an older peer would misread."""
+"""The version of the supervisor's socket protocol. Increment it for a change that older peers misread."""
 
 MAX_LINE = 8 * 1024 * 1024
-"""The message size limit in bytes. The largest part is the environment, which Linux limits to 2 MiB."""
+"""The size limit of one request to the supervisor, in bytes.
+
+The largest part is a process's environment, which Linux limits to 2 MiB.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -63,6 +63,7 @@ class DeploymentController(BaseController):
         # Write the revision with the status, as Kubernetes does. A separate write would bump the generation.
         number = {rollout.REVISION: str(rollout.revision(new))} if new is not None else {}
         self.objects.put_status(DEPLOYMENTS, deployment, status, number)
+        # This controller does not watch pods, so no event tells it that the last old pod is gone.
         if is_waiting:
             return _OLD_PODS_POLL_S
         return rollout.deadline_in_s(deployment | {"status": status}, self.cluster.clock())
@@ -70,7 +71,7 @@ class DeploymentController(BaseController):
     def _awaits_old_pods(self, deployment: Json, old: Sequence[Json]) -> bool:
         """Whether a Recreate rollout must wait for pods of the *old* ReplicaSets to finish terminating.
 
-        Their ReplicaSets no longer count such pods.
+        The pods themselves are checked, because a ReplicaSet's status does not count terminating pods.
         """
         is_recreate = dig(deployment, "spec", "strategy", "type") == "Recreate"
         if not is_recreate or any(one["spec"].get("replicas") for one in old):
@@ -123,6 +124,8 @@ class DeploymentController(BaseController):
         current = new["metadata"].get("annotations") or {}
         newest = max((rollout.revision(s) for s in sets if uid_of(s) != uid_of(new)), default=0)
         wanted = dict(rollout.copied_annotations(deployment)) | _limits(deployment)
+        # A rollback, such as `kubectl rollout undo`, makes an old ReplicaSet the current one. It gets a new
+        # revision number, and its previous number moves to the history annotation.
         if rollout.revision(new) <= newest:
             wanted[rollout.REVISION] = str(newest + 1)
             if rollout.revision(new):

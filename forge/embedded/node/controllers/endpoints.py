@@ -1,6 +1,7 @@
-"""The EndpointSlice and Endpoints controller.
+"""The controller that writes the EndpointSlices and Endpoints of Services.
 
-A Service gets one slice per distinct resolution of its named ports, usually one.
+A Service usually gets one slice. If a named target port has different numbers on different pods, it gets one
+slice for each set of numbers.
 """
 
 from __future__ import annotations

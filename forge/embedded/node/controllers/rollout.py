@@ -77,6 +77,8 @@ def bounds(deployment: Json) -> RolloutBounds:
     rolling = dig(deployment, "spec", "strategy", "rollingUpdate") or {}
     surge = _amount(rolling.get("maxSurge", "25%"), replicas, up=True)
     unavailable = _amount(rolling.get("maxUnavailable", "25%"), replicas, up=False)
+    # Percentages of a small replica count can both round to 0. The rollout could then neither add nor remove
+    # a pod.
     if not surge and not unavailable:
         unavailable = 1
     return RolloutBounds(replicas, surge, min(unavailable, replicas))
@@ -90,9 +92,10 @@ def _amount(value: Any, of: int, *, up: bool) -> int:
 
 
 def sizes(deployment: Json, new: Json | None, old: Sequence[Json]) -> dict[str, int]:
-    """Return new replica counts by ReplicaSet UID.
+    """Decide the next scaling step of a Deployment, and return the changed replica counts by ReplicaSet UID.
 
-    A paused Deployment is only scaled, and its *new* ReplicaSet may be None.
+    *new* is the ReplicaSet with the current pod template, and *old* holds the others. A paused Deployment is
+    only scaled, not rolled out, and its *new* may be None.
     """
     limit = bounds(deployment)
     if deployment["spec"].get("paused") or new is None:
@@ -166,6 +169,8 @@ def _scale_down(limit: RolloutBounds, size: int, new: Json, old: Sequence[Json])
     left = {uid_of(s): _size(s) for s in old}
     total = size + sum(left.values())
     least = limit.replicas - limit.unavailable
+    # New pods that are not available yet must not justify removing old ones, or a broken image would take the
+    # whole Deployment down.
     spare = total - least - max(0, size - _available(new))
     by_age = sorted((s for s in old if _size(s)), key=lambda s: s["metadata"].get("creationTimestamp", ""))
     for one in by_age:

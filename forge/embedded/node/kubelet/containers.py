@@ -88,9 +88,10 @@ def is_finished(status: ProcessStatus | None, policy: str) -> bool:
 
 
 def record_exit(tracked: ContainerState, status: ProcessStatus, now: float) -> bool:
-    """Process an exit and schedule the restart. Returns False if there is no new exit.
+    """Update *tracked* for a container run that has exited, and set the earliest time of its restart.
 
-    A container that died with the daemon restarts without back-off.
+    Returns False if the container has not exited, or this exit was already recorded. A container that died
+    with the cluster daemon restarts without back-off.
     """
     if not has_ended(status) or tracked.seen == status.run:
         return False
@@ -106,7 +107,10 @@ def record_exit(tracked: ContainerState, status: ProcessStatus, now: float) -> b
 
 
 def step(status: ProcessStatus | None, policy: str, tracked: ContainerState, now: float) -> ContainerAction:
-    """Decide the next action for a container whose init containers are done."""
+    """Decide whether to start a container now, to wait for its back-off, or to leave it alone.
+
+    *policy* is its restart policy. The caller ensures that the init containers before it are done.
+    """
     if is_running(status) or is_finished(status, policy):
         return ContainerAction()
     if tracked.due_at > now:
@@ -152,7 +156,8 @@ def _state(
         return {"terminated": terminated_state(status, tracked.reason)}
     if tracked.waiting[0] not in ("ContainerCreating", "PodInitializing"):
         return {"waiting": _waiting(*tracked.waiting)}
-    if not tracked.quick:  # an immediate restart is not a crash loop
+    # A container that restarts without back-off, as after a long run, is not in a crash loop.
+    if not tracked.quick:
         return {"terminated": terminated_state(status, tracked.reason)}
     wait_s = restart.delay_s(tracked.quick, BACKOFF) if tracked.quick else 0.0
     message = f"back-off {wait_s:g}s restarting failed container={container['name']}"

@@ -66,13 +66,15 @@ class KubeletDependencies:
         return self.cluster.clock().timestamp()
 
     def lease(self, pod: Json) -> str | None:
-        """Return the pod's address, allocating one if needed, or None if the range is full."""
+        """Return the pod's IP address, allocating one if needed, or None if the pod CIDR is full."""
         if pod["spec"].get("hostNetwork"):
             return self.address
         uid = uid_of(pod)
         had = (pod.get("status") or {}).get("podIP")
         if uid not in self.pod_ips:
             taken = set(self.pod_ips.values())
+            # After a restart of the cluster daemon, a pod gets back the address that its status already
+            # shows.
             address = had if had and had not in taken else None
             address = address or addresses.next_address(self.cidr, taken, self._last)
             if address is None:
@@ -133,6 +135,6 @@ def kubeconfig(url: str, namespace: str, access: str) -> str:
 
 
 def write_private(location: Path, text: str) -> None:
-    """Replace a file of a running pod, with mode 0600."""
+    """Atomically write *text* to a file that only its owner can read, creating the parent folders."""
     location.parent.mkdir(parents=True, exist_ok=True)
     atomic.write(location, text.encode(), sync=False)

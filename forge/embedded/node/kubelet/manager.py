@@ -52,7 +52,10 @@ class KubeletConfig:
 
 @dataclass(slots=True)
 class Kubelet:
-    """The node agent. It must be created and run in the main thread."""
+    """The embedded kubelet, which registers the Node and runs each pod's containers as host processes.
+
+    It must be created and run in the main thread.
+    """
 
     config: KubeletConfig
     supervisor: Supervisor
@@ -122,7 +125,8 @@ class Kubelet:
             await asyncio.sleep(_RENEW_S)
             try:
                 self.register()
-            except ApiError as error:  # such as a full disk; retry on the next heartbeat
+            except ApiError as error:
+                # A failed write, as on a full disk, must not stop the node. The next heartbeat tries again.
                 log.warning("node not renewed", extra={"reason": error.message})
 
     async def _clear_leftovers(self) -> None:
@@ -148,12 +152,15 @@ class Kubelet:
             return
         meta = pod["metadata"]
         worker = PodWorker(self.deps, uid, meta["name"], meta["namespace"], self._group)
+        # After a restart of the daemon, existing pods reclaim their addresses before any worker runs.
+        # Otherwise a new pod could be given one of them.
         if (pod.get("status") or {}).get("podIP"):
             self.deps.lease(pod)
         run = worker.run()
         try:
             task = self._group.create_task(run)
-        except RuntimeError:  # shutting down; the next daemon picks up the pod
+        except RuntimeError:
+            # The task group refuses new tasks while the daemon shuts down. The next daemon picks up the pod.
             run.close()
             return
         self._workers[uid] = worker
@@ -167,6 +174,7 @@ class Kubelet:
             for worker in self._workers.values():
                 if worker.namespace == event.record.key.namespace:
                     worker.wakeup.set()
+        # A pending pod may fit the node once a taint, a cordon or a label has changed.
         elif resource == NODES:
             for worker in self._workers.values():
                 worker.wakeup.set()

@@ -161,7 +161,10 @@ def _waiting(pod: Json, container: str) -> str:
 
 
 class LogFollower(Watcher):
-    """Stream one run's log lines through the Watcher interface."""
+    """Streams the log lines of one run of a container, for `kubectl logs --follow`.
+
+    It subclasses Watcher so that the API server can send the lines like the events of a watch.
+    """
 
     def __init__(
         self, reader: LogReader, supervisor: Supervisor, of: ProcessStatus, opts: PodLogOptions
@@ -174,12 +177,14 @@ class LogFollower(Watcher):
         self._sent = 0
 
     def offer(self, event: Event) -> None:
-        """Ignore object events."""
+        """Do nothing, because a log stream does not carry the object events that other watchers receive."""
 
     async def take(self) -> bytes:
         """Wait for more lines. Returns b"" once the run has exited and its log is drained."""
         while not self.closed:
-            over = self._is_over()  # check before reading, so that the final lines are not lost
+            # The container may write its last lines and exit between the two steps. Checking before the read
+            # ensures that those lines are still sent.
+            over = self._is_over()
             text = b"".join(line_bytes(x, timestamps=self._options.timestamps) for x in self._lines())
             self.closed = over
             if text:

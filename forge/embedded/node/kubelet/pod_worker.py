@@ -92,6 +92,8 @@ class PodWorker:
     def _reconcile(self) -> tuple[bool, float | None]:
         """Reconcile once. Returns whether the pod is gone, and the requeue delay in seconds."""
         found = self.deps.pod(self.name, self.namespace)
+        # The pod may have been deleted and created again under the same name. The new pod has its own worker,
+        # and this one must stop the old containers.
         pod = found if found is not None and uid_of(found) == self.uid else None
         if pod is None or is_terminating(pod):
             return self._terminate(pod), None
@@ -207,6 +209,10 @@ class PodWorker:
                 self._terminator.begin(pod, container, _FORCED_GRACE_S)
 
     def _advance(self, pod: Json, container: Json, policy: str, address: str, now: float) -> float | None:
+        """Start a container if it is due, or stop it if its image has changed.
+
+        Returns the seconds after which to check again, or None to wait for an event.
+        """
         name = container["name"]
         if self.process_name(name) in self._terminator.deadlines:
             return None
@@ -273,9 +279,9 @@ class PodWorker:
             self._warn(pod, name, "BackOff", why.message)
 
     def _terminate(self, pod: Json | None) -> bool:
-        """Begin to stop the containers, and return whether all of them have exited.
+        """Begin to stop a deleted pod's containers, and return whether all of them have exited.
 
-        Once they have, the Pod object is deleted too. *pod* is None if it is already gone.
+        Once they have, the Pod object is removed too. *pod* is None if the object is already gone.
         """
         known = pod or self._pod
         grace_s = _last_grace_s(pod, known)
@@ -295,7 +301,7 @@ class PodWorker:
         return self.deps.pod(self.name, self.namespace) or pod
 
     def _publish_last(self, pod: Json) -> None:
-        """Write the final status if a finalizer keeps the Pod."""
+        """Write the final status of a deleted pod if a finalizer keeps the Pod object visible."""
         for state in self.states.values():
             state.ready = state.started = False
         address = dig(pod, "status", "podIP")

@@ -22,9 +22,9 @@ from forge.errors import OperationFailed
 
 log = logging.getLogger("forge.embedded.node.endings")  # a stable name: it appears in the JSON log
 _SOONER_S = 0.5
-"""How many seconds earlier a new SIGKILL deadline must be to replace the current one.
+"""How many seconds earlier a container's new SIGKILL deadline must be to replace the current one.
 
-Repeated deletes carry nearly the same deadline.
+Repeated deletes of a pod carry nearly the same deadline, and should not each start another stop.
 """
 
 

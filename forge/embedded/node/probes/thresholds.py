@@ -68,8 +68,14 @@ def initial_state(kind: ProbeKind) -> ProbeState:
 
 
 def record_result(state: ProbeState, rule: ProbeSettings, now: float, *, ok: bool) -> ProbeState:
-    """Return the state after one more result. *now* is in monotonic seconds."""
+    """Return a probe's state after one more result, applying its success and failure thresholds.
+
+    Until the probe first passes, a failure less than one period after the last counted result is not counted.
+    *now* is in monotonic seconds.
+    """
     early = not state.ever and state.counted_at and now - state.counted_at < rule.period_s
+    # The extra checks run many times per period. If their failures counted, a startup probe would reach its
+    # threshold and kill the container far sooner than on Kubernetes.
     if not ok and early:
         return replace(
             state,
@@ -96,12 +102,16 @@ def record_result(state: ProbeState, rule: ProbeSettings, now: float, *, ok: boo
 
 
 def was_counted(before: ProbeState, after: ProbeState) -> bool:
-    """Return whether the latest result counted towards a threshold, which early failures do not."""
+    """Return whether the probe result between two states counted towards a threshold.
+
+    Until a probe first passes, it runs more often than its period. Failures of those extra checks do not
+    count.
+    """
     return before.counted_at != after.counted_at
 
 
 def wait_s(state: ProbeState, rule: ProbeSettings) -> float:
-    """Return the seconds until the next check."""
+    """Return the seconds until a probe's next check: its period, or less until it has first passed."""
     if state.ever:
         return rule.period_s
     return float(min(rule.period_s, _EAGER_CAP_S, _FIRST_S * 1.5 ** min(state.eager, 20)))

@@ -107,10 +107,10 @@ def texts(kind: str, found: Json) -> dict[str, str]:
 
 
 def of_services(services: Iterable[Json], namespace: str, *, links: bool) -> dict[str, str]:
-    """Build the Service environment variables.
+    """Build a container's variables for Services, such as `WEB_SERVICE_HOST` and `WEB_SERVICE_PORT`.
 
-    They cover the namespace's Services if *links* is set, and always `default/kubernetes` unless a local
-    Service shadows it.
+    They cover the Services in *namespace* if *links* (enableServiceLinks) is set, and always
+    `default/kubernetes` unless a local Service shadows it.
     """
     chosen: dict[str, Json] = {}
     for service in services:

@@ -43,7 +43,10 @@ def parse(text: str) -> dict[str, tuple[str, ...]]:
 
 @dataclass(slots=True)
 class ImageMap:
-    """The image map, reloaded when its file changes. It is empty if `file` is None."""
+    """The commands that run in place of container images, read from the JSON file given as `--images`.
+
+    The file is reloaded when it changes. The map is empty if `file` is None.
+    """
 
     file: Path | None
     problem: str = ""
@@ -56,7 +59,7 @@ class ImageMap:
         return self._known.get(normalize(reference))
 
     def why_not(self, reference: str) -> str:
-        """Explain why `find` returned None."""
+        """Return the error message for an image that has no command in the image map."""
         if self.file is None:
             return f'no process is mapped to image "{reference}": the cluster was started without --images'
         return self.problem or f'no process is mapped to image "{reference}" in {self.file}'
