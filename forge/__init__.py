@@ -4,7 +4,8 @@ It manages networks, clusters, images, certificates, manifest stacks and service
 supervised local processes. It knows nothing about the applications in a lab. docs/architecture/forge.md
 describes the packages.
 
-PYTEST_DONT_REWRITE: because of the plugin, pytest would warn a program that imported Forge before it.
+PYTEST_DONT_REWRITE turns off pytest's assertion rewriting for this module. Forge ships a pytest plugin, so
+pytest would otherwise warn whenever a program has imported Forge before starting pytest.
 """
 
 from praxis_shared_names import share_name

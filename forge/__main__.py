@@ -10,7 +10,8 @@ import sys
 
 
 def main() -> None:
-    gc.set_threshold(250_000)  # at the default, collections during imports are a fifth of a short command
+    # At Python's default threshold, garbage collection during imports takes a fifth of a short command.
+    gc.set_threshold(250_000)
     if None in (sys.stdin, sys.stdout, sys.stderr):
         _reopen_closed_streams()
     if isinstance(sys.stdout, io.TextIOWrapper):  # JSON and YAML are UTF-8 in every locale
@@ -23,7 +24,8 @@ def main() -> None:
     except KeyboardInterrupt:
         _ignore_signals()
         code = 130
-    gc.freeze()  # skips the collections at shutdown
+    # Freezing the heap skips the garbage collections at shutdown, which would only delay the exit.
+    gc.freeze()
     sys.exit(code)
 
 

@@ -1,4 +1,7 @@
-"""Replace a file, or a directory's set of files, so that a reader or a crash sees the old or the new one."""
+"""Atomic writes of a single file, and of a directory's whole set of files.
+
+A concurrent reader, or a program that starts after a crash, sees either the old content or the new content.
+"""
 
 from __future__ import annotations
 
@@ -16,14 +19,17 @@ _VERSION_PREFIX: Final = "..forge-"
 
 
 def write(path: Path, data: bytes, mode: int = 0o600, *, sync: bool = True) -> None:
-    """Replace a file, with exactly this mode. Raises OSError, leaving the old content.
+    """Replace a file atomically with *data*, and give it exactly *mode*, whatever the umask.
 
-    Turn off *sync* only for a file that is worthless after a power cut.
+    Raises OSError, leaving the old content. Turn off *sync* (fsync) only for a file that is worthless after a
+    power cut.
     """
     temporary = _temporary(path)
     with _opened(path.parent) as folder:
-        # Writers take turns at one temporary name, so that a killed one leaves no copy of a secret for long.
-        with suppress(OSError):  # NFS cannot lock a directory
+        # All writers of a file use the same temporary name, and take turns under this lock. If one is killed,
+        # the next write removes its temporary file, which may hold a secret. NFS cannot lock a directory, so
+        # a failure to lock is ignored.
+        with suppress(OSError):
             fcntl.flock(folder, fcntl.LOCK_EX)
         try:
             temporary.unlink(missing_ok=True)
@@ -38,23 +44,24 @@ def write(path: Path, data: bytes, mode: int = 0o600, *, sync: bool = True) -> N
 
 
 def remove(path: Path) -> None:
-    """Delete a file and what an interrupted write left of it. Raises OSError."""
+    """Delete a file, and any temporary file that an interrupted `write` left. Raises OSError."""
     with suppress(OSError):
         _temporary(path).unlink()
     path.unlink(missing_ok=True)
 
 
 def sync_folder(path: Path) -> None:
-    """Make the names in a directory survive a power cut. Raises OSError."""
+    """Flush a directory with fsync, so that its entries survive a power cut. Raises OSError."""
     with _opened(path) as folder:
         os.fsync(folder)
 
 
 def publish(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> None:
-    """Switch a directory to *files* (relative path -> content and mode) as the kubelet does for a volume.
+    """Replace the files in *folder* atomically, as the kubelet updates a Secret volume.
 
-    Each name links through `..data`, which one rename swaps. There is no fsync: callers compare the content
-    and publish it again. Raises OSError, leaving the previous version in place.
+    *files* maps each relative path to its content and mode. Each name in the folder is a symlink through
+    `..data`, which one rename points at the new version. There is no fsync: callers compare the content and
+    publish it again. Raises OSError, leaving the previous version in place.
     """
     version = folder / f"{_VERSION_PREFIX}{os.urandom(4).hex()}"
     version.mkdir()
@@ -69,7 +76,10 @@ def publish(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> None:
 
 
 def current_version(folder: Path) -> Path:
-    """Resolve the current version directory, for a consistent read of several files. Raises OSError."""
+    """Return the directory that holds the files which `publish` last wrote to *folder*.
+
+    Several files read from there all belong to the same version. Raises OSError.
+    """
     return (folder / DATA).resolve(strict=True)
 
 

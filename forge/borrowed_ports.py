@@ -1,4 +1,4 @@
-"""Ports of localhost that the embedded runtime uses only until Forge needs them for something else.
+"""Lets an embedded lab borrow a localhost port, and give it back when Forge needs that port.
 
 A listener on 0.0.0.0 also answers at the machine's localhost, though its lab publishes no such port. That
 must not block a published port or a forward of any embedded lab. So the borrower has an abstract Unix socket
@@ -47,7 +47,9 @@ class Claim:
     def close(self) -> None:
         del _own_claims[self._name]
         self._loop.remove_reader(self._socket)
-        with self._socket, contextlib.suppress(OSError):  # nobody else is waiting
+        # Tell every process that waits in `reclaim` that the port is free. `recvfrom` raises an OSError when
+        # no request is left.
+        with self._socket, contextlib.suppress(OSError):
             while True:
                 _, asker = self._socket.recvfrom(1, socket.MSG_DONTWAIT)
                 if asker:
@@ -70,7 +72,8 @@ def reclaim(port: int, protocol: str = "tcp") -> None:
         return
     with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as asker:
         asker.settimeout(_GIVE_BACK_S)
-        asker.bind("")  # any free name
+        # An empty name makes Linux choose a free abstract address, to which the borrower can reply.
+        asker.bind("")
         asker.sendto(b"?", name)
         asker.recv(1)
 

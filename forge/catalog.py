@@ -41,11 +41,14 @@ _MODULES = {
     "forward": "forge.kinds.forward",
     "link": "forge.kinds.link",
 }
-"""Each kind's module, in the order of their traits in forge/plan/kinds.py."""
+"""The module that implements each resource kind, in the same order as forge/plan/kinds.py."""
 
 
 class _Kinds(Mapping[str, ResourceKind]):
-    """The kinds by name. Each is imported on first use, because most labs have only a few."""
+    """A mapping from the name of a resource kind, such as `service`, to the module that implements it.
+
+    Each module is imported on first use, because most labs have only a few kinds.
+    """
 
     def __getitem__(self, name: str) -> ResourceKind:
         with IMPORT_LOCK:
@@ -105,7 +108,7 @@ if TYPE_CHECKING:  # mypy checks each module against its protocols here; `isinst
 
 
 def desire(spec: Environment, context: PlanContext) -> dict[Key, Desired]:
-    """Build every desired resource with its dependencies, in the order of KINDS."""
+    """Return every resource that forge.yaml asks for, with its dependencies, in the order of KINDS."""
     desired = {
         d.key: keyed(d, context.key) for name in _used_kinds(spec) for d in KINDS[name].desire(spec, context)
     }
@@ -113,7 +116,11 @@ def desire(spec: Environment, context: PlanContext) -> dict[Key, Desired]:
 
 
 def resolve(spec: Environment, context: PlanContext, desired: Desired) -> Desired:
-    """Resolve a resource's late values once its dependencies exist. Raises ForgeError."""
+    """Fill in the values of a resource that are known only once its dependencies exist.
+
+    Examples are addresses and captures. A resource of a kind without such values is returned unchanged.
+    Raises ForgeError.
+    """
     kind = KINDS[desired.key.kind]
     if not isinstance(kind, LateKind):
         return desired

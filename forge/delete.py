@@ -1,7 +1,8 @@
-"""Delete a lab's things. No plan or fault calls an adapter's delete except through this module.
+"""The functions through which plans and faults delete a lab's resources, objects and files.
 
-Whatever may hold data passes the policy first, which raises if the deletion is not allowed. Forwards, pods,
-empty namespaces and saved undo commands hold none. tests/forge/test_delete.py enforces both rules.
+No plan or fault calls an adapter's delete except through this module. Anything that may hold data is first
+checked against the deletion policy, which raises if the deletion is not allowed. Forwards, pods, empty
+namespaces and saved undo commands hold no data. tests/forge/test_delete.py enforces both rules.
 """
 
 from __future__ import annotations
@@ -32,7 +33,9 @@ def service(live: Observed, context: ApplyContext) -> None:
     if context.deletions.discards_layers and losses.has_layers(context.host.runtime):
         may_hold_data = False
     else:
-        is_accepted = context.deletions.accepts_loss_of(live.key)  # which saves a slow look at its files
+        # Listing the files that a container wrote is slow. It is skipped if the user has already accepted the
+        # loss of this service's data.
+        is_accepted = context.deletions.accepts_loss_of(live.key)
         may_hold_data = is_accepted or bool(context.host.written_files(live))
     context.deletions.check(Deletion(str(live.key), live.owner == context.owner, may_hold_data))
     if context.is_live_update:
@@ -42,13 +45,19 @@ def service(live: Observed, context: ApplyContext) -> None:
 
 
 def service_at_once(live: Observed, context: ApplyContext) -> None:
-    """Remove a service with whatever it wrote, and give it no time to shut down."""
+    """Remove a service and the files that it wrote, without a grace period for shutdown.
+
+    The deletion policy is checked first.
+    """
     context.deletions.check(Deletion(str(live.key), live.owner == context.owner, holds_data=True))
     context.host.remove_service(live, 0.0)
 
 
 def one_off(live: Observed, owner: Owner, host: Host, deletions: DeletionPolicy) -> None:
-    """Remove the container or process that `run` has left, with whatever it wrote."""
+    """Remove a container or process left by `praxis-forge run`, and the files that it wrote.
+
+    The deletion policy is checked first.
+    """
     deletions.check(Deletion(str(live.key), live.owner == owner, holds_data=True))
     host.remove_one_off(live)
 
@@ -59,9 +68,10 @@ def volume(live: Observed, context: ApplyContext) -> None:
 
 
 def unsynced_data(volumes: Collection[Observed], kill: Callable[[], None], context: ApplyContext) -> set[Key]:
-    """Let *kill* end the services of named volumes, and discard what they had not synced.
+    """Simulate a power cut: call *kill*, then discard the writes to *volumes* that were not synced.
 
-    Returns the volumes that are known to have lost nothing.
+    *kill* must end the services that use the volumes. The deletion policy is checked first. Returns the
+    volumes that are known to have lost nothing.
     """
     for live in volumes:
         is_ours = live.owner == context.owner
@@ -82,7 +92,10 @@ def network(live: Observed, context: ApplyContext) -> None:
 
 
 def cluster(live: Observed, full_name: str, context: ApplyContext) -> None:
-    """Delete a cluster. For an `existing` one, only Forge's access files are deleted."""
+    """Delete a cluster, after checking the deletion policy.
+
+    A cluster with the driver `existing` stays, and only Forge's files for access to it are deleted.
+    """
     context.deletions.check(_of_resource(live, context))
     context.clusters.remove(live, full_name, context.cancel)
 
@@ -122,7 +135,10 @@ def empty_namespace(ref: ObjectRef, cluster: str, context: ApplyContext) -> None
 
 
 def known_objects(refs: Collection[ObjectRef], cluster: str, context: ApplyContext, cancel: Cancel) -> None:
-    """Delete objects that the caller has found to be this lab's, such as those of its Helm releases."""
+    """Delete Kubernetes objects without checking their owner labels, after checking the policy.
+
+    The caller must have found them to be this lab's, as the objects of its Helm releases are.
+    """
     kube = context.kube(cluster)
     for deletion in _of_objects(refs, cluster, kube):
         context.deletions.check(deletion)
@@ -130,7 +146,7 @@ def known_objects(refs: Collection[ObjectRef], cluster: str, context: ApplyConte
 
 
 def before_helm(refs: Collection[ObjectRef], cluster: str, context: ApplyContext) -> None:
-    """Ask the policy about the objects that `helm upgrade` or `helm uninstall` is about to delete."""
+    """Check the deletion policy for objects that `helm upgrade` or `helm uninstall` will delete."""
     for deletion in _of_objects(refs, cluster, context.kube(cluster)):
         context.deletions.check(deletion)
 
@@ -166,10 +182,11 @@ def _of_objects(refs: Collection[ObjectRef], cluster: str, kube: Kube) -> list[D
 
 
 def with_data(refs: Collection[ObjectRef], kube: Kube) -> list[ObjectRef]:
-    """Return the objects that hold data: by their kind, or because they own an object that does.
+    """Return the Kubernetes objects in *refs* whose deletion would lose data.
 
-    Kubernetes deletes an object with its owner. A database operator's resource, for example, may own a
-    StatefulSet, which owns a volume claim.
+    An object holds data by its kind, or because it owns an object that does: Kubernetes deletes an object
+    with its owner. A database operator's resource, for example, may own a StatefulSet, which owns a volume
+    claim.
     """
     namespaces = {ref.namespace for ref in refs if not losses.holds_data(ref)}
     owners: set[tuple[str, str, str]] = set()
@@ -203,7 +220,9 @@ def _all_owners(objects: Iterable[Object], kube: Kube) -> set[tuple[str, str, st
         for owner in metadata.get("ownerReferences") or ():
             kind = owner["kind"]
             name = owner["name"]
-            is_ephemeral_volume = kind == "Pod"  # scratch space, which goes with every restart
+            # A claim that a Pod owns is an ephemeral volume. It is scratch space that goes whenever the Pod
+            # is replaced, so it does not count as data.
+            is_ephemeral_volume = kind == "Pod"
             if is_ephemeral_volume or (kind, namespace, name) in owners:
                 continue
             # The reference does not say whether the owner is in this namespace or cluster-scoped.
@@ -218,7 +237,7 @@ def _all_owners(objects: Iterable[Object], kube: Kube) -> set[tuple[str, str, st
 
 @contextmanager
 def _unless_forbidden() -> Iterator[None]:
-    """Skip a read that the user has no right to, so that an account with few rights can still prune."""
+    """Ignore a Forbidden error from Kubernetes, so that an account with few rights can still prune."""
     try:
         yield
     except OperationFailed as error:

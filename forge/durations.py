@@ -11,7 +11,10 @@ _DURATION = re.compile(f"(?:{_PART.pattern})+")
 
 
 def seconds(duration: str) -> float:
-    """Convert a duration that has a unit to seconds. Raises ValueError, which says what to write."""
+    """Convert a duration with a unit, such as `1m30s`, to seconds.
+
+    Raises ValueError with a message that shows the expected format.
+    """
     if not _DURATION.fullmatch(duration):
         raise ValueError("not a duration; write a number and a unit, such as 200ms, 30s or 5m")
     return sum(float(number) * _UNITS_S[unit] for number, unit in _PART.findall(duration))

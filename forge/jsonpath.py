@@ -18,7 +18,7 @@ from jsonpath import UNDEFINED, CompoundJSONPath, JSONPath, JSONPathEnvironment,
 
 MAX_LENGTH = 4096
 MAX_FILTERS = 16
-"""The most filters in a path. Filters may nest, and each level recurses."""
+"""The maximum number of `?()` filters in a JSONPath. Filters may nest, and each level recurses."""
 
 _QUOTED = r"""(?:'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")"""
 _NAME = r"""(?!\*)(?:[^.\[\]{}()\s'"\\=!<>|]|\\.)+"""
@@ -55,6 +55,8 @@ class _KubectlEnvironment(JSONPathEnvironment):
         compare = super().compare
         if operator in ("&&", "||"):
             return compare(left, operator, right)
+        # In RFC 9535, `@.a != "x"` is true for an element without the field `a`. In kubectl a missing field
+        # matches no comparison, so a missing or null operand gives nothing to compare.
         return any(compare(a, operator, b) for a in _operands(left) for b in _operands(right))
 
 

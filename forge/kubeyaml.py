@@ -15,7 +15,10 @@ import yaml
 MAX_DEPTH = 200
 """Maximum nesting of a manifest. Typical objects have about 15 levels, large CRDs 60."""
 MAX_VALUES = 500_000
-"""Maximum values in a document after alias expansion. An object is at most 1.5 MiB."""
+"""The maximum number of values in a YAML document after its aliases are expanded.
+
+A Kubernetes object is at most 1.5 MiB.
+"""
 ERRORS = (yaml.YAMLError, ValueError, TypeError, RecursionError)
 """The exception types that reading an invalid document raises."""
 
@@ -75,7 +78,7 @@ for _tag in (_PLAIN, *(f"tag:yaml.org,2002:{name}" for name in ("merge", "int", 
 
 
 def documents(text: str | bytes) -> Iterator[yaml.Node]:
-    """Yield the node of each document. Raises one of ERRORS."""
+    """Yield the root node of each document in a YAML stream. Raises one of ERRORS."""
     loader = Loader(text)
     try:
         while loader.check_node() and (node := loader.get_node()):
@@ -85,12 +88,16 @@ def documents(text: str | bytes) -> Iterator[yaml.Node]:
 
 
 def value(node: yaml.Node, max_depth: int = MAX_DEPTH) -> Any:
-    """Return a document in JSON types. Raises one of ERRORS."""
+    """Convert the root node of a YAML document to JSON types. Raises one of ERRORS."""
     return to_json(Loader("").construct_document(node), max_depth)
 
 
 def to_json(parsed: object, max_depth: int = MAX_DEPTH) -> object:
-    """Copy a parsed document into JSON types, within the limits. Raises ValueError."""
+    """Copy a parsed YAML document into JSON types, with string keys.
+
+    Raises ValueError if it is nested deeper than *max_depth*, has more than MAX_VALUES values, or has a value
+    that JSON cannot represent.
+    """
     left = MAX_VALUES
 
     def plain(inner: object, depth: int) -> object:
@@ -98,6 +105,7 @@ def to_json(parsed: object, max_depth: int = MAX_DEPTH) -> object:
         left -= 1
         if depth > max_depth:
             raise ValueError(f"it is nested more than {max_depth} levels deep")
+        # YAML aliases that refer to other aliases let a small file expand to billions of values.
         if left < 0:
             raise ValueError(f"it has more than {MAX_VALUES:,} values after expanding aliases")
         if isinstance(inner, dict):

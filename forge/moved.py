@@ -1,4 +1,4 @@
-"""Keep the released names of modules that have moved importable.
+"""An import hook that keeps moved modules importable under the names that earlier releases had.
 
 Each package that has lost a module calls `install`, so a program that uses none of them gets no hook.
 """

@@ -44,7 +44,7 @@ class Deadline:
 
     @property
     def is_late(self) -> bool:
-        """Whether the deadline passed without a cancellation."""
+        """Whether the time ran out, and the enclosing cancellation signal is not set."""
         return self.has_passed and not self._cancel.is_set()
 
     def is_set(self) -> bool:
@@ -87,11 +87,11 @@ def poll_until(
     first_s: float = 0.02,
     slowest_s: float = 0.5,
 ) -> str:
-    """Poll *pending*, which returns a reason to keep waiting, until it returns "" or is cancelled.
+    """Call *pending* repeatedly until it returns an empty string, or until *cancel* is set.
 
-    The result is the last reason, so it is empty on success.
-
-    The pauses grow, each new reason is reported, and a transient error counts as a reason.
+    *pending* returns the reason to keep waiting. The result is the last reason, so it is empty on success.
+    The pauses grow from *first_s* to *slowest_s*, each new reason goes to *on_reason*, and a transient error
+    counts as a reason.
     """
     pause_s, reported = min(first_s, slowest_s), ""
     while True:

@@ -82,7 +82,11 @@ class _Scheduler:
         self._gates = {action.change.key: _gates(action, actions, desired) for action in actions}
         self._in_order = actions
         self._candidates = list(range(len(actions)))
-        """A heap of the positions of actions whose dependencies have changed since they were considered."""
+        """A min-heap of the indexes of the actions that may be ready to start.
+
+        At first it holds every action. An action is added again whenever one of its dependencies makes
+        progress.
+        """
         self._dependents: dict[Key, list[int]] = {}
         for position, action in enumerate(actions):
             for need in action.after:
@@ -150,7 +154,10 @@ class _Scheduler:
             )
 
     def handle_next(self) -> None:
-        """Handle one worker result: start an action's readiness gates, or record a gate as passed."""
+        """Wait for the next result from a worker thread, and record it.
+
+        A finished action starts its readiness checks. The action is done once all of them have passed.
+        """
         signal = self._signals.get()
         action, now = self._actions[signal.key], self._elapsed()
         self._wake_dependents(signal.key)
@@ -249,9 +256,9 @@ class _Scheduler:
 def _gates(
     action: Action, actions: tuple[Action, ...], desired: Mapping[Key, Desired]
 ) -> frozenset[Condition]:
-    """Return the conditions to await after an action.
+    """Return the conditions, such as started or healthy, to wait for after an action has run.
 
-    They are those that its dependents need, and its own readiness.
+    They are the conditions that its dependents need, and the resource's own readiness.
     """
     key = action.change.key
     wanted = desired.get(key)

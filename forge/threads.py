@@ -21,7 +21,7 @@ different modules, one of them may get it half loaded, and fail.
 
 
 class CallAbandoned(Exception):
-    """The caller stopped waiting. The call continues on its daemon thread."""
+    """Raised by `call_until` when its caller stops waiting. The call continues on its daemon thread."""
 
 
 def parallel_map(function: Callable[[T], R], items: Sequence[T], workers: int) -> list[R]:
@@ -118,7 +118,7 @@ class BatchedCalls(Generic[T, R]):
         self._turn = threading.Lock()
 
     def __call__(self, item: T) -> R:
-        """Return the result of a call that covers this item, and perhaps others."""
+        """Look up *item*, and return the result for the whole batch, which may cover other items too."""
         answer: Future[R] = Future()
         self._waiting.append((item, answer))
         in_background(self._answer_waiting)

@@ -37,7 +37,10 @@ _SEGMENT = re.compile(rf"{_WORD}|{_KEY}")
 
 
 class Unknown(Enum):
-    """Placeholders during validation. LATER: a runtime value. ANY: a mapping with unknown keys."""
+    """Placeholders for template values that are not known while forge.yaml is validated.
+
+    LATER stands for a value that exists only at run time. ANY stands for a mapping with unknown keys.
+    """
 
     LATER = "later"
     ANY = "any"
@@ -60,7 +63,7 @@ class Expression:
 
     @property
     def keys(self) -> tuple[tuple[str, ...], ...]:
-        """The paths in brackets."""
+        """The paths in the expression's brackets, such as `cluster.name` in `captures[cluster.name]`."""
         return tuple(key for word in self.words if (key := _key(word)))
 
 
@@ -126,7 +129,10 @@ def expressions(text: str) -> tuple[Expression, ...]:
 
 
 def bound_expressions(text: str, scope: Mapping[str, object]) -> Iterator[Expression]:
-    """Yield the path expressions with their keys filled in, skipping any that are invalid or unknown."""
+    """Yield the `{{ }}` paths in *text*, with each key in brackets replaced by its value in *scope*.
+
+    A path whose key has no value is skipped. Text with a syntax error yields nothing.
+    """
     try:
         found = expressions(text)
     except TemplateSyntaxError:
@@ -137,7 +143,10 @@ def bound_expressions(text: str, scope: Mapping[str, object]) -> Iterator[Expres
 
 
 def bind(words: tuple[str, ...], scope: Mapping[str, object]) -> tuple[str, ...] | None:
-    """Replace each key in brackets by its value. Returns None if one has no value in *scope*."""
+    """Replace each bracketed key of a template path, such as `[cluster.name]`, by its value in *scope*.
+
+    Returns None if a key has no value.
+    """
     try:
         bound = tuple(as_text(_walk(key, scope)) if (key := _key(word)) else word for word in words)
     except (UndefinedPath, ValueError):
@@ -182,7 +191,7 @@ def as_text(value: object) -> str:
 
 
 def evaluate_when(when: str, rendered: Callable[[str], str | None]) -> bool | None:
-    """Evaluate `a == b`, `a != b` or a single value that must be `true`.
+    """Evaluate a `when` condition: `a == b`, `a != b`, or a single value that must be `true`.
 
     Each side is rendered separately and stripped, so a value containing `==` cannot alter the comparison.
     Returns None if `rendered` does, meaning that a value is not known yet.

@@ -29,7 +29,7 @@ from forge.durations import seconds
 
 DEFAULT_ZONE = "forge.test"
 MAX_ITEMS = 256
-"""The largest number of items in a for-each."""
+"""The maximum number of items that a `for-each` step in forge.yaml may loop over."""
 
 
 class SpecModel(BaseModel):
@@ -247,7 +247,10 @@ def _any_zone(value: str) -> str:
 
 
 def _upstream(value: str) -> str:
-    """Validate a CoreDNS upstream. This also prevents injection into the Corefile."""
+    """Validate the `host` or `host:port` of a DNS server to which CoreDNS forwards queries.
+
+    The value is written into the Corefile, so other text must not get through.
+    """
     bracketed = re.fullmatch(r"\[([0-9A-Fa-f:.]+)\](?::([0-9]{1,5}))?", value)
     named = re.fullmatch(r"([^:\s]+)(?::([0-9]{1,5}))?", value)
     found = bracketed or named

@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import Protocol
 
 MAX_TEMPLATE_BYTES = 1024 * 1024
-"""Largest template or included file that is read."""
+"""The maximum size of a template file, or of a file that forge.yaml includes."""
 
 
 class Found(StrEnum):
-    """The type of a path, following symlinks. OUTSIDE: it escapes spec.root."""
+    """What a path in forge.yaml points to, after following symlinks. OUTSIDE: it escapes spec.root."""
 
     FILE = "file"
     DIRECTORY = "directory"
@@ -70,13 +70,17 @@ class FolderFiles:
             if not target.is_file() or target.stat().st_size > MAX_TEMPLATE_BYTES:
                 return None
             with target.open("rb") as file:
-                is_utf16 = file.read(2) in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)  # as PowerShell writes
+                # Windows PowerShell writes redirected output as UTF-16 with a byte order mark.
+                is_utf16 = file.read(2) in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
             return target.read_text("utf-16" if is_utf16 else "utf-8")
         except (OSError, UnicodeDecodeError):
             return None
 
     def _inside(self, path: str, root: str) -> Path | None:
-        """The path with symlinks resolved; None where it leaves the root or cannot be resolved."""
+        """Return the absolute path with symlinks resolved, or None if it is outside *root*.
+
+        A path that cannot be resolved also gives None.
+        """
         try:
             boundary = resolve(self.folder / root)
             target = resolve(self.folder / path)

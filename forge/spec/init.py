@@ -134,7 +134,8 @@ def compose_starter(name: str, file: str, choice: ComposeRequest = NO_FLAGS) -> 
 
 def starter(name: str = "lab") -> str:
     """Return a valid starter forge.yaml for a name produced by `name_from`."""
-    written = name if isinstance(resolve(name), str) else f'"{name}"'  # a folder called 2026, or null
+    # A folder may be called `2026` or `null`, which YAML would not read as a string without quotes.
+    written = name if isinstance(resolve(name), str) else f'"{name}"'
     return _STARTER.replace("name: @NAME@", f"name: {written}").replace("@NAME@", name)
 
 

@@ -31,9 +31,10 @@ class _Input:
 
 
 def substitute_inputs(root: Node, environ: Mapping[str, str]) -> tuple[dict[str, str], list[SchemaViolation]]:
-    """Substitute inputs in place. Returns the values used, by name, and any errors.
+    """Replace each `${env:NAME}` in the YAML tree *root* by the value of that input, in place.
 
-    References to undeclared or unset variables are left unchanged.
+    Returns the values used, by name, and any errors. References to undeclared or unset variables are left
+    unchanged, and so is a secret input in a field that Forge prints, such as a name.
     """
     declared = {i.name: i for i in _declared(root, environ)}
     secret = {name for name, one in declared.items() if one.is_secret}
@@ -54,8 +55,9 @@ def substitute_inputs(root: Node, environ: Mapping[str, str]) -> tuple[dict[str,
 
 
 def substitute_in_path(root: Node, path: ScalarNode, environ: Mapping[str, str]) -> dict[str, str]:
-    """Substitute inputs in the path of a file that must be read before the rest. Returns the values used.
+    """Replace each `${env:NAME}` in one file path of forge.yaml, and return the values used.
 
+    This is for a file that must be read before the other inputs are substituted, as that of `kindConfig`.
     Raises ValueError with a SchemaViolation if an input is undeclared, unset or secret.
     """
     declared = {one.name: one for one in _declared(root, environ)}

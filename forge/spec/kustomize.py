@@ -1,4 +1,4 @@
-"""A step's `images` and `patches`, which have the fields of a kustomization's."""
+"""Schema of the `images` and `patches` of a step, which have the same fields as in Kustomize."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Classify services as jobs or servers.
+"""The `Lifetime` enum, which says whether a service is a job or a server.
 
 This is a module of its own, because commands that read only the state need it but not the schema.
 """

@@ -71,7 +71,7 @@ class Loaded:
 
     @property
     def compose_volume_names(self) -> dict[str, str]:
-        """By the lab's name of a volume, the name that Compose would give it on the engine."""
+        """A mapping from each Compose volume's name in the lab to its Docker name under Compose."""
         names: dict[str, str] = {}
         for project in self.compose_projects:
             names.update(project.volume_names)
@@ -79,7 +79,7 @@ class Loaded:
 
     @property
     def compose_replicas(self) -> dict[str, tuple[str, ...]]:
-        """By the lab's name of each Compose service, the names of its replicas."""
+        """A mapping from each Compose service's name in the lab to the names of its replicas."""
         replicas: dict[str, tuple[str, ...]] = {}
         for project in self.compose_projects:
             replicas.update(project.replicas)
@@ -87,7 +87,7 @@ class Loaded:
 
     @property
     def private_inputs(self) -> dict[str, str]:
-        """The inputs in use, except those marked `secret: false`."""
+        """The names and values of the `${env:NAME}` inputs in use, except those with `secret: false`."""
         public = {entry.name for entry in self.environment.spec.inputs if entry.secret is False}
         return {name: value for name, value in self.inputs.items() if name not in public}
 
@@ -153,9 +153,13 @@ def load_bytes(
         inputs |= {variable: value for variable, value in document.variables.items() if value}
     if validated.environment is not None:
         problems += check(validated.environment, source, files or NoFiles())
-    if source.documents:  # a mistake in a repeated or extended entry is reported for its first copy
+    # A mistake in a repeated or extended entry appears in every copy of the entry. It is reported only for
+    # the first copy.
+    if source.documents:
         problems = list({(p.place, p.code, p.message): p for p in reversed(problems)}.values())
     if validated.environment is None or any(p.is_error for p in problems):
+        # A Markdown fence or a non-breaking space that was pasted into the file causes errors that do not
+        # point to it. If there is one, it is reported in place of those errors.
         raise ConfigErrors(file, _paste_problems(file, documents, problems) or problems)
     digest = hashlib.sha256(data + "".join(d.text for d in documents.values() if d is not main).encode())
     return Loaded(validated.environment, file, digest.hexdigest(), by_place(problems), source, inputs)
@@ -170,9 +174,10 @@ def read_tree(
     *,
     environ: Mapping[str, str] | None = None,
 ) -> tuple[Node, dict[str, Document], list[YamlProblem]]:
-    """Parse and expand a configuration. Returns its tree, its files and the YAML faults that were not fatal.
+    """Parse forge.yaml, and expand its `include`, `repeat` and `extends`.
 
-    Raises ConfigErrors.
+    Returns the YAML tree, the parsed files by name, and the YAML problems that were not fatal. Raises
+    ConfigErrors.
     """
     faults: list[YamlProblem] = []
 

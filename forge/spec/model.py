@@ -184,7 +184,7 @@ class EnvironmentSpec(SpecModel):
 
     @property
     def imageless(self) -> list[str]:
-        """The names of the services that only the embedded runtime can run."""
+        """The names of the services without an image, which only the embedded runtime can run."""
         return [service.name for service in self.services if not service.image]
 
     def process_of(self, service: Service) -> tuple[str, ...] | None:
@@ -203,7 +203,7 @@ class EnvironmentSpec(SpecModel):
 
     @property
     def servers(self) -> set[str]:
-        """The names of the services that must keep running, unlike those that others await as jobs."""
+        """The names of the services that are expected to keep running, unlike jobs, which end."""
         lasting = (Lifetime.SERVER, Lifetime.SERVER_OR_SETUP)
         return {name for name, lifetime in self.lifetimes.items() if lifetime in lasting}
 

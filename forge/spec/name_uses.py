@@ -1,4 +1,4 @@
-"""Find where forge.yaml uses a name of the lab as a host."""
+"""Find where a service or pod in forge.yaml uses the name of a service as a host name."""
 
 from __future__ import annotations
 
@@ -40,9 +40,10 @@ def named_hosts(service: Service) -> set[str]:
 
 
 def name_uses(environment: Environment) -> Iterator[NameUse]:
-    """Yield each place where a service or pod may use a name of the lab as a host.
+    """Yield each place where a service or pod may use a service's name as a host name.
 
-    Another service's name counts wherever it is a word, as in `-h cache`.
+    The name may be that of a lab service or of a Kubernetes Service. In a service's settings, another
+    service's name counts wherever it is a word, as in `-h cache`.
     """
     servers = {}
     for service in environment.spec.services:

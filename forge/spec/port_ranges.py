@@ -34,7 +34,9 @@ def expand_port_ranges(root: Node) -> None:
                 singles = _singles(item, room)
                 room -= len(singles)
                 items.extend(singles or [item])
-            owner.entries["ports"] = replace(ports, items=items)  # an alias may share the list
+            # Several services may share one list through a YAML alias, so the list is replaced instead of
+            # edited.
+            owner.entries["ports"] = replace(ports, items=items)
 
 
 def _singles(item: Node, room: int) -> list[ScalarNode]:

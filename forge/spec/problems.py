@@ -52,9 +52,10 @@ class Problem:
 
 
 class ConfigErrors(UsageError):
-    """The configuration is invalid; nothing was changed. `problems` includes warnings, in source order.
+    """The configuration is invalid, and nothing was changed.
 
-    Files that break the schema come first, because that causes further errors in the others.
+    `problems` lists the errors and warnings in source order. Files with schema errors come first, because
+    those errors cause further errors in the other files.
     """
 
     def __init__(self, file: str, problems: Iterable[Problem]) -> None:

@@ -35,9 +35,10 @@ _SERVER_PROGRAMS = frozenset(
 )
 _COMMAND_SEPARATOR = re.compile(r"[;&|(]")
 _RELEASE_RETRIES = 8
-"""How often a failing `release`, or a line that starts beside it, is restarted.
+"""How many times a failing Procfile `release` process is restarted.
 
-With the supervisor's back-off, the retries take 23 s.
+The limit also applies to the processes that start at the same time as `release`. With the supervisor's
+back-off, the retries take 23 s.
 """
 _ENTRY = re.compile(r"([A-Za-z0-9_-]+)\s*:\s*(.+)")
 _READS_PORT = re.compile(r"\$\{?PORT\b")
@@ -60,6 +61,9 @@ def procfile_services(
     others = [name for name in commands if name != _RELEASE and not is_application(name)]
     servers = [name for name in others if is_named_like_a_server(name) or runs_a_server(commands[name])]
     retried = set()
+    # A Procfile states no order. A process that is not the application may need the release, or may be a
+    # database that the release needs. So `release`, and each process that is not a known server, is retried
+    # when it fails.
     if others and _RELEASE in commands:
         retried = {_RELEASE, *others}.difference(servers)
     services = []
@@ -83,9 +87,10 @@ def procfile_services(
 
 
 def order_note(services: list[dict[str, Any]]) -> str:
-    """Return a note on how `release` is retried and which lines do not wait for it, or "".
+    """Return a note for the user on the start order of the services made from a Procfile.
 
-    The Procfile itself states no order.
+    The Procfile itself states no order. The note says how `release` is retried and which processes do not
+    wait for it. It is empty if `release` is not retried.
     """
     retried = {service["name"]: service for service in services if "maxRestarts" in service}
     release = retried.pop(_RELEASE, None)

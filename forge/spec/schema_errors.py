@@ -129,7 +129,9 @@ def _unknown_key(path: Path, root: Node) -> SchemaViolation:
     if key == "replicas" and "aliases" in known:
         help_ = "make copies with `repeat` or `extends`; a name in their `aliases` resolves to all of them"
     meant = same or nearest(key, known)
-    is_variable = key.isupper() or is_secret_name(key)  # one that has slipped out of `env`
+    # An unknown key in upper case, or with a name like that of a secret, is probably a variable that has
+    # slipped out of `env`. Its value is masked in the excerpt.
+    is_variable = key.isupper() or is_secret_name(key)
     hides = (path,) if is_variable or _may_be_secret(meant, path, root) else ()
     return SchemaViolation(
         "FG0103", f'unknown key "{display_key(key)}"', path, help_, on_key=True, unknown=True, hides=hides

@@ -49,9 +49,10 @@ from forge.spec.lifetime import Lifetime
 from forge.spec.port_ranges import MAX_RANGE_PORTS
 
 _NO_IMAGE = object()
-"""A sentinel for an omitted image, as opposed to an empty one.
+"""A sentinel for a service whose `image` is omitted, as opposed to an empty string.
 
-An empty image, as from an input, must not run a command on this machine.
+A service without an image runs its command on this machine. An image that is empty by accident, as from an
+input, must not do that.
 """
 _SHORT_VOLUME = re.compile(r"([^:]+):([^:]+)(?::(ro|rw))?")
 _SHORT_PORT = re.compile(r"(?:(?:\[?(.+?)\]?:)?([0-9]{0,9}):)?([0-9]{1,9})(?:/(\w+))?")
@@ -96,7 +97,9 @@ class PortMapping(SpecModel):
             return {_LONG_PORT.get(key, key): inner for key, inner in value.items() if key not in _PORT_NOTES}
         if not isinstance(value, str):
             return value
-        if re.search("[0-9]-[0-9]", value):  # a valid range has been expanded by now
+        # `expand_port_ranges` has already replaced every valid range, so a range that is still here is
+        # invalid.
+        if re.search("[0-9]-[0-9]", value):
             help_ = f'write two of one length, as in "9000-9002:8000-8002"; at most {MAX_RANGE_PORTS} ports'
             raise field_error("FG0104", "invalid port range", help_)
         if (match := _SHORT_PORT.fullmatch(value)) is None:
@@ -368,12 +371,12 @@ class Service(ContainerSettings, _CommonSettings):
 
     @property
     def shell_line(self) -> str:
-        """Its command as one line. For `sh -c LINE`, which runs a Procfile's entry, that is LINE."""
+        """The service's `command` as one line. For `sh -c LINE`, as from a Procfile, it is LINE."""
         return self.command[-1] if self.command[1:2] == ("-c",) else " ".join(self.command)
 
     @property
     def bind_sources(self) -> dict[int, str]:
-        """The host paths that it mounts, by position in `volumes`."""
+        """The host paths that the service mounts, by their index in `volumes`."""
         return {index: volume.source for index, volume in enumerate(self.volumes) if volume.source}
 
     @property

@@ -27,7 +27,10 @@ def show(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> str
 
 
 def config(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> dict[str, Any]:
-    """Return the same configuration as `show`, as a dict."""
+    """Return the configuration that `config show` prints, as a dict.
+
+    *resolved* adds the defaults. Possible secrets are masked unless *reveal* is true.
+    """
     if resolved:
         whole = _with_inputs(_with_defaults(loaded.environment), {} if reveal else _hidden_inputs(loaded))
     else:

@@ -1,4 +1,7 @@
-"""Apply the command line to a lab's Compose projects: other files, and services of inactive profiles."""
+"""Apply `--compose-file`, `--profile`, `--env-file` and service names to a lab's Compose projects.
+
+The command line can choose other Compose files, and can name services of inactive profiles.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ NO_FLAGS = ComposeRequest(files=())
 
 @dataclass(frozen=True, slots=True)
 class ComposeChoice:
-    """What a command asks of Compose beyond forge.yaml.
+    """The command-line options that change which Compose files and services a lab includes.
 
     Attributes:
         flags: `--compose-file`, `--profile` and `--env-file`, for the lab's first project.
@@ -47,7 +50,10 @@ def chosen_request(usual: ComposeRequest, choice: ComposeRequest) -> ComposeRequ
 def add_on_demand(
     project: Project, request: ComposeRequest, names: Sequence[str], read: ComposeReader
 ) -> None:
-    """Add the named services of inactive profiles, with what they need. Raises ComposeFailed."""
+    """Add to *project* the named services of inactive Compose profiles, with their dependencies.
+
+    A name that Compose does not know is skipped. Raises ComposeFailed.
+    """
     for name in names:
         if name in project.section("services"):
             continue
@@ -55,7 +61,9 @@ def add_on_demand(
             part = read(replace(request, service=name))
         except ComposeFailed as error:
             if f"no such service: {name}" in error.message:
-                continue  # it may be a service of forge.yaml, a replica or an image
+                # The name may belong to a service of forge.yaml, a replica or an image, which Compose does
+                # not know.
+                continue
             raise
         project.on_demand += part.section("services").keys() - project.section("services").keys()
         for section in _SECTIONS:
@@ -63,17 +71,20 @@ def add_on_demand(
 
 
 def separate_volumes(project: Project, usual: ComposeRequest, read: ComposeReader) -> set[str]:
-    """Return the volumes that the project chosen by flags does not share with the usual project.
+    """Return the volumes of *project* that must stay separate from those of the usual Compose project.
 
-    The usual project is the one that forge.yaml includes. A file with a project name of its own has a
-    database of its own, and its `down -v` must not reach ours. This also decides the volumes' names on the
-    engine, so changing the rule would lose released labs' data.
+    *project* was chosen by command-line flags, and the usual project is the one that forge.yaml includes. A
+    Compose file with another project name has its own database volume, and its `down -v` must not delete the
+    usual one. This also decides the volumes' names on the engine, so changing the rule would lose released
+    labs' data.
     """
     if not project.section("volumes"):
         return set()
     try:
         model = read(usual).model
-    except ComposeFailed:  # it may need a variable of the chosen env file
+    except ComposeFailed:
+        # The usual files may need a variable that only the chosen env file sets. Compose names a project
+        # after its folder by default, so the folders then decide whether the volumes are shared.
         usual_file = posixpath.normpath(posixpath.join(project.lab_folder, usual.files[0]))
         is_same_folder = posixpath.dirname(usual_file) == project.folder
         return set() if is_same_folder else set(project.section("volumes"))

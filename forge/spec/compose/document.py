@@ -34,7 +34,7 @@ _COMPOSE_KEYS = {
 _PUBLIC_VARIABLES = ("PWD", "HOME", "COMPOSE_PROJECT_NAME")
 """The variables that are never masked, because Forge prints their values in paths and names."""
 _SHORT = 6
-"""The length from which a variable's value is masked.
+"""The minimum length at which the value of a Compose variable is masked in output.
 
 A shorter value would match unrelated text, so it is masked only if its name suggests a secret.
 """
@@ -130,7 +130,11 @@ class NodeBuilder:
         self._hidden_pattern = "|".join(map(re.escape, sorted(self._hidden, key=len, reverse=True)))
 
     def span(self, path: Path) -> Span:
-        """Find a path of Compose's model, or its nearest ancestor, in the last file that has it."""
+        """Return the position of a key path, such as `services.web.ports`, in the Compose files.
+
+        The last file that has the path wins. If none has it, the result is the position of its nearest
+        ancestor.
+        """
         best = Span(1, 1, 1, 1, next(iter(self._outlines)))
         best_depth = 0
         for root in self._outlines.values():

@@ -1,4 +1,4 @@
-"""A Compose service's health check, with Docker's timings."""
+"""Translate a Compose `healthcheck` into a service's `healthCheck`, with Docker's default timings."""
 
 from __future__ import annotations
 

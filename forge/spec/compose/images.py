@@ -12,7 +12,10 @@ _PULLS_IF_MISSING = ("missing", "if_not_present", "build")
 
 
 def image_name(name: str, project: Project) -> str:
-    """Return a service's image. An unnamed build gets a tag that Compose's own build does not have."""
+    """Return the image reference of a Compose service.
+
+    A service without `image` gets `PROJECT-SERVICE:forge`, a tag that Compose's own build does not use.
+    """
     declared: str | None = project.section("services")[name].get("image")
     return declared or f"{lab_name(project.model['name'])}-{lab_name(name)}:forge"
 

@@ -1,4 +1,4 @@
-"""What Forge does with each key of Compose's model. A key that is not listed here is refused.
+"""Tables of the Compose keys that Forge supports, ignores or warns about. Other keys are refused.
 
 In a path, `*` stands for a name. The entries of a list have the path of the list.
 """
@@ -97,7 +97,10 @@ NOT_APPLIED = {
     "services.*.networks.*": "driver_opts interface_name ipv6_address link_local_ips mac_address",
     "networks.*": "driver_opts enable_ipv4 enable_ipv6 external ipam.config.aux_addresses ipam.options",
 }
-"""Network options that get a warning. networks.py refuses the `driver_opts` that restrict access."""
+"""The Compose network options that Forge ignores with a warning.
+
+networks.py refuses the `driver_opts` that restrict access.
+"""
 
 _REASONS = {
     "external": "a lab uses only what it creates",
@@ -117,6 +120,7 @@ def key_paths(table: dict[str, str]) -> set[tuple[str, ...]]:
 
 
 def refuse_unknown_keys(project: Project) -> None:
+    """Record an error on *project* for each unsupported Compose key, and a warning for each unapplied one."""
     accepted = key_paths(SUPPORTED) | key_paths(IGNORED)
     not_applied = key_paths(NOT_APPLIED)
     parents: set[tuple[str, ...]] = set()

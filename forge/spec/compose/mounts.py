@@ -45,7 +45,7 @@ def _is_tmpfs(volume: Fields) -> bool:
 
 
 def mount_fields(name: str, project: Project, files: Files) -> Fields:
-    """Return the fields of a service that put something into its file system."""
+    """Translate a Compose service's volumes, tmpfs mounts, secrets and configs into forge.yaml fields."""
     service = project.section("services")[name]
     volumes = []
     anonymous = []

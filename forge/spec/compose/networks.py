@@ -1,4 +1,4 @@
-"""The networks of a Compose project, which become the lab's one network, and its names and ports."""
+"""Translate a Compose project's networks, host names and ports. All its networks become one."""
 
 from __future__ import annotations
 
@@ -34,7 +34,9 @@ def lab_subnet(project: Project) -> str | None:
             if option in _OPEN_VALUES and str(value).lower() not in _OPEN_VALUES[option]:
                 project.refuse(("networks", name, "driver_opts", option), "ignoring it would widen access")
         driver = network.get("driver", "bridge")
-        if driver not in ("bridge", "default"):  # macvlan, for one, publishes no port on this machine
+        # Other drivers do not behave like the lab's bridge. A macvlan network, for example, publishes no port
+        # on this machine.
+        if driver not in ("bridge", "default"):
             project.refuse(("networks", name, "driver"), "the lab's network is a bridge")
         if nested(network, "ipam.driver") not in (None, "default"):
             project.leave_out(("networks", name, "ipam", "driver"), "Forge assigns the addresses")
@@ -125,7 +127,8 @@ def _aliases(name: str, replica: int, project: Project) -> list[str]:
         engine_name = project.section("networks")[network]["name"]
         if engine_name != f"{project_name}_{network}":
             domains.append(engine_name)
-    # Docker also resolves NAME.NETWORK, and files name a network to use it as a domain.
+    # Docker also resolves NAME.NETWORK, and some Compose files give a network a `name` to use it as a DNS
+    # domain.
     aliases = sorted(names)
     for domain in domains:
         aliases += [f"{short}.{domain}" for short in sorted(names)]

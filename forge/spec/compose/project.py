@@ -1,4 +1,4 @@
-"""A Compose project: the request for `docker compose config`, and its answer."""
+"""Types for the arguments of `docker compose config`, the project that it prints, and its problems."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from forge.spec.parser.nodes import Path
 from forge.spec.problems import Severity
 
 Fields = dict[str, Any]
-"""A mapping of Compose's model or of forge.yaml."""
+"""A mapping of keys to values, from the output of `docker compose config` or for forge.yaml."""
 USE_ATTACH = "to test the project as it is, start it with Compose and run `praxis-forge attach`"
 
 
@@ -32,10 +32,11 @@ class ComposeRequest:
 
 @dataclass(frozen=True, slots=True)
 class ProjectIdentity:
-    """What Forge knows of a project besides its translation.
+    """The names that Compose gives a project, its services and its volumes, and their names in the lab.
 
     Attributes:
-        name, folder: As the labels of its own containers say. The folder is that of its first file.
+        name, folder: The project's name and the folder of its first file, as in the labels that Compose puts
+        on containers.
         external_volumes: The lab's names of the volumes that are `external`.
         on_demand: Compose's names of the services of inactive profiles that a command has asked for.
         services: Compose's names of all its services.
@@ -57,7 +58,10 @@ class ProjectIdentity:
 
 
 class ComposeFailed(Exception):
-    """Compose is missing, or refused the files. The message has no variable's value."""
+    """`docker compose` is not installed, or it rejected the Compose files.
+
+    The message never contains the value of a variable.
+    """
 
     def __init__(self, message: str, help_: str) -> None:
         super().__init__(message)
@@ -67,7 +71,7 @@ class ComposeFailed(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """An error or warning about a path of Compose's model."""
+    """An error or warning about one key of a Compose project, such as `services.web.ports`."""
 
     code: str
     severity: Severity

@@ -15,7 +15,10 @@ from forge.spec.dependencies import COMPOSE_CONDITIONS
 from forge.spec.files import Files
 
 _MAX_REPLICAS = 250
-"""The most replicas of a service. A lab's default subnet has no more addresses for services."""
+"""The maximum number of replicas of a Compose service.
+
+A lab's default subnet has no more addresses for services.
+"""
 _RESOLVER_KEYS = ("dns", "dns_opt", "dns_search")
 _SWARM_RESTART = {"none": "no", "any": "always"}
 
@@ -36,7 +39,8 @@ def service_entries(name: str, project: Project, files: Files) -> list[Fields]:
 
 
 def _is_set(key: str, value: object) -> bool:
-    if key == "entrypoint":  # an empty one clears the image's
+    # An empty `entrypoint` clears the image's entrypoint, so it must be kept.
+    if key == "entrypoint":
         return value is not None
     return value not in (None, "", [], {})
 
@@ -91,7 +95,8 @@ def _literal(text: str) -> str:
 def _dependencies(service: Fields, project: Project) -> list[Fields]:
     dependencies = []
     for name, dependency in service.get("depends_on", {}).items():
-        if name not in project.section("services"):  # it is optional, and its profile is off
+        # A dependency with `required: false` is missing from the project when its profile is not active.
+        if name not in project.section("services"):
             continue
         for replica in replica_names(name, project):
             dependencies.append({"name": replica, "condition": COMPOSE_CONDITIONS[dependency["condition"]]})

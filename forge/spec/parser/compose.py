@@ -1,7 +1,7 @@
-"""Compose YAML 1.2 parser events into nodes with positions, in bounded time and memory.
+"""Build a tree of YAML 1.2 nodes with source positions from parser events.
 
-Duplicate keys, non-string keys and tags are reported as problems. Aliases share nodes, and
-their expanded size is limited. Parsing stops at the first syntax error.
+Time and memory are bounded: aliases share nodes, and their expanded size is limited. Duplicate keys,
+non-string keys and tags are reported as problems. Parsing stops at the first syntax error.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ from forge.spec.parser.nodes import ListNode, MapNode, Node, ScalarNode, Span, d
 from forge.spec.parser.scalars import resolve
 
 MAX_NODES = 200_000
-"""Maximum nodes after alias expansion. 200 services need about 8,000."""
+"""The maximum number of YAML nodes after alias expansion. 200 services need about 8,000."""
 MAX_PROBLEMS = 500
-"""Maximum problems reported, since each one costs an excerpt."""
+"""The maximum number of YAML problems reported for a file, since each needs a source excerpt."""
 
 
 @dataclass(slots=True)
@@ -77,7 +77,9 @@ class _Composer:
         if isinstance(event, yaml.AliasEvent):
             return self._alias(event)
         if event.anchor is not None:
-            self._anchors[event.anchor] = None  # still open, so an alias to it would be recursive
+            # None marks an anchor whose node is still being read. An alias to it would make the tree
+            # recursive.
+            self._anchors[event.anchor] = None
         self._check_tag(event)
         node: Node
         if isinstance(event, yaml.ScalarEvent):
@@ -179,7 +181,8 @@ class _Composer:
         return weight
 
     def _scalar(self, event: Any) -> ScalarNode:
-        plain = not event.style and event.tag is None  # libyaml says '' for plain, PyYAML None
+        # The style of an unquoted scalar is an empty string in libyaml, and None in PyYAML's own parser.
+        plain = not event.style and event.tag is None
         value = resolve(event.value) if plain else event.value
         return ScalarNode(self._span(event), value, plain, text=event.value)
 

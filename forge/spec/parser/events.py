@@ -16,7 +16,7 @@ from forge.spec.parser.nodes import Span
 from forge.spec.parser.text import lines_of
 
 MAX_DEPTH = 64
-"""Maximum nesting depth. Real files have 12 levels; Helm values rarely exceed 20."""
+"""The maximum nesting depth of YAML. Real labs have 12 levels; Helm values rarely exceed 20."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +80,7 @@ _MESSAGES: tuple[tuple[str, str, str], ...] = (
     ("tag", "not a valid tag", "put a value that begins with ! in quotes"),
     ("escape", "an unknown escape in double quotes", "use single quotes, or double the backslash"),
 )
-"""Rows of (substring of the parser's error, message, hint)."""
+"""Clearer texts for YAML syntax errors, as rows of (substring of the parser's error, message, hint)."""
 
 
 def _syntax(error: yaml.MarkedYAMLError, text: str) -> FatalYamlError:

@@ -15,10 +15,12 @@ Path = tuple[str | int, ...]
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """A node's source range. The end position is exclusive. file: the included file, if it is in one.
+    """The range of a YAML node in its source file. The end position is exclusive.
 
-    is_compose: the value comes from Compose or a Procfile. It is plain text, and a path in it starts at
-    forge.yaml.
+    Attributes:
+        file: The name of the included file that holds the node, or "" for forge.yaml.
+        is_compose: The value comes from a Compose file or a Procfile. It is plain text, and a path in it is
+            relative to forge.yaml.
     """
 
     line: int

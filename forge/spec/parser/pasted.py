@@ -17,10 +17,10 @@ _HARD_SPACE = re.compile(r" *(?:- +)*(?:-|[\w.-]+:)? *([\u00a0\u2007\u202f])")
 
 
 def paste_problem(text: str, file: str, error_lines: set[int] | None = None) -> Problem | None:
-    """Return a problem for a Markdown fence or a non-breaking space in *text*, or None.
+    """Return a problem for a Markdown fence or a non-breaking space pasted into YAML, or None.
 
-    *error_lines* are the lines of the file's errors, if it parsed. A block of text may rightly hold such a
-    space, so in a parsed file an error must be next to it.
+    *error_lines* are the lines of the file's errors, if it parsed. A block scalar may rightly hold a
+    non-breaking space, so in a parsed file such a space counts only on or next to a line with an error.
     """
     for number, line in enumerate(lines_of(text), 1):
         if _FENCE.match(line):

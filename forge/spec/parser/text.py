@@ -9,7 +9,7 @@ from forge.spec.problems import ConfigErrors, Problem, Severity
 from forge.spec.redaction.excerpts import unparsed_excerpt
 
 MAX_BYTES = 4 * 1024 * 1024
-"""Largest file that is read. A file of a thousand services has under 1 MiB."""
+"""The maximum size of a configuration file. A file of a thousand services has under 1 MiB."""
 
 _UNREADABLE = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u2028\u2029\ufeff\ud800-\udfff\ufffe\uffff]")
 _BREAK = re.compile(r"\r\n|\n|\r")

@@ -137,7 +137,8 @@ def _is_ordinary(lines: tuple[str, ...], known_keys: Collection[str]) -> bool:
         if outer.strip()[:1] not in ("", "#") and _indentation(outer) < depth:
             depth = _indentation(outer)
             if outer.strip() == "stacks:" and len(keys) > 1:
-                keys.pop()  # a stack's name is the user's own
+                # The user chooses a stack's name, so it is never one of the schema's keys.
+                keys.pop()
             keys += _KEY.findall(outer) if len(outer) <= _MAX_LINE else [""]
     return all(key in known_keys and not holds_secrets(key) for key in keys) and "build" not in keys
 

@@ -22,9 +22,9 @@ _MIN_LENGTH = 4
 """The minimum length of a value that is masked. Masking shorter values would garble the text."""
 _PIECE = 16
 _PIECES_UP_TO = 256
-"""How many leading characters of an encoded secret are also searched for in short pieces.
+"""How many leading characters of a hex or base64 secret are searched for in short pieces.
 
-A long encoding may be wrapped or cut short.
+A log may wrap or truncate a long encoded secret, so a search for the whole would miss it.
 """
 _CREDENTIALS = (
     re.compile(
@@ -96,7 +96,8 @@ class LogRedactor:
             if value not in self._words
             or not (text[start - 1 : start].isalpha() or text[end : end + 1].isalpha())
         ]
-        # The edges of an encoding depend on the bytes around the value, so the whole word goes.
+        # The first and last characters of a value in base64 depend on the bytes around it, so they are not
+        # part of the match. The whole encoded word is masked to cover them.
         if encoded := sorted(span for _, span in _find(self._encoded, text)):
             starts = [start for start, _ in encoded]
             words = (word.span() for word in _ENCODED_WORD.finditer(text))
@@ -142,7 +143,10 @@ def _words(value: str) -> list[str]:
 
 @lru_cache(maxsize=1024)
 def _pattern(value: str) -> re.Pattern[str]:
-    """Match *value* with any of its punctuation escaped for a URL, JSON, HTML, SQL, C or a shell."""
+    """Return a regular expression that matches *value* even if its punctuation is escaped.
+
+    It covers the escapes of URLs, JSON, HTML, SQL, C and shells.
+    """
     pieces = []
     for run in _RUNS.finditer(value):
         if run[1]:

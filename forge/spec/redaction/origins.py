@@ -60,9 +60,9 @@ class KnownValues:
             self.unclassified.add(value)
 
     def add_credentials(self, name: str, value: str) -> None:
-        """Record as secret the evidently secret parts of a variable's value.
+        """Record the parts of a variable's value that are evidently secret, so that they get masked.
 
-        That is all of it if the name suggests a secret, or else a part such as a URL's password.
+        That is the whole value if the name suggests a secret, or else a part such as a URL's password.
         """
         if value not in self.public:
             parts = _with_pieces(value) if _is_secret(name) and not name.upper().endswith(_REFERENCES) else []
@@ -104,7 +104,10 @@ def _known_inputs(loaded: Loaded) -> KnownValues:
 
 
 def known_values(loaded: Loaded) -> KnownValues:
-    """Classify the inputs, and the values of forge.yaml that `config show` masks."""
+    """Collect a lab's inputs and the values that `config show` masks, for masking them in logs.
+
+    Each value is classified as secret, public or unclassified.
+    """
     known, spec = _known_inputs(loaded), loaded.environment.spec
     mounted = tuple(volume.target for service in spec.services for volume in service.volumes)
     whole = loaded.environment.model_dump(by_alias=True, mode="json", exclude={"spec": {"inputs"}})
@@ -125,7 +128,11 @@ def is_harmless_setting(name: str, value: str) -> bool:
 
 
 def _strings(key: str, value: object, shown: object) -> Iterator[tuple[str, str, bool]]:
-    """Yield each scalar with its key, and whether it is masked or may hide a masked value."""
+    """Yield (key, text, needs masking) for each scalar in the configuration *value*.
+
+    *shown* is the same tree as `config show` prints it. A scalar needs masking if it is masked there, or if
+    it is a template under a key that suggests a secret.
+    """
     if isinstance(value, Mapping) and isinstance(shown, Mapping):
         for name, inner in value.items():
             yield from _strings(name, inner, shown[name])

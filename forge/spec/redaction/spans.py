@@ -15,10 +15,13 @@ from forge.spec.redaction.values import doubtful_words
 SECRET_KEYS = frozenset(
     {"values", "properties", "secrets", "inputs", "kindConfig", "lists", "files", "labels"}
 )
-"""Keys whose nested values are masked. Nested keys stay visible."""
+"""The forge.yaml keys under which error excerpts mask every value. Nested keys stay visible."""
 
 SECRET_LISTS = frozenset({"env", "stdin", "data", "password", "patch"})
-"""Keys that hold only strings, all masked. A nested collection is a mistake and is masked entirely."""
+"""The forge.yaml keys that hold only strings, all of which are masked in error excerpts.
+
+A collection nested under such a key is a mistake, and is masked entirely.
+"""
 
 COMMAND_KEYS = frozenset({"args", "command", "entrypoint", "unless", "undo", "process"})
 """The keys whose value is a command. Only its words that may be secrets are masked."""
@@ -29,9 +32,9 @@ def holds_secrets(key: str) -> bool:
 
 
 def doubtful_parts(node: Node) -> list[Node]:
-    """Return the nodes of a word or a list of words that may hold a secret.
+    """Return the YAML nodes of the arguments of a command that may be secrets.
 
-    A node of any other shape is returned whole.
+    *node* is a string or a list of strings. A node of any other shape is returned whole.
     """
     items = node.items if isinstance(node, ListNode) else [node]
     words = [item.written or item.text for item in items if isinstance(item, ScalarNode)]

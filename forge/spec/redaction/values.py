@@ -80,7 +80,9 @@ def is_secret_name(name: str) -> bool:
     if _KEY.fullmatch(name):
         return True
     *first, last = [part.lower() for part in _NAME_PART.findall(name)] or [""]
-    if first[:1] == ["existing"]:  # in charts, it names a Secret or one of its keys
+    # In Helm charts, a value such as `existingSecret` is the name of a Secret or of one of its keys, which is
+    # not itself secret.
+    if first[:1] == ["existing"]:
         return False
     if last == "key" and first:
         return first[-1] not in _PUBLIC_KEYS
@@ -96,7 +98,9 @@ def _is_secret(key: str, path: Path, *, is_secret_step: bool) -> bool:
         return True
     if key == "stdin" or (*path[-2:-1], key) in (("files", "content"), ("patches", "patch")):
         return True
-    if key.startswith("x-") and path != ("spec", "stacks"):  # may anchor an env block
+    # An `x-` extension may hold the YAML anchor of an `env` block. Under spec.stacks, such a key is only the
+    # name of a stack.
+    if key.startswith("x-") and path != ("spec", "stacks"):
         return True
     if path[:2] == ("spec", "inputs"):
         return key == "default"

@@ -1,4 +1,4 @@
-"""Errors of the expansion, and the limit on its size."""
+"""The error type and the size limit for expanding `include`, `repeat` and `extends`."""
 
 from __future__ import annotations
 

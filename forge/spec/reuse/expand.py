@@ -1,4 +1,4 @@
-"""Turn the files of a lab into one plain tree."""
+"""Merge forge.yaml and its included files into one YAML tree, expanding `repeat` and `extends`."""
 
 from __future__ import annotations
 
@@ -24,10 +24,11 @@ def uses_reuse(root: MapNode) -> bool:
 
 
 def expand(roots: Sequence[MapNode]) -> Node:
-    """Expand files, of which later ones win and the last is forge.yaml. Raises ReuseError.
+    """Merge the YAML trees of a lab's files into one, and expand `repeat` and `extends`.
 
-    Lists are merged first, so that a file can add to a list that another repeats over. Repeats come next, so
-    that one of their entries can be overridden. `extends` comes last, so that it sees every override.
+    Later files override earlier ones, and the last is forge.yaml. The `spec.lists` are merged first, so that
+    a file can add to a list that another repeats over. Repeats come next, so that one of their entries can be
+    overridden. `extends` comes last, so that it sees every override. Raises ReuseError.
     """
     merger = Merger()
     lists = [found for root in roots if (found := at(root, _LISTS))]

@@ -67,7 +67,10 @@ class IncludeReader:
         )
 
     def documents(self) -> dict[str, Document]:
-        """Return every file once, after those that it includes."""
+        """Return forge.yaml and all included files, parsed, by name.
+
+        Each file appears once, after the files that it includes.
+        """
         self._visit(self.main, ("",))
         return self.found
 
@@ -87,7 +90,9 @@ class IncludeReader:
 
     def inline_kind_configs(self, expanded: Node, environ: Mapping[str, str]) -> dict[str, Document]:
         """Replace each path under `kindConfig` by the content of its file. Returns those files."""
-        with IMPORT_LOCK:  # it imports the models, which `first_project` must not wait for
+        # These modules import the pydantic models, which is slow. `first_project` does not need the models,
+        # so they are not imported at the top of the file.
+        with IMPORT_LOCK:
             from forge.spec.inputs import substitute_in_path
             from forge.spec.reuse.paths import rebase
 
@@ -157,7 +162,9 @@ class IncludeReader:
         if len(names) == 1 and first in DEFAULT_FILES:
             for override in OVERRIDE_FILES:
                 name = posixpath.join(folder, override)
-                self.files.read(name, self.root)  # so that `--watch` notices a new one
+                # The text is not needed. Reading registers the path with `up --watch`, which then notices an
+                # override file that is created later.
+                self.files.read(name, self.root)
                 if self.files.find(name, self.root) is not Found.MISSING:
                     return (*names, name)
         return names
@@ -227,7 +234,9 @@ class IncludeReader:
     def _name(self, entry: ScalarNode) -> str:
         folder, own = posixpath.split(self.file)
         name = posixpath.normpath(posixpath.join(posixpath.dirname(entry.span.file), entry.text))
-        if posixpath.isabs(folder):  # ../lab/a.yaml may be a.yaml
+        # A path may leave the lab's folder and come back, as `../lab/a.yaml` does. It must get the same name
+        # as `a.yaml`, so that each file is included once.
+        if posixpath.isabs(folder):
             name = posixpath.relpath(posixpath.join(folder, name), folder)
         return "" if name == own else name
 

@@ -1,7 +1,7 @@
-"""Lay one tree over another, for `include` and `extends`.
+"""Merge one YAML tree over another, for `include` and `extends`.
 
 Mappings merge by key, and null removes a key. A list of named entries merges by name, unless it lies inside
-another entry or a stack: there, a name is no identity. Any other value replaces the earlier one.
+another entry or a stack, where names need not be unique. Any other value replaces the earlier one.
 """
 
 from __future__ import annotations
@@ -33,7 +33,10 @@ def is_inherited(node: Node) -> bool:
 
 
 def entries_of(root: Node, path: Path = ()) -> Iterator[Node]:
-    """Yield the stacks and the entries of the lists that merge by name."""
+    """Yield each stack, and each entry of a list such as spec.services, in a forge.yaml tree.
+
+    These are the nodes that may have `extends` or `remove`. Lists inside them are not searched.
+    """
     if isinstance(root, ListNode):
         yield from root.items
     elif isinstance(root, MapNode):

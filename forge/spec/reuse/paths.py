@@ -57,7 +57,10 @@ def rebase(node: Node, types: tuple[Any, ...] = (Environment,), path: Path = ())
 
 
 def _rebase_arguments(step: MapNode) -> None:
-    """Rebase each argument or variable of a command that names a file in its `reads` or `writes`."""
+    """Rewrite the file paths in an included step's command, so that they are relative to forge.yaml.
+
+    Only arguments and variables that name a file in the step's `reads` or `writes` are changed.
+    """
     declared = {_rebased(file, str(file.value)) for file in _scalars_in(step, ("reads", "writes"))}
     for word in _scalars_in(step, ("command", "unless", "undo", "env")):
         flag, sign, path = str(word.value).rpartition("=")

@@ -17,7 +17,10 @@ Variables = Mapping[str, Node]
 
 
 class Repeater:
-    """Copies trees with their repeats expanded. A list may be built from other lists. Raises ReuseError."""
+    """Expands `repeat` entries, and templates that read `spec.lists`, in a copy of a YAML tree.
+
+    A list in `spec.lists` may be built from other lists. Raises ReuseError.
+    """
 
     def __init__(self, lists: Node | None) -> None:
         self._written = _checked(lists)
@@ -109,7 +112,8 @@ class Repeater:
 
     def _list(self, name: str, span: Span, depth: int) -> Node:
         if name not in self._lists:
-            self._lists[name] = None  # being expanded
+            # None marks a list that is being expanded, so that a list that refers to itself is detected.
+            self._lists[name] = None
             self._lists[name] = self.expand(self._written[name], {}, depth)
         if (found := self._lists[name]) is None:
             raise ReuseError("FG0151", f'the list "{name}" is built from itself', span)

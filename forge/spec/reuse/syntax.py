@@ -1,4 +1,4 @@
-"""The spelling of `repeat` and of its variables."""
+"""Regular expressions for `repeat` and `{{ inherited }}`, and the substitution of repeat variables."""
 
 from __future__ import annotations
 
@@ -17,9 +17,10 @@ _TEMPLATE = re.compile(r"\{\{\s*[\w.\[\]-]+\s*\}\}")
 
 
 def fill(text: str, variables: Container[str], value: Callable[[list[str]], str]) -> str:
-    """Replace the paths that begin with one of *variables*, and leave other templates for run time.
+    """Substitute the templates in *text* whose dotted path begins with one of *variables*.
 
-    A path may stand inside another template, in braces of its own or as a key in brackets.
+    *value* returns the text for a path. Other templates are left for run time. A path may stand inside
+    another template, in braces of its own or as a key in brackets.
     """
 
     def replace(found: re.Match[str], prefix: str = "") -> str:

@@ -20,7 +20,10 @@ _HEAD = re.compile(rf"^( *)- +repeat: +{REPEAT}(?: +#.*| *)\r?\n", re.MULTILINE)
 _VALUE = re.compile(r"\A( +)value: +(?=.*\n?\s*\Z)")
 
 Variables = Mapping[str, list[str]]
-"""The path in the scope that each variable stands for."""
+"""A mapping from each `repeat` variable to the template path of its current item.
+
+For example, `zone` may map to the words of `cluster.properties.zones.0`.
+"""
 
 
 def pieces(text: str, scope: Mapping[str, object]) -> list[tuple[int, str]]:
@@ -80,7 +83,8 @@ class _Expander:
 
     def _spend(self, text: str, depth: int = 0) -> None:
         self.size += len(text)
-        if self.size > 2 * MAX_TEMPLATE_BYTES or depth > MAX_DEPTH:  # the source counts too
+        # The size includes the template's own text, so the limit is twice that of a template file.
+        if self.size > 2 * MAX_TEMPLATE_BYTES or depth > MAX_DEPTH:
             raise TemplateSyntaxError("its repeats make it too large", 0)
 
 

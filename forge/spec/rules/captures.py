@@ -19,7 +19,7 @@ from forge.spec.rules.templates import in_file
 from forge.spec.source import Source
 
 Node = tuple[str, int]
-"""A cluster and the position of a stack in its list."""
+"""One stack on one cluster, as the cluster's name and the stack's index in its `stacks` list."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +137,10 @@ def _node(instance: StackInstance | None) -> Node | None:
 
 
 def _same_stack(names: dict[Node, str], one: Node, other: Node) -> bool:
-    """Whether both are the same stack listed twice, whose first run must not wait for the second."""
+    """Whether two entries are the same stack, listed twice on the same cluster.
+
+    The first run of such a stack must not wait for the captures of the second.
+    """
     return names[one] == names[other]
 
 
@@ -165,7 +168,7 @@ def _cycle_problem(
 
 
 def _problem_at(need: CaptureUse, message: str, help_: str, source: Source) -> Problem:
-    """The problem where the capture is used: in forge.yaml or in a template file."""
+    """Build an FG0133 error at the place where a capture is read, in forge.yaml or a template file."""
     code, path = "FG0133", need.use.path
     if need.use.file is None:
         return source.problem(code, message, path, help=help_)

@@ -15,6 +15,7 @@ _RESERVED = 3  # the network's own address, its broadcast, the gateway
 
 
 def settings_match_driver(environment: Environment, source: Source) -> Iterator[Problem]:
+    """Report cluster settings that its driver cannot use, or that it needs and lacks."""
     provider = environment.spec.runtime.provider
     for index, cluster in enumerate(environment.spec.clusters):
         path: Path = ("spec", "clusters", index)

@@ -1,4 +1,4 @@
-"""Validate the clusters of flat networks."""
+"""Validate clusters with `flatNetwork`, whose pods and Services can reach each other directly."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ def _members(environment: Environment) -> Iterator[tuple[Path, Cluster]]:
 
 
 def members_can_be_routed(environment: Environment, source: Source) -> Iterator[Problem]:
+    """Report a `flatNetwork` cluster that is not a KIND cluster with usable IPv4 ranges."""
     is_embedded = environment.spec.runtime.provider == "embedded"
     for path, cluster in _members(environment):
         driver = cluster.driver or ("embedded" if is_embedded else "kind")
@@ -54,6 +55,7 @@ def ranges_are_disjoint(environment: Environment, source: Source) -> Iterator[Pr
 
 
 def zones_have_one_writer(environment: Environment, source: Source) -> Iterator[Problem]:
+    """Report a step that configures a DNS zone which the cluster's flat network already serves."""
     network = environment.spec.network
     lab_zone = (network and network.dns_zone) or DEFAULT_ZONE
     for path, step in all_leaf_steps(environment):

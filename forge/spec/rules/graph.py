@@ -25,7 +25,10 @@ def find_cycles(needs: Mapping[N, Collection[N]]) -> list[tuple[N, ...]]:
 
 
 def without_cycles(needs: Mapping[N, Collection[N]], wanted: Iterable[tuple[N, N]]) -> list[tuple[N, N]]:
-    """Return the *wanted* dependencies, as (node, needed), less those that would close a cycle."""
+    """Return the edges of *wanted* that can be added to the graph *needs* without making a cycle.
+
+    Each edge is (node, the node that it needs). Edges that the graph already has are left out too.
+    """
     kept = dict.fromkeys(edge for edge in wanted if edge[1] not in needs[edge[0]])
     while kept:
         graph = {node: list(below) for node, below in needs.items()}

@@ -11,10 +11,11 @@ from forge.spec.source import Source
 
 
 def images_have_a_process_without_an_engine(environment: Environment, source: Source) -> Iterator[Problem]:
-    """Report services whose image has no `process` although the lab needs the embedded runtime.
+    """Report services that need a container, in a lab that must run on the embedded runtime.
 
-    It is an error if another service has no image. With `provider: embedded` it is only a warning, since
-    --runtime may choose an engine.
+    A service needs a container if its image has no `process` in spec.images. That is an error if another
+    service has no image. With `provider: embedded` it is only a warning, since --runtime may choose an
+    engine.
     """
     spec = environment.spec
     if source.is_damaged(("spec", "images")):

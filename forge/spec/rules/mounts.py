@@ -45,7 +45,10 @@ class _FileWriters:
     writable: Mapping[str, list[str]]
 
     def why_replaced(self, service: str, source: str) -> str:
-        """Describe what may replace the file. Empty for a directory or if no writer is known."""
+        """Return a phrase that says what may replace the mounted file *source* by rename.
+
+        It is empty for a directory, or if no writer is known.
+        """
         path = posixpath.normpath(source)
         for pattern, who in self.written:
             if pattern.fullmatch(path):

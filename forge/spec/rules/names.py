@@ -91,6 +91,7 @@ def _longest_node(prefix: str, cluster: Cluster) -> str:
     """Return the longest node name. KIND numbers nodes from the second: control-plane, control-plane2."""
     planes, workers = cluster.nodes.control_planes, cluster.nodes.workers
     role = "control-plane" + (str(planes) if planes > 1 else "")
+    # KIND puts a load balancer container in front of several control planes.
     if planes > 1:
         return max(
             f"{prefix}-{cluster.name}-{role}", f"{prefix}-{cluster.name}-external-load-balancer", key=len

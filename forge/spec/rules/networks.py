@@ -1,4 +1,4 @@
-"""Check that services can find each other, and their fixed addresses."""
+"""Check that services which name each other share a network, and that fixed addresses are usable."""
 
 from __future__ import annotations
 
@@ -50,7 +50,9 @@ def _why_unusable(address: str, spec: EnvironmentSpec) -> str:
     subnet = IPv4Network(spec.network.subnet)
     if ip_address(address) not in subnet or ip_address(address) in (subnet[0], subnet[1], subnet[-1]):
         return f"it must lie between {subnet[2]} and {subnet[-2]}"
-    _, for_services, _, _ = subnet.subnets(prefixlen_diff=2)  # see forge/plan/allocate.py
+    # In a lab with clusters, only the second quarter of the subnet is for services. forge/plan/allocate.py
+    # divides the subnet.
+    _, for_services, _, _ = subnet.subnets(prefixlen_diff=2)
     has_nodes = any(cluster.driver != "existing" for cluster in spec.clusters)
     if has_nodes and ip_address(address) not in for_services:
         return f"the clusters leave only {for_services} to services"

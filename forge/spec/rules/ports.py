@@ -84,6 +84,8 @@ def _listeners(environment: Environment, starting: Collection[str]) -> Iterator[
                     (*path, "ports", entry, "host"),
                     protocol=port.protocol,
                 )
+        # A service on the host network publishes no ports. Its health check shows one port that it is likely
+        # to listen on, so a conflict with that port is only a warning.
         elif service.health_check and service.health_check.port:
             at = (*path, "healthCheck", "port")
             yield _Listener(service.name, None, service.health_check.port, at, published=False)
@@ -93,7 +95,10 @@ def _listeners(environment: Environment, starting: Collection[str]) -> Iterator[
 
 
 def _groups(bind: str | None) -> list[str]:
-    """Return the address groups that must be unclaimed for this bind to succeed."""
+    """Return the address keys that must be free for a bind to *bind* to succeed.
+
+    A key is a single address, a family such as `v4`, or a family's wildcard such as `all v4`.
+    """
     if bind is None:
         return ["v4", "v6"]
     address = ipaddress.ip_address(bind)
@@ -104,7 +109,10 @@ def _groups(bind: str | None) -> list[str]:
 
 
 def _claims(bind: str | None) -> list[str]:
-    """Return the address groups that this bind claims; the counterpart of `_groups`."""
+    """Return the address keys, such as `127.0.0.1`, `v4` or `all v4`, that a bind to *bind* takes.
+
+    A later bind to the same port conflicts if `_groups` returns one of these keys for it.
+    """
     if bind is None:
         return ["v4", "v6", "all v4", "all v6"]
     address = ipaddress.ip_address(bind)

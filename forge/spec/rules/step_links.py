@@ -29,10 +29,12 @@ class StepId(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A dependency between steps: `step` waits for `source`, because of the field at `path`.
+    """A dependency between two steps: `step` waits for `source`, because of the field at `path`.
 
-    reason: completes "STEP ... SOURCE". is_certain: False if the step may not read the file at all, as with
-    one in a directory. Such a link gives way to avoid a cycle.
+    Attributes:
+        reason: The words between the two steps' names in a message, such as "runs after".
+        is_certain: False if the step may not read the file at all, as when it reads the directory that holds
+            the file. Such a link is dropped if it would make a cycle.
     """
 
     step: StepId
@@ -43,7 +45,7 @@ class Link:
 
 
 Writers = Mapping[str, Sequence[StepId]]
-"""The steps that write each file, by its normalized path."""
+"""A mapping from a normalized file path to the steps that write the file."""
 
 
 def step_ids(environment: Environment) -> Iterator[StepId]:
@@ -76,7 +78,7 @@ class _NoFiles:
 
 
 def after_links(environment: Environment) -> Iterator[Link]:
-    """Link the first step of each stack to the last one of every stack in its `after`."""
+    """Yield the dependencies from `after`: a stack's first step waits for each named stack's last."""
     stacks = environment.spec.stacks
     ends: dict[str, dict[str, StepId]] = {}
     for cluster in environment.spec.clusters:
@@ -89,7 +91,9 @@ def after_links(environment: Environment) -> Iterator[Link]:
     for step in (step for step in step_ids(environment) if not step.number):
         name = names[step.cluster][step.position]
         for index, entry in enumerate(stacks[name].after):
-            if entry != f"{step.cluster}/{name}":  # a shared stack may run on one cluster first
+            # A stack that several clusters share may name itself on one cluster, to run there first. On that
+            # cluster it must not wait for itself.
+            if entry != f"{step.cluster}/{name}":
                 for end in ends.get(entry, {}).values():
                     yield Link(step, end, ("spec", "stacks", name, "after", index), "runs after")
 

@@ -31,7 +31,10 @@ from forge.spec.source import Source
 from forge.spec.stacks import ForEachStep, Step, StepType
 
 MAX_STEPS = 50_000
-"""Maximum steps to analyse, since nested for-each steps multiply. The rest are checked at run time."""
+"""The maximum number of steps whose templates are checked during validation.
+
+Nested for-each steps multiply the count. Steps beyond the limit are checked at run time.
+"""
 
 Scope = Mapping[str, object]
 _BUNDLE = {"pem": Unknown.LATER, "base64": Unknown.LATER}
@@ -85,7 +88,10 @@ class FileWrite:
 
 @dataclass(frozen=True, slots=True)
 class LeafUse:
-    """An unrendered step that may run, once for each for-each item, and its scope."""
+    """One run of a step other than for-each on one cluster, with the variables for its templates.
+
+    The step is not rendered yet. A step inside a for-each has one LeafUse for each item.
+    """
 
     instance: StackInstance
     path: Path
@@ -95,7 +101,10 @@ class LeafUse:
 
 @dataclass(frozen=True, slots=True)
 class ForEachProblem:
-    """A for-each with an invalid list. `reason` continues a sentence that starts with the cluster."""
+    """A for-each step whose list is missing, too long or not a list on one cluster.
+
+    `reason` is the rest of a message that starts with the cluster's name, such as `has no property "zones"`.
+    """
 
     cluster: str
     path: Path
@@ -121,7 +130,10 @@ class TemplateAnalysis:
 
 
 def find(environment: Environment, source: Source, files: Files) -> TemplateAnalysis:
-    """Analyse the templates of all stacks and services."""
+    """Find every template in stacks, services and certificate names, with the variables it can read.
+
+    The result also lists the captures and the files that steps write.
+    """
     found = TemplateAnalysis()
     for instance, scope in _stack_instances(environment, source):
         _StackWalker(environment, files, found, instance, scope).stack()
@@ -148,7 +160,10 @@ class TemplateReader(Protocol):
 
 
 def in_stack(environment: Environment, files: TemplateReader, instance: StackInstance) -> TemplateAnalysis:
-    """Analyse one stack on one cluster of a validated configuration."""
+    """Find the templates, captures and written files of one stack on one cluster.
+
+    The configuration must already be validated.
+    """
     found = TemplateAnalysis()
     cluster = next(c for c in environment.spec.clusters if c.name == instance.cluster)
     scope = {**_cluster(cluster), "stack": {"name": instance.stack}}
@@ -263,7 +278,9 @@ class _StackWalker:
         for at, text in templated_fields(step, path):
             if "{{" in text and (not never or at[len(path)] == "when"):
                 self._use(at, text, scope)
-        if never:  # skipped on this cluster, so its variables need not exist
+        # The step's `when` is false on this cluster, so the variables that its other fields read need not
+        # exist there.
+        if never:
             self.order += 1
             return
         if isinstance(step, ForEachStep):

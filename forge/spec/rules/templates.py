@@ -63,13 +63,15 @@ def _unrendered(environment: Environment) -> Iterator[tuple[Path, str]]:
         yield from texts(getattr(environment.spec, name), ("spec", name))
     for index, service in enumerate(environment.spec.services):
         for path, text in texts(service, ("spec", "services", index)):
+            # Forge renders `env`, `args` and `command`. It does not render `files` and `labels`, but these
+            # often hold templates for other tools, so braces in them are no mistake.
             if path[3] not in (
                 "env",
                 "args",
                 "command",
                 "files",
                 "labels",
-            ):  # the last two often hold other tools' templates
+            ):
                 yield path, text
     for path, step in all_steps(environment):
         rendered = {to_camel(name) for name in (*type(step).TEMPLATED, "when", "steps")}
@@ -209,7 +211,10 @@ def _problem(use: TemplateUse, wrong: _TemplateProblem, message: str, source: So
 def in_file(
     use: TemplateUse, offset: int, shown: str, source: Source, code: str, message: str, path: str, help_: str
 ) -> Problem:
-    """A problem inside a template file. The excerpt is the template alone: files may hold secrets."""
+    """Build an error at an offset in a template file.
+
+    The excerpt shows only the `{{ }}` expression, because the rest of the line may hold a secret.
+    """
     lines = lines_of(use.text[:offset])
     name = posixpath.normpath(posixpath.join(posixpath.dirname(source.file), use.file or ""))
     place = Place(name, use.lines_above + len(lines), len(lines[-1]) + 1)

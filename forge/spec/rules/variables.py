@@ -1,4 +1,4 @@
-"""Warn about variables that end up where their author does not expect: unexpanded, or in argv."""
+"""Warn about shell-style variables that nothing expands, and about secret inputs in arguments."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def _is_argument(path: Path) -> bool:
 
 
 def _is_own_script(service: Node) -> bool:
-    """Whether a service's command is a line for this machine's shell, as in a Procfile."""
+    """Whether a service has no image and a command like `sh -c LINE`, as a Procfile entry has."""
     flag = at(service, ("command", 1))
     return child(service, "image") is None and isinstance(flag, ScalarNode) and flag.value == "-c"
 

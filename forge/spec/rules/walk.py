@@ -13,13 +13,13 @@ from forge.spec.stacks import BaseStep, ForEachStep, Step, StepType
 
 
 def all_steps(environment: Environment) -> Iterator[tuple[Path, Step]]:
-    """Every step of every stack, those inside for-each too, outer ones first."""
+    """Yield every step of every stack with its path. A for-each comes before the steps inside it."""
     for name, stack in environment.spec.stacks.items():
         yield from _walk_steps(("spec", "stacks", name, "steps"), stack.steps)
 
 
 def all_leaf_steps(environment: Environment) -> Iterator[tuple[Path, StepType]]:
-    """Every step that is not a for-each."""
+    """Yield every step of every stack with its path, looking inside for-each but omitting it."""
     return ((path, step) for path, step in all_steps(environment) if isinstance(step, StepType))
 
 
