@@ -1,4 +1,4 @@
-"""What every command that uses a lab does around its work: lock the lab, bring it up, and take it down."""
+"""The setup and teardown that `grid-e2e` commands share: lock the lab, bring it up, take it down."""
 
 from __future__ import annotations
 
@@ -53,7 +53,10 @@ class _BestEffortStderr(io.TextIOBase):
 
 
 def execute(lab: GridLab, out: Path, work: Callable[[Console, threading.Event], int]) -> None:
-    """Run *work* with the lab locked, and exit with its code."""
+    """Run *work* with the lab locked, and exit the process with the code that it returns.
+
+    The code is 3 if the lab cannot be used, and 130 after SIGINT or SIGTERM.
+    """
     _check_writable(out)
     # Typeshed's IO has more methods than rich needs.
     console = Console(file=cast("IO[str]", _BestEffortStderr()), highlight=False, soft_wrap=True)

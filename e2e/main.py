@@ -136,7 +136,7 @@ Bounds = Annotated[
 
 @dataclass(frozen=True, slots=True)
 class _Job:
-    """What a command runs.
+    """The scenarios and options of one `grid-e2e run` or `grid-e2e soak`.
 
     Attributes:
         scenarios: Returns the scenarios to run, given whether the lab is a fleet.

@@ -26,7 +26,9 @@ from grid.contract.overlay import Admission
 from grid.contract.parse import parse
 
 _READY_S, _REQUEST_S = 240.0, 150.0
-_SETTLE_S = 2.0  # for the gateways to load the files that the overlay's arrival stands for
+# An overlay file on disk does not prove that the gateways have loaded it and their topology. The run waits
+# this long for them.
+_SETTLE_S = 2.0
 
 
 class Interrupted(Exception):

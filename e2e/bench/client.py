@@ -1,4 +1,4 @@
-"""Send a run's requests on time, whatever became of earlier ones, and record their outcomes."""
+"""Send a benchmark run's requests on schedule, without waiting for answers, and record the outcomes."""
 
 from __future__ import annotations
 
@@ -73,9 +73,8 @@ class Client:
             "stream": True,
             "stream_options": {"include_usage": True},
         }
-        headers = {
-            "X-Request-ID": f"{self.run.workload.name}-{self.run.seed}-{number}"
-        }  # seeds the jitter alike
+        # The simulator seeds its latency jitter with the request ID, so every arm gets the same jitter.
+        headers = {"X-Request-ID": f"{self.run.workload.name}-{self.run.seed}-{number}"}
         if self.run.arm == "grid":
             headers["Authorization"] = f"Bearer {self.keys[request.tenant]}"
         name = PUBLIC_NAME if url.startswith("https") else None

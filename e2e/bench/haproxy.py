@@ -38,8 +38,6 @@ def running(pools: Mapping[str, Sequence[str]]) -> Iterator[tuple[subprocess.Pop
     """Run HAProxy with a port for each pool, and yield the process and each pool's URL.
 
     *pools* maps a name to the HOST:PORT addresses of its servers. Raises LabUnavailable.
-
-    Raises LabUnavailable.
     """
     with tempfile.NamedTemporaryFile("w") as config, tempfile.TemporaryFile("w+") as log:
         with ExitStack() as stack:  # only HAProxy keeps the listeners, so that killing it closes them

@@ -1,4 +1,4 @@
-"""Show runs as a table, and write them as JSON, HTML and SVG."""
+"""Show the benchmark's results as a table, and write them as JSON, HTML and SVG."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Run a user's own router on this machine, as a third arm of the benchmark."""
+"""Run the user's own router (`--router`) on this machine, to compare with the grid and HAProxy."""
 
 from __future__ import annotations
 

@@ -65,7 +65,7 @@ def ready_addresses(lab: GridLab) -> dict[str, str]:
 
 
 def offer(lab: GridLab, run: Run, addresses: Mapping[str, str]) -> None:
-    """Create the run's providers, with the settings of the install guide."""
+    """Register a benchmark run's simulators with the grid, as InferenceProviders like the install guide's."""
     for server in run.schedule.servers:
         name = name_of(run, server)
         spec = {

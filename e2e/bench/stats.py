@@ -55,7 +55,10 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """Figures of one or more seeds. Percentiles are of the time to first token of successful requests."""
+    """The benchmark's results for one workload and router, over one or more seeds.
+
+    `p50_s` and `p95_s` are percentiles of the time to first token of successful requests.
+    """
 
     requests: int
     failed: int
@@ -132,7 +135,7 @@ def _figures(runs: Sequence[Run], outcomes: Sequence[Outcome]) -> dict[str, floa
 
 
 def failed_not_in_flight(run: Run) -> list[Outcome]:
-    """Return the failed requests that the kill does not explain.
+    """Return a run's failed requests that were not in flight at the edge or region that was killed.
 
     The kill explains a request that was sent before the first victim failed, and that failed during the kill.
     The request must also have gone to the lost edge, or have had no token from a surviving site.
@@ -156,7 +159,7 @@ def _busiest_to_even(run: Run) -> float:
 
 
 def _served_capacity(run: Run) -> float:
-    """Return the share of the burst's slot time that went to requests that succeeded."""
+    """Return the fraction of the servers' capacity during the burst that successful requests used."""
     start, end = run.workload.burst
     prefill = {server.name: server.ttft_ms / 1000 for server in run.schedule.servers}
     used = sum(

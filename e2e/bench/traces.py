@@ -149,13 +149,13 @@ def _sample(entries: Sequence[Entry], chance: random.Random) -> list[Entry]:
 
 
 def _message(place: int, block: int) -> tuple[str, str]:
-    """Return a message that is exactly one cache block, with its role."""
+    """Return the role and text of a chat message that fills exactly one block of the simulator's cache."""
     role = "system" if place == 0 else "user" if place % 2 else "assistant"
     return role, f"{block:08x}" + "xxxx" * (_SERVER.block_tokens - _ROLE_TOKENS[role] - 2)
 
 
 def _slowest_s(request: Request) -> float:
-    """Return the service time in a full batch, with nothing cached."""
+    """Return the seconds that a simulated server needs for *request* at full load, with nothing cached."""
     prefill_ms = len(request.messages) * _SERVER.block_tokens * _SERVER.prefill_us / 1000
     idle_ms = _SERVER.ttft_ms + prefill_ms + (request.max_tokens - 1) * _SERVER.itl_ms
     return idle_ms * _SERVER.load_factor / 1000

@@ -46,7 +46,7 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """The servers and requests for one seed, which are the same for every arm.
+    """The servers and timed requests of one benchmark seed, which every compared router gets alike.
 
     `scaling` describes how they were derived from a trace.
     """

@@ -64,6 +64,7 @@ class ForgeCli:
 
 
 def _environ() -> dict[str, str]:
+    # With GITHUB_ACTIONS set, Forge emits a workflow annotation for each problem that it reports.
     return {k: v for k, v in os.environ.items() if k != "GITHUB_ACTIONS"}
 
 

@@ -31,7 +31,7 @@ NETWORK = "production"
 CONTROL = "edge-control"
 EAST, WEST = "provider-east", "provider-west"
 CANDIDATES = 3
-"""The number of providers of the model: two in provider-east and one in provider-west."""
+"""The number of providers of the lab's model: two in provider-east and one in provider-west."""
 CLUSTERS = (EAST, WEST, CONTROL)
 US, EU = "us-east", "eu-west"
 EDGE, SYNC = f"grid-edge-{US}", f"grid-overlay-sync-{US}"
@@ -39,7 +39,7 @@ EAST_A, EAST_B, WEST_CLUSTER = f"gateway-{EAST}-a", f"gateway-{EAST}-b", f"gatew
 EAST_CLUSTERS = (EAST_A, EAST_B)
 SIM_A, SIM_B = f"{EAST}/grid-system/deployment/sim-a", f"{EAST}/grid-system/deployment/sim-b"
 UPSTREAM_OF = {SIM_A: EAST_A, SIM_B: EAST_B}
-"""Workload -> the edge's upstream cluster that leads to it."""
+"""Maps each simulator Deployment in provider-east to the edge's upstream cluster that leads to it."""
 SIM_WEST = f"{WEST}/grid-system/deployment/sim"
 CLUSTERS_BEHIND: Mapping[str, tuple[str, ...]] = {
     SIM_A: (EAST_A,),
@@ -214,7 +214,10 @@ class GridLab:
         return parse(found["data"]["grid-config.json"].encode())
 
     def workload(self, cluster: str, kind: str, name: str) -> dict[str, Any]:
-        """Return the fields of a workload that a rollout or restart changes. Raises LabUnavailable."""
+        """Return a workload's image, `restartedAt` annotation and revision, to detect a rollout or restart.
+
+        Raises LabUnavailable.
+        """
         found = self.kube(cluster).get(f"{APPS}/{kind}s/{name}")
         if found is None:
             raise LabUnavailable(f"there is no {kind} {name} in {cluster}")

@@ -20,10 +20,14 @@ from grid.contract.overlay import Admission, Overlay
 
 @dataclass(frozen=True, slots=True)
 class FailoverTimes:
-    """Stage durations in seconds, or None if not observed. The field names are part of the JSON report.
+    """The seconds that each stage of a provider failover took, or None if it was not observed.
 
-    slowest_ms: the slowest request sent between the fault and convergence. failed: requests in flight at a
-    killed process. failed_elsewhere: all other failed requests.
+    The field names are part of the JSON report.
+
+    Attributes:
+        slowest_ms: The slowest request sent between the fault and convergence.
+        failed: The requests in flight at a killed process.
+        failed_elsewhere: All other failed requests.
     """
 
     detected: float | None

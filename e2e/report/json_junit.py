@@ -50,7 +50,10 @@ class RunReport:
 
     @property
     def unproved(self) -> str:
-        """Why the run fails even if no step did, or an empty string."""
+        """The reason why the run fails although no step did; empty if there is none.
+
+        That is when no scenario ran, or one that `--only` named did not.
+        """
         ran = {record.outcome.scenario.name for record in self.records if not record.outcome.skipped}
         skipped = {record.outcome.scenario.name for record in self.records if record.outcome.skipped}
         missing = [name for name in dict.fromkeys(self.required) if name in skipped or name not in ran]

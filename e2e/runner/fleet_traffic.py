@@ -69,7 +69,10 @@ def stream_error(response: HttpResponse) -> str:
 def join_edge_logs(
     sent: tuple[TrafficSample, ...], logs: Mapping[str, list[dict[str, Any]]]
 ) -> tuple[TrafficSample, ...]:
-    """Add each request's provider and edge. One logged request reveals the edge of its whole connection."""
+    """Return the requests in *sent*, each with the provider and the edge that the edges' logs show.
+
+    One logged request reveals the edge of all requests on its connection.
+    """
     logged = {line.get("request_id"): edge for edge, lines in logs.items() for line in lines}
     edges = {_connection(s): logged[s.request_id] for s in sent if s.request_id in logged}
     joined = join_access_log(sent, [line for lines in logs.values() for line in lines])

@@ -65,10 +65,15 @@ class ProviderKill:
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """A fault in a fleet, which took effect between *at* and *injected_by*.
+    """A record of a fault injected into a grid-fleet lab, used to explain failed requests.
 
-    edge, clusters: the edge or upstream clusters that it hit. noticed_at: when the traffic manager, or both
-    edges, stopped choosing the target.
+    Times are Unix seconds. The fault took effect between `at` and `injected_by`.
+
+    Attributes:
+        how: The kind of fault, such as `kill` or `pause`.
+        edge: The edge that it hit, if any.
+        clusters: The upstream clusters that it hit.
+        noticed_at: When the traffic manager, or both edges, stopped choosing the target.
     """
 
     how: str

@@ -36,7 +36,10 @@ def durations(sent: Sequence[TrafficSample], outages: Sequence[Outage]) -> tuple
 
 
 def _is_connected(request: TrafficSample, outage: Outage) -> bool:
-    """Whether the request's connection was at the faulted edge before the traffic manager could know."""
+    """Whether a request was on a connection to the killed or paused edge of *outage*.
+
+    Only connections opened before the traffic manager could notice the fault count.
+    """
     if not outage.edge or request.edge not in ("", outage.edge) or request.ended_at < outage.at:
         return False
     if outage.how == "kill":  # a dead edge accepts no connection and sends no status
@@ -46,6 +49,7 @@ def _is_connected(request: TrafficSample, outage: Outage) -> bool:
 
 
 def _met_hang(request: TrafficSample, outage: Outage) -> bool:
+    """Whether a request overlapped a provider's pause or partition before the edges noticed it."""
     is_hang = bool(outage.clusters) and outage.how in _HANGS
     return (
         is_hang and request.ended_at >= outage.at and request.at <= min(outage.noticed_at, outage.restored_by)

@@ -22,7 +22,10 @@ class OverlayDelivery:
 def deliveries(
     events: Sequence[RevisionEvent], since: float, wanted: Callable[[Overlay], bool]
 ) -> list[OverlayDelivery]:
-    """Return the wanted revisions that were rendered after *since* and seen at every stage, oldest first."""
+    """Return the delivery times of the overlay revisions that reached the edge, oldest first.
+
+    Only revisions that were rendered after *since*, match *wanted* and were seen at every stage count.
+    """
     synced = {n.revision: n.at for n in reversed(events) if n.stage == SYNCED}
     accepted = {n.revision: n.at for n in reversed(events) if n.stage == ACCEPTED}
     return [

@@ -81,7 +81,9 @@ def _record(
     def keep(traffic: Traffic) -> None:
         run.traffic = traffic
 
-    _crashes(lab)  # earlier ones are not this scenario's
+    # Each call reports the crashes since the last one. This call discards earlier crashes, so that they do
+    # not fail this scenario.
+    _crashes(lab)
     with watch.running(), background_traffic(senders, rate, keep) as samples:
         outcome = run_scenario(scenario, run, lambda step, done: on_step(scenario, step, done))
     sent, ended = tuple(samples), time.time()

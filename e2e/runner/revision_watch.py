@@ -20,7 +20,10 @@ _POLL_S = 0.1
 
 @dataclass
 class RevisionWatch:
-    """Poll the three components, one thread each, and append new revisions to *events*."""
+    """Polls the operator, overlay-sync and the edge, and appends each new overlay revision to *events*.
+
+    Each component is polled in its own thread.
+    """
 
     lab: GridLab
     events: list[RevisionEvent]

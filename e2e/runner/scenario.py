@@ -24,7 +24,7 @@ from grid.contract.status import StatusRejected
 _POLL_S = 0.1
 _REQUESTS_S = 2.0
 _OVERTIME_S = 10.0
-"""How long to keep waiting past a bound, so that the report can say by how much it was missed."""
+"""The seconds that a check is retried past its time bound, to report by how much it was missed."""
 
 
 class CheckPending(Exception):
@@ -150,7 +150,7 @@ class ScenarioContext:
     traffic: Traffic | None = None
 
     def await_requests(self) -> None:
-        """Wait briefly for more background requests, so that some are sent while a fault is active."""
+        """Wait briefly for two more background requests, so that some are sent while a fault is active."""
         if self.traffic is not None and self.traffic.is_running:
             self.traffic.wait(2, at_most=_REQUESTS_S)
 

@@ -19,9 +19,11 @@ _RATE_SHARE = 0.8
 
 @dataclass(frozen=True, slots=True)
 class FailedRequest:
-    """A failed background request. It is allowed only for one of two reasons.
+    """A failed background request, and whether an injected fault excuses it.
 
-    in_flight: it was at a killed provider. outage: how a fault in a fleet made it unavoidable.
+    Attributes:
+        in_flight: It was at a provider when that was killed.
+        outage: How a fault in a fleet made the failure unavoidable, or empty.
     """
 
     request: TrafficSample
@@ -111,7 +113,10 @@ def with_evidence(
 
 
 def judge_times(timings: Sequence[MeasuredTime], at: float) -> StepResult:
-    """Fail if a time exceeds its bound. The evidence is the longest time of each name."""
+    """Return a verdict that fails if a measured time exceeds its bound.
+
+    Its evidence is the longest measurement of each name.
+    """
     longest = {timing.name: timing for timing in sorted(timings, key=lambda timing: timing.seconds)}
     evidence = tuple(Evidence(t.name, f"{t.seconds:.3f} s, bound {t.bound_s:g} s") for t in longest.values())
     return StepResult(TIMES, at, at, evidence, "; ".join(t.violation for t in timings if not t.ok))

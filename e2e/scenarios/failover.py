@@ -1,6 +1,7 @@
-"""The loss of a region moves new requests to another one, without a restart of the edge: seventeen steps.
+"""The `failover` scenario: losing a region moves new requests to another, with no edge restart.
 
-Step 5 stops both east simulators gracefully. Step 17 kills one, so its sessions move to the other.
+It has seventeen steps. Step 5 stops both east simulators gracefully. Step 17 kills one, so its sessions move
+to the other.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Freeze a model server, which then accepts connections and answers nothing."""
+"""The `hung_provider` scenario: pause a model server, which then accepts connections but is silent."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from e2e.steps import actions, fleet, routing
 
 _SESSIONS = tuple(f"hung-{n:02d}" for n in range(24))
 _MARGIN_S = 3.0
-"""Time for a background request to reach the paused provider."""
+"""The extra seconds that the provider stays paused, so that a background request can reach it."""
 
 
 def _outlast_hang_bound(run: ScenarioContext) -> None:

@@ -32,7 +32,10 @@ def _document(lab: GridLab) -> dict[str, Any]:
 
 
 def _next_revision(lab: GridLab, **fields: Any) -> str:
-    """Build the next revision with other fields and a matching digest, so that nothing else is wrong."""
+    """Return the current overlay as JSON, with the next revision number and *fields* replaced.
+
+    Its digest is recomputed, so that only those fields can make the edge reject it.
+    """
     current = _document(lab)
     document = {**current, "revision": current["revision"] + 1, **fields}
     return json.dumps({**document, "content_digest": content_digest(document)})
@@ -67,7 +70,7 @@ BAD_OVERLAYS: dict[str, tuple[RejectReason, Callable[[GridLab], str]]] = {
         lambda lab: _next_revision(lab, api_version="grid.praxis.fast/v9"),
     ),
 }
-"""Description -> the expected rejection reason and a function that builds the file."""
+"""The invalid overlay files to try, by description: the expected rejection reason and a builder."""
 
 
 def _corrupt(what: str) -> Step:

@@ -22,7 +22,7 @@ _WAIT_S = 30.0
 
 
 def _tenant(run: ScenarioContext) -> str:
-    """Return a tenant that is new in each run, since spend is never undone."""
+    """Return a tenant name that is unique to this run, since recorded spend cannot be reset."""
     return f"customer-{run.id}"
 
 

@@ -1,4 +1,7 @@
-"""Turn on JWTs, tenant gates, sovereignty zones and the failback ramp, and try to get past them."""
+"""The `residency` scenario: check that requests stay within their allowed regions and zones.
+
+It turns on JWTs, per-tenant limits on regions and external APIs, sovereignty zones and the failback ramp.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One session and one quota, used at both edges of a fleet."""
+"""The `shared_state` scenario: both edges of a fleet share session bindings and a tenant's quota."""
 
 from __future__ import annotations
 

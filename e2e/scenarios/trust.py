@@ -1,4 +1,7 @@
-"""Trust the sites by their CA, use up a budget, revoke a site, and restart the operators that know it."""
+"""The `trust` scenario: check that budgets and a site's revocation hold under CA-based trust.
+
+It trusts the sites by their CA, uses up a budget, revokes a site, and restarts edge-control's operators.
+"""
 
 from __future__ import annotations
 
@@ -51,7 +54,7 @@ def _site_is(name: str, reason: str, cluster: str = CONTROL) -> Check:
 
 
 def _tenant(run: ScenarioContext) -> str:
-    """Return a tenant that is new in each run, since spend is never undone."""
+    """Return a tenant name that is unique to this run, since recorded spend cannot be reset."""
     return f"tenant-{run.id}"
 
 

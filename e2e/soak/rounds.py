@@ -1,4 +1,7 @@
-"""Generate a soak's rounds. Each is a scenario with one fault, so it has its own verdict on the traffic."""
+"""Generate the soak test's rounds. Each is a scenario that injects and restores one random fault.
+
+Each round therefore has its own verdict on the background traffic.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,10 @@ _SIMULATORS = (SIM_A, SIM_B, SIM_WEST)
 
 
 def soak(seed: int, minutes: float) -> Iterator[Scenario]:
-    """Yield rounds until the time is up, and then the memory check. Consume it as the rounds run."""
+    """Yield the soak test's one-fault scenarios for *minutes*, and then the memory check.
+
+    The clock is read between scenarios, so run each one before taking the next.
+    """
     started, deadline = time.time(), time.monotonic() + minutes * 60
     for scenario in rounds(seed):
         yield scenario
@@ -35,7 +41,7 @@ def spared_edge(seed: int) -> str:
 
 
 def rounds(seed: int) -> Iterator[Scenario]:
-    """Yield rounds without end. Every kind of fault occurs once before any is repeated."""
+    """Yield one-fault scenarios without end. Every kind of fault occurs once before any is repeated."""
     chance, numbers = random.Random(seed), itertools.count(1)  # noqa: S311 - it must be repeatable
     (other,) = set(EDGES) - {spared_edge(seed)}
     kinds = [

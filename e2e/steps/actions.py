@@ -73,9 +73,10 @@ def remember_workloads(workloads: Collection[tuple[str, str]]) -> Action:
 
 
 def fault(how: str, *names: str) -> Action:
-    """Stop or kill workloads, services or clusters.
+    """Return an action that stops or kills (*how*) workloads, services or clusters.
 
-    Measurements start at the latest fault time in Forge's state.
+    It marks the timeline with the time that Forge recorded for the last of them, and measurements start
+    there.
     """
 
     def action(run: ScenarioContext) -> None:
@@ -99,6 +100,7 @@ def restore(*names: str) -> Action:
     """End the faults of these targets."""
 
     def action(run: ScenarioContext) -> None:
+        # A fault that no background request has met proves nothing, and fails the traffic verdict.
         run.await_requests()
         run.mark("fault", f"restore {', '.join(map(_short, names))}")
         run.lab.api.fault.restore(*names)

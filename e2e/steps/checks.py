@@ -16,7 +16,7 @@ from grid.contract.overlay import Admission, Candidate, Overlay
 from grid.contract.reasons import OverlayRejected, RejectReason
 
 OverlayCondition = Callable[[Overlay], "str | None"]
-"""Returns None if an overlay meets the condition, or else a description of the mismatch."""
+"""A test of an overlay, which returns None if it passes, or else a description of the mismatch."""
 
 SIMULATORS = "app in (sim, sim-a, sim-b)"
 
@@ -71,7 +71,10 @@ def handled_by(name: str, site: str) -> Check:
 
 
 def overlay(claim: str, mismatch: OverlayCondition, edge: str = US) -> Check:
-    """Check the operator's latest overlay against a condition, and store its revision."""
+    """Return a check that the operator's latest overlay for *edge* meets a condition.
+
+    *mismatch* returns None if it does. The check stores the revision, for `edge_has_revision`.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         try:
@@ -152,7 +155,7 @@ def revision_changed(edge: str = US) -> Check:
 
 
 def sync_has_revision(edge: str = US) -> Check:
-    """Check that overlay-sync has written the rendered revision or a later one."""
+    """Check that overlay-sync has written the revision that the last `overlay` check saw, or a later one."""
 
     def check(run: ScenarioContext) -> Evidence:
         wanted = run.recall("revision")
@@ -166,7 +169,7 @@ def sync_has_revision(edge: str = US) -> Check:
 
 
 def edge_has_revision(edge: str = US) -> Check:
-    """Check that the edge serves the rendered revision or a later one."""
+    """Check that the edge serves the revision that the last `overlay` check saw, or a later one."""
 
     def check(run: ScenarioContext) -> Evidence:
         wanted = run.recall("revision")

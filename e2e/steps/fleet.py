@@ -77,7 +77,10 @@ def rotation_is(edges: Collection[str]) -> Check:
 
 
 def leaves_rotation(edge: str) -> Check:
-    """Measure from the latest fault or drain until the traffic manager uses only the other edge."""
+    """Return a check that waits until the traffic manager stops using *edge*, and records the time.
+
+    The time runs from the latest fault or drain.
+    """
     gone = eventually(rotation_is(set(EDGES) - {edge}), Bound.ROTATION)
 
     def check(run: ScenarioContext) -> Evidence:
@@ -85,7 +88,9 @@ def leaves_rotation(edge: str) -> Check:
         since = run.marks[-1].at
         if run.outages and run.outages[-1].at == since:
             run.outages[-1] = replace(run.outages[-1], noticed_at=time.time())
-            since = run.outages[-1].injected_by  # nobody polled while Forge ran
+            # Nothing polled the traffic manager while Forge injected the fault, so that time is not held
+            # against it.
+            since = run.outages[-1].injected_by
         run.measure(Bound.ROTATION, time.time() - since)
         return evidence
 
@@ -93,7 +98,10 @@ def leaves_rotation(edge: str) -> Check:
 
 
 def edges_avoid(target: str, bound: Bound) -> Check:
-    """Measure from the fault until both edges serve an overlay that sends no request to the target."""
+    """Return a check that waits until both edges' overlays avoid *target*, and records the time.
+
+    The time runs from the latest fault, and is compared with *bound*.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         at = max(_avoiding_since(run.lab, edge, CLUSTERS_BEHIND[target]) for edge in EDGES)

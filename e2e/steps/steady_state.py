@@ -1,4 +1,7 @@
-"""The state that every scenario starts from and returns the lab to."""
+"""Wait for the lab's steady state, with both edges ready and every provider open.
+
+Every scenario starts from that state and returns the lab to it.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,11 @@ _WAIT_S = 120.0
 
 
 def _open_revision(run: ScenarioContext, edge: str) -> tuple[int | None, float]:
-    """Return the revision in which every provider is open, and when the edge accepted it."""
+    """Return the overlay revision that *edge* serves, and when it accepted that revision.
+
+    Raises CheckPending unless it is the operator's latest, every provider in it is open, and the edge is
+    ready.
+    """
     try:
         overlay = run.lab.read_overlay(edge)
     except (LabUnavailable, OverlayRejected) as error:

@@ -1,4 +1,4 @@
-"""Checks that measure a promised time. The verdict compares each measurement with its bound."""
+"""Checks that measure how long the grid takes to react. The verdict compares each with its bound."""
 
 from __future__ import annotations
 
@@ -11,7 +11,10 @@ from e2e.steps.checks import OverlayCondition, overlay
 
 
 def time_delivery(bound: Bound, claim: str, mismatch: OverlayCondition) -> Check:
-    """Measure from the latest fault until the edge has a matching overlay, by component timestamps."""
+    """Return a check that waits until the edge has a matching overlay, and records the time.
+
+    The time runs from the latest fault, drain or restore to the edge's own timestamp of acceptance.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         since = run.marks[-1].at
@@ -28,7 +31,10 @@ def time_delivery(bound: Bound, claim: str, mismatch: OverlayCondition) -> Check
 
 
 def time_until(bound: Bound, condition: Check) -> Check:
-    """Measure from the latest fault until *condition* passes. Polling can only overstate the time."""
+    """Return a check that retries *condition* until it passes, and records the time against *bound*.
+
+    The time runs from the latest fault, drain or restore. Polling can only overstate it.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         evidence = condition(run)

@@ -32,10 +32,10 @@ HANDSHAKE_S: Final = 10.0
 """The server-side handshake timeout. Outbound connections use the connect timeout."""
 
 _SHUTDOWN_S: Final = 30.0
-"""Time for the peer to answer close_notify, as in asyncio and uvloop."""
+"""The seconds that a peer has to answer a TLS close_notify, as in asyncio and uvloop."""
 
 _FLUSH_S: Final = 1.0
-"""Time to flush an alert or remaining output before aborting."""
+"""The seconds allowed to send a TLS alert or remaining output, before the connection is aborted."""
 
 _MAX_DISCARDED_BYTES: Final = 1024 * 1024
 """The most input bytes to discard while closing. A peer that sends more is not awaiting a response."""
@@ -44,7 +44,7 @@ _RECORD_BYTES: Final = 16 * 1024
 """Maximum plaintext per record (RFC 8446, 5.1). A memory BIO never shrinks, so feed it no more at once."""
 
 _CIPHER: Final = memoryview(bytearray(64 * 1024))
-"""The shared read buffer. Safe because one thread consumes each read before the next."""
+"""The buffer for TLS ciphertext that all connections share. Each read is consumed before the next."""
 
 _DISCARD_BUFFER: Final = memoryview(bytearray(_RECORD_BYTES))
 
@@ -206,7 +206,7 @@ class TlsTransport(Timer):
             self._raw.abort()
 
     def can_write_eof(self) -> bool:
-        """Return False; `close` already lets the peer read the response."""
+        """Return False, since this TLS transport cannot half-close. `close` lets the peer finish reading."""
         return False
 
     def is_closing(self) -> bool:
@@ -232,7 +232,11 @@ class TlsTransport(Timer):
         return self._raw.get_write_buffer_size() if self._raw is not None else 0
 
     def get_extra_info(self, name: str, default: object = None) -> object:
-        """Add `ssl_object` and `unread` (whether undelivered input exists) to the plain transport's info."""
+        """Return transport information by *name*, as asyncio's method does.
+
+        `ssl_object` is the TLS session, and `unread` says whether input has yet to be delivered. Other names
+        go to the plain transport.
+        """
         if name == "ssl_object":
             return self._tls
         if name == "unread":

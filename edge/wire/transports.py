@@ -70,7 +70,7 @@ def reset_on_close(transport: asyncio.Transport) -> None:
 
 
 def notice_vanished_peer(transport: asyncio.Transport, *, is_urgent: bool = False) -> None:
-    """Have the kernel end the connection if its host stops acknowledging, as after a loss of power.
+    """Turn on TCP keep-alive, so that a connection ends if its host vanishes, as in a loss of power.
 
     That takes 30 s, or 5 s if *is_urgent*. A server that is only slow still acknowledges.
     """

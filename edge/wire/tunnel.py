@@ -29,7 +29,10 @@ async def open_socket(port: int, address: str) -> socket.socket:
 async def open_tunnel(
     proxy: Proxy, endpoint: Endpoint, resolver: DnsResolver, timeout_s: float
 ) -> socket.socket:
-    """Return a socket that leads to *endpoint*, whose name only the proxy resolves. Raises OSError."""
+    """Open a CONNECT tunnel to *endpoint* through an HTTP proxy, and return its socket.
+
+    Only the proxy resolves the endpoint's name. Raises OSError.
+    """
     addresses = await resolver.addresses(proxy.host)
     sock = await connect_first(addresses, partial(open_socket, proxy.port), timeout_s)
     try:

@@ -227,7 +227,9 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         if active_request is not None:
             active_request.on_data()
         else:
-            self._evict()  # unsolicited bytes: never reuse it (RFC 9112, 9.2: response splitting)
+            # Bytes on an idle connection answer no request. If it were reused, the next client would get them
+            # as its response (RFC 9112, 9.2).
+            self._evict()
 
     def get_buffer(self, sizehint: int) -> memoryview:  # noqa: ARG002 - asyncio's signature
         return SCRATCH

@@ -17,7 +17,10 @@ _SOCKETS_AT_ONCE = 200  # Linux allows 253 per message
 
 @dataclass(frozen=True, slots=True)
 class ChannelEnd:
-    """One side's sockets. asyncio streams cannot carry descriptors, so those have their own."""
+    """One process's end of the channel between the supervisor and a worker.
+
+    It has one socket for messages and one for file descriptors, which asyncio streams cannot carry.
+    """
 
     messages: socket.socket
     descriptors: socket.socket

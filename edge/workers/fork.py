@@ -73,7 +73,9 @@ def _run_child(run: Callable[[], None], keep: Collection[int], stdout: int, mask
     code = 1
     try:
         signal.set_wakeup_fd(-1)
-        for number in _SUPERVISOR_SIGNALS:  # a terminal or systemd sends them to every process
+        # A terminal or systemd sends these signals to every process of the gateway. Only the supervisor
+        # reacts, and it tells the workers what to do.
+        for number in _SUPERVISOR_SIGNALS:
             signal.signal(number, signal.SIG_IGN)
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         asyncio._set_running_loop(None)

@@ -23,7 +23,9 @@ _SUMMED_GAUGES = frozenset(
         "praxis_queue_length",
     )
 )
-_LOWEST_GAUGES = ("_ready", "_up", "_healthy_endpoints")  # name endings; for other gauges, high is bad
+# For gauges whose names have these endings, the lowest value is the worst. For other gauges it is the
+# highest.
+_LOWEST_GAUGES = ("_ready", "_up", "_healthy_endpoints")
 
 
 def to_families(metrics: Iterable[Metric]) -> list[Family]:
@@ -46,7 +48,10 @@ def to_metric(family: Family) -> Metric:
 
 
 def merge_families(families: Iterable[Family]) -> list[Family]:
-    """Sum counters, histograms and gauges of amounts. Other gauges take the worst worker's value."""
+    """Merge the workers' Prometheus metric families into one family for each name.
+
+    Counters, histograms and gauges of amounts are summed. Other gauges take the worst worker's value.
+    """
     merged: dict[str, tuple[Family, dict[Any, float]]] = {}
     for family in families:
         _, values = merged.setdefault(family.name, (family, {}))

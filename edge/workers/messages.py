@@ -12,19 +12,22 @@ from grid.contract.status import GatewayStatus
 
 
 class Prepare(Struct, tag=True):
-    """Build the configuration on disk, but do not activate it."""
+    """Tells a worker to build the configuration that is on disk, without activating it."""
 
     regions: dict[str, Region]
 
 
 class Commit(Struct, tag=True):
-    """Activate the prepared configuration. The sockets of these listeners have been sent, in order."""
+    """Tells a worker to activate the configuration that it has prepared.
+
+    The supervisor has already sent the sockets of `listeners`, in that order.
+    """
 
     listeners: list[str]
 
 
 class Revoke(Struct, tag=True):
-    """Stop accepting these API key digests, by filter ID."""
+    """Tells a worker to stop accepting the API keys with these hashes, given by filter ID."""
 
     keys: dict[str, set[bytes]]
 
@@ -43,7 +46,7 @@ class SetDraining(Struct, tag=True):
 
 
 class Stop(Struct, tag=True):
-    """Drain and exit. A second Stop ends the drain."""
+    """Tells a worker to drain and exit. A second Stop ends the drain at once."""
 
 
 class GetState(Struct, tag=True):
@@ -55,11 +58,11 @@ class GetMetrics(Struct, tag=True):
 
 
 class TakeUsage(Struct, tag=True):
-    """Hand over the usage counted since the last TakeUsage."""
+    """Asks a worker for the usage that it has counted since the last TakeUsage."""
 
 
 Change = Prepare | Commit | Revoke | OfferOverlay | Stop
-"""Commands that take time. A worker runs them in order, and answers the others meanwhile."""
+"""The supervisor's commands that take time. A worker runs them in order, answering others meanwhile."""
 Command = Change | SetDraining | GetState | GetMetrics | TakeUsage
 
 

@@ -110,7 +110,7 @@ class WorkerPool:
         return [*(family for worker in self.workers for family in worker.metrics), *self.retired]
 
     async def run_heartbeat(self) -> None:
-        """Save the workers' counters and kill those that hang, until cancelled."""
+        """Collect the workers' metrics and usage every 5 s, and kill hung workers, until cancelled."""
         while True:
             await asyncio.sleep(HEARTBEAT_S)
             for worker in self.workers:

@@ -43,6 +43,8 @@ from grid.telemetry.metrics import Metrics
 log = logging.getLogger("edge.workers")
 
 _RESTART_S = 1.0  # the shortest time between two starts of one worker
+# The supervisor and every worker process the same reload, so a sum would count it several times. These
+# metrics come from the supervisor alone.
 _COUNTED_HERE = (
     "praxis_config_reloads",
     "praxis_config_rejected",
@@ -155,7 +157,9 @@ class Supervisor:
         with closing(theirs):
             reader, writer = await asyncio.open_connection(sock=ours.messages)
 
-            def join_pool() -> WorkerProcess:  # in one step with the fork, or the worker could miss a command
+            # The worker joins the pool in the same step as the fork. Otherwise it could miss a command that
+            # is sent in between, such as a key revocation.
+            def join_pool() -> WorkerProcess:
                 self.pool.workers.append(WorkerProcess(self._fork(index, theirs), ours, reader, writer))
                 return self.pool.workers[-1]
 
@@ -212,9 +216,9 @@ class Supervisor:
         self.pool.send(messages.Revoke(keys))
 
     def _offer_overlay(self, file: OverlayFile, now: float) -> ReloadOutcome:
-        """Reload an overlay file here, send any new content to the workers, and return the outcome.
+        """Reload an overlay file in the supervisor, send new content to the workers, and return the outcome.
 
-        All of them thus accept and reject the same overlays.
+        The workers do not read the file themselves, so all of them accept and reject the same overlays.
         """
         content, modified_at = file.read()
         outcome = file.offer(content, now, modified_at)

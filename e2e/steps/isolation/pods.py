@@ -22,7 +22,7 @@ _WAIT_S = 120.0
 
 
 def run_probes(run: ScenarioContext) -> None:
-    """Run both pods, remember their results, and delete everything that was created."""
+    """Run the insider and outsider probe pods, store their results in the run's memory, and clean up."""
     kube = run.lab.kube(EAST)
     model_pod = _running_pod(kube, "app=sim-a")
     image = model_pod["spec"]["containers"][0]["image"]
