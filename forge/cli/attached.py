@@ -1,4 +1,4 @@
-"""Decide which commands work in an attached folder.
+"""Decide which commands work in a folder that is attached to a Compose project or kind cluster.
 
 Any other command is refused, with a hint at the user's own tool.
 """
@@ -11,7 +11,7 @@ _WITHOUT_LOOKUP = (
     *("attach", "detach", "status", "ps", "fault list"),
     *("explain", "completion", "ls", "gc", "cache list", "cache clear", "config schema"),
 )
-"""The commands that work in an attached folder without refreshing the attachment first.
+"""The commands that work after `attach` without first refreshing the list of attached containers.
 
 They need no engine, or look the containers up themselves.
 """

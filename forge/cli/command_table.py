@@ -50,7 +50,7 @@ _MODULES = {
     "explain": "forge.cli.commands.explain",
     "completion": "forge.cli.completion",
 }
-"""By command, the module whose `app` defines it."""
+"""A mapping from each top-level command to the module whose typer `app` defines it."""
 _GROUPS = ("service", "cluster", "stack", "config", "fault", "evidence", "export", "cache")
 """The commands that have subcommands. Each is the whole `app` of its module."""
 

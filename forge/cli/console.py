@@ -75,6 +75,7 @@ class Console:
     def error(self, error: ForgeError) -> None:
         """Print an error as text on stderr, or as JSON on stdout."""
         self.annotate(getattr(error, "problems", ()))
+        # FG0418 means that stdout cannot be written, so that error goes to stderr even in JSON mode.
         if self.is_json and error.code != "FG0418":
             self._json("Error", self._error_data(error) or error_json(error))
             return

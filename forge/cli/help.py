@@ -93,9 +93,10 @@ _FOR_FLAGS_OF = {
 
 @contextmanager
 def _with_advice(ctx: Any) -> Iterator[None]:
-    """Add advice on what to type instead to the error for an unsupported Compose flag.
+    """Catch the error for a Compose flag that Forge lacks, and add advice on what to type instead.
 
-    It catches every exception, because typer does not export its NoSuchOption.
+    It catches every exception, because typer does not export its NoSuchOption. Other errors are raised
+    unchanged.
     """
     try:
         yield

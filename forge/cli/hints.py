@@ -1,4 +1,4 @@
-"""Complete the commands in printed hints, so that they reach the same lab when pasted."""
+"""Add flags such as `--config` to the commands in printed hints, so that they reach the same lab."""
 
 from __future__ import annotations
 

@@ -49,7 +49,10 @@ class LabOutput:
             self._closed.set()
 
     def listening(self, listener: RunListener) -> RunListener:
-        """Return a listener that also reports the crashes of pods, if the run changes a cluster."""
+        """Wrap the listener of a run, so that pod crashes are printed if the plan changes a cluster.
+
+        The wrapper also learns from the plan which values of services to mask.
+        """
 
         def on_plan(plan: Plan) -> None:
             listener.plan(plan)
@@ -83,7 +86,8 @@ class LabOutput:
 
     def _stream(self) -> None:
         logs = LabLogs(self._lab, LogRequest(tail=_FIRST_LINES, follow=True))
-        with suppress(ForgeError):  # the first run has failed, and has said why
+        # If the first `up` has failed, there may be no logs to read. That run has already printed the error.
+        with suppress(ForgeError):
             lines = logs.stored()
             self._width = max((len(line.service) for line in lines), default=0)
             self._learn_secrets(lines)
@@ -100,7 +104,8 @@ class LabOutput:
         runs = {(line.service, line.run) for line in lines}
         if runs <= self._known_runs:
             return
-        with suppress(ForgeError):  # forge.yaml is being edited
+        # forge.yaml may be invalid while the user edits it. The next log line then tries again.
+        with suppress(ForgeError):
             self._masker.learn(all_secrets(self._lab, skip_unreachable=True))
             self._known_runs |= runs
 
@@ -109,6 +114,7 @@ class LabOutput:
         masked = replace(line, text=self._masker.log([line.text]))
         with self._printing:
             self._width = max(self._width, len(line.service))
+            # No line is printed until the secrets have been loaded once, because it could show one of them.
             if self._known_runs and not self._closed.is_set():
                 self._console.line(log_line(masked, LogStyle(self._width), self._console.out))
 

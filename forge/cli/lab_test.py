@@ -1,4 +1,7 @@
-"""`praxis-forge test`: run a command in a lab whose life cycle is that of the pytest plugin."""
+"""The implementation of `praxis-forge test`: bring a lab up, run a command in it, and clean up.
+
+The lab is started, shared and removed by the same rules as in the pytest plugin.
+"""
 
 from __future__ import annotations
 
@@ -66,10 +69,13 @@ class LabTest:
         """
         if isinstance(self.command, OneOff):
             self.lab.refuse_attachment("run a service once")
-        refuse_project_variable(self.lab)  # before joining a lab whose logs a failure would save
+        # COMPOSE_PROJECT_NAME is checked before the lab is joined. A later failure would save the logs of a
+        # lab that the user did not mean.
+        refuse_project_variable(self.lab)
         with api.Lab(self.lab, self.options) as opened:
             shared = SharedLab.join(opened, self.console.note)
-            # `timeout`, `make` and CI runners send a second signal unasked. The watchdog then cleans up.
+            # `timeout`, `make` and CI runners may send a second signal, on which Forge kills its children and
+            # exits. The watchdog is spared, so that it can still clean up the lab.
             with cancel_on_signal(self.console.note_from_signal, shared.watchdog_pids) as cancel:
                 code = self._attempt(shared, cancel)
                 if code:
@@ -92,7 +98,8 @@ class LabTest:
             warning = old_code_warning(self.lab, began, self.console.note)
             shared.begin_command()
             code = self._run_command(cancel)
-            if warning:  # after the command, whose output would push it off the screen
+            # The warning is printed after the command, whose output would otherwise push it off the screen.
+            if warning:
                 self.console.note(warning)
             return code
         except Exit as failed:
@@ -124,13 +131,18 @@ class LabTest:
             except OSError as error:
                 self.console.progress(f"error: cannot run {self.command[0]!r}: {error.strerror}")
                 return _NOT_FOUND if isinstance(error, FileNotFoundError) else _CANNOT_RUN
+        # A slow server may have tried to bind its port only while the command ran, so the ports are checked
+        # again.
         if code == 0:
-            refuse_held_ports(self.lab)  # a slow server may have asked for its port only meanwhile
+            refuse_held_ports(self.lab)
             self._refuse_lapsed_faults()
         return code
 
     def _refuse_lapsed_faults(self) -> None:
-        """Raise Unhealthy FG0974 if Compose has ended a fault of an attachment while the command ran."""
+        """Raise Unhealthy FG0974 if a fault in an attached project ended early during the test command.
+
+        That happens, for example, when Compose replaces the container.
+        """
         if not self.lab.is_attached:
             return
         refresh(self.lab)
@@ -146,7 +158,9 @@ class LabTest:
                 return
             self.logs.mkdir(parents=True, exist_ok=True)
             folder = Path(tempfile.mkdtemp(prefix=time.strftime("%Y%m%d-%H%M%S-"), dir=self.logs))
-            folder.chmod(self.logs.stat().st_mode & 0o755)  # a CI job may upload it as another user
+            # `mkdtemp` makes a folder that only its owner can read, but a CI job may upload the logs as
+            # another user.
+            folder.chmod(self.logs.stat().st_mode & 0o755)
             _, problems = export_logs(self.lab, folder, _BUNDLE_TAIL)
         except (ForgeError, OSError) as error:
             self.console.note(f"warning: cannot save the lab's logs: {error}")

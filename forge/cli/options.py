@@ -155,13 +155,13 @@ class GlobalFlags:
     is_read_only: bool = False
     """Whether the command changes nothing. The command declares this, and it is not a flag."""
     command: str = ""
-    """The command that got the flags, such as `fault kill`."""
+    """The name of the command being run, such as `fault kill`. It is not a flag."""
 
 
 GLOBAL_FLAGS = get_type_hints(GlobalFlags, include_extras=True)
 del GLOBAL_FLAGS["command"], GLOBAL_FLAGS["is_read_only"]
 LAB = ("config", "state_dir", "lab_name", "inputs")
-"""The flags that select a lab."""
+"""The names of the global flags that select a lab: --config, --state-dir, --name and --set."""
 COMPOSE = ("compose_files", "profiles", "env_files")
 """The flags that choose a lab's Compose project. `up` remembers them until `down`."""
 
@@ -231,7 +231,11 @@ def global_flags(*names: str, read_only: bool = False) -> Callable[[Command], Co
 
 
 def read_flags(context: typer.Context) -> GlobalFlags:
-    """Merge the global flags: after the command name wins over before it, and both over FORGE_* variables."""
+    """Collect the global flags of a command line.
+
+    A flag after the command name wins over one before it, and both win over FORGE_* variables. Repeatable
+    flags, such as `--set`, are combined from both places.
+    """
     flags = GlobalFlags(**{k: v for k, v in context.find_root().params.items() if k in GLOBAL_FLAGS})
     for name in GLOBAL_FLAGS:
         source = context.get_parameter_source(name)

@@ -61,6 +61,8 @@ def run_plan(
         addresses = () if dry_run or console.is_quiet else address_lines(plan, outcome)
         console.result(addresses, {"plan": plan_json(plan)})
         return
+    # Under `up --watch`, a saved file cancels the waits of the current run without a signal. The next run
+    # takes over, so this is not a failure.
     is_outdated = cancel is not None and outcome.cancelled and not cancel.is_set()
     if is_outdated and not outcome.failed and not console.is_json:
         console.note("stopped waiting, because a file was saved")
@@ -128,6 +130,7 @@ def _print_outcome(
 
 
 def _exit_code(outcome: RunOutcome, signal_number: int) -> int:
+    """Return the exit code of an incomplete run: 128 plus the signal, or its errors' commonest code."""
     if signal_number:
         return 128 + signal_number
     codes = [exit_code(error) for error in outcome.failed.values()]

@@ -1,4 +1,4 @@
-"""Apply the changes of one file save under `up --watch`, and report them in one line."""
+"""Report in one line what `up --watch` did after the user saved a file."""
 
 from __future__ import annotations
 
@@ -49,7 +49,9 @@ class SaveReport:
             self._print(f"not applied; {WATCHING}", "red")
             return
         for failure in outcome.failed.values():
-            failure.changed = None  # it would read as true of the whole run
+            # An error's "nothing was changed" is true only of its own action, but would read as true of the
+            # whole run.
+            failure.changed = None
             self._console.text_error(failure)
         if outcome.failed:
             self._print(f"failed after {self._took}; {WATCHING}", "red")

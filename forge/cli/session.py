@@ -1,4 +1,4 @@
-"""The boundary of every command: locate the lab, print errors and turn them into exit codes."""
+"""The setup that commands share: locate the lab, print errors and turn them into exit codes."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def _absolute(files: list[Path] | None) -> tuple[str, ...]:
 def session(
     flags: GlobalFlags, *, search: Collection[str] | None = None
 ) -> Iterator[tuple[LocatedLab, Console]]:
-    """Yield the lab and console. A ForgeError in the block is printed and sets the exit code.
+    """Run a command's body with its lab and console. A ForgeError is printed and sets the exit code.
 
     A read-only command passes resource names as *search*, so that it can fall back on a running lab that has
     them.
@@ -90,7 +90,11 @@ def _check_project_variable(flags: GlobalFlags, lab: LocatedLab, console: Consol
 
 
 def read_ahead(flags: GlobalFlags) -> None:
-    """Begin the slow part of loading forge.yaml. A command calls this before it imports its use case."""
+    """Start `docker compose config` in the background, if the lab includes a Compose project.
+
+    That is the slow part of loading forge.yaml. A command calls this first, so that Compose runs while Python
+    imports the rest.
+    """
     from forge.app.read_ahead import read_compose_ahead
 
     with suppress(ForgeError):  # `session` reports it

@@ -43,10 +43,10 @@ class SignalCancel(threading.Event):
 
 @contextmanager
 def cancel_on_signal(note: Callable[[str], None], spared: Collection[int] = ()) -> Iterator[SignalCancel]:
-    """Yield an event that a signal sets. Call from the main thread only.
+    """Yield an event that the first SIGINT, SIGTERM or SIGHUP sets. Call from the main thread only.
 
-    *note* runs in the signal handler, so it must not take a lock. The children whose ids are *spared*
-    outlive a second signal.
+    A second signal kills the child processes, except those whose ids are in *spared*, and exits at once.
+    *note* runs in the signal handler, so it must not take a lock.
     """
     stop = SignalCancel()
 
@@ -104,8 +104,10 @@ def raise_on_signal(note: Callable[[str], None]) -> Iterator[None]:
 
 @contextmanager
 def _handled_by(handle: Callable[[int, FrameType | None], None]) -> Iterator[None]:
+    # `nohup` starts a command with SIGHUP ignored, and it must stay ignored for the command to outlive its
+    # terminal.
     handled = [n for n in SIGNALS if n is not signal.SIGHUP or signal.getsignal(n) is not signal.SIG_IGN]
-    before = {number: signal.signal(number, handle) for number in handled}  # under nohup, it stays ignored
+    before = {number: signal.signal(number, handle) for number in handled}
     try:
         yield
     finally:

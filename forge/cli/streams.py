@@ -48,6 +48,7 @@ def in_blocks(lines: Iterable[str]) -> Iterator[str]:
                 yield "\n".join(block)
                 block = []
                 room = _BLOCK
+    # The lines that were read before the error are still printed.
     except ForgeError:
         yield from block
         raise

@@ -67,10 +67,11 @@ def sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
 
 @contextmanager
 def _restored_after_a_kill(lab: Lab, console: Console) -> Iterator[None]:
-    """In an attachment, end earlier faults, and set up the watchdog for the length of the block.
+    """Make sure that a killed sweep leaves no fault in an attached Compose project or kind cluster.
 
-    The watchdog ends the sweep's fault if this process is killed. No later `up` would do that, and a paused
-    container makes `docker compose up` fail.
+    Earlier faults are ended first. A watchdog then runs for the length of the block, and ends the sweep's
+    fault if this process is killed. No later `up` would do that, and a paused container makes `docker compose
+    up` fail. In an ordinary lab this does nothing.
     """
     if not lab.is_attached:
         yield
@@ -93,7 +94,8 @@ def _sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
     if options.report is not None:
         _clear_report(options.report)
     foreseen = foresee_experiments(lab)
-    if foreseen is not None:  # a mistyped target must start nothing
+    # The targets are checked before the lab is brought up, so that a typo fails at once and starts nothing.
+    if foreseen is not None:
         select(foreseen, options.only, options.skipped, options.expected)
     result = SweepResult(attachment=rounds.located.attachment)
     try:
@@ -141,11 +143,11 @@ def _bring_up(rounds: Rounds, console: Console, options: SweepOptions) -> None:
 def _read_edits(
     rounds: Rounds, console: Console, options: SweepOptions, probe: probes.Probe, result: SweepResult
 ) -> None:
-    """Restart services that have edited files, where that is safe, and list the rest in *result*.
+    """Before a sweep, restart the services whose files were edited after they started, where safe.
 
-    A service is restarted only if the sweep will end it anyway.
-
-    Raises Unhealthy FG0945 if a process runs edited code, unless `--restart` or `--ignore-edits` was given.
+    A service is restarted only if the sweep will kill or restart it anyway. The others are listed in
+    *result*. Raises Unhealthy FG0945 if such a service still runs old code, unless `--ignore-edits` was
+    given.
     """
     code = rounds.edited_code()
     newer = rounds.newer_files()
@@ -220,7 +222,9 @@ def _run_rounds(
                 console.note(
                     lab.masker()(f"the request is redirected to {report.first_few(sorted(landing.paths))}")
                 )
-            if options.command:  # by now, a slow service has asked for its ports
+            # A slow service binds its ports some time after it starts. By the end of the baseline it has
+            # tried, so a port that another program holds can be detected.
+            if options.command:
                 refuse_held_ports(rounds.located, of_labs_too=True)
             ports = rounds.ports()
             undeclared = [name for name, one in lab.spec().lifetimes.items() if one is Lifetime.UNKNOWN]
@@ -339,7 +343,8 @@ def _write_report(
     """Print the summary and write the files. Returns the result for `--output json`."""
     for line in ("", *report.summary_lines(result, options.timing.hold_s)):
         console.line(console.hint(line))
-    # Not beside forge.yaml by default: that is often a build context, so the next run would build again.
+    # The default folder is not beside forge.yaml, because that is often a build context, and new files there
+    # would make the next run build again.
     folder = options.report or Path(tempfile.mkdtemp(prefix="forge-sweep-"))
     data = report.sweep_json(result)
     with _writing(folder):

@@ -38,7 +38,8 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 def _desired(resource: AuthorityResource) -> Desired:
     """Return the desired state of a CA.
 
-    An intermediate follows its parent, whose certificate is part of its chain.
+    An intermediate CA is applied again whenever its parent changes, because the parent's certificate is part
+    of its chain.
     """
     parents = (Key(KIND, resource.parent),) if resource.parent else ()
     return Desired(

@@ -41,7 +41,11 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 
 
 def _planned(resource: LeafResource, spec: Environment, context: PlanContext) -> Desired:
-    """Return a leaf's desired state, with an empty fingerprint if a name cannot be rendered yet."""
+    """Return a leaf certificate's desired state at plan time.
+
+    The fingerprint is empty if a name in `sans` cannot be rendered yet, as when it reads a capture that this
+    run will make.
+    """
     try:
         return _desired(_rendered(resource, spec, context))
     except ForgeError:
@@ -49,7 +53,7 @@ def _planned(resource: LeafResource, spec: Environment, context: PlanContext) ->
 
 
 def resolve(spec: Environment, context: PlanContext, planned: Desired) -> Desired:
-    """Return a leaf's desired state with the templates in its names rendered.
+    """Return a leaf certificate's desired state, with the templates in its `sans` rendered.
 
     Raises OperationFailed FG0131 or FG0775.
     """
@@ -117,9 +121,9 @@ def _refuse_shared(spec: Environment, leaves: tuple[LeafResource, ...], context:
 
 
 def _desired(resource: LeafResource) -> Desired:
-    """Return the desired state of a leaf.
+    """Return the desired state of a leaf certificate.
 
-    It follows its CA, so that its ca.crt is refreshed when the CA is reissued.
+    It is applied again whenever its CA changes, so that its ca.crt is refreshed when the CA is reissued.
     """
     authority = Key("authority", resource.authority)
     return Desired(

@@ -54,7 +54,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 
 
 def _versions(declared: Certificates, facts: RuntimeFacts) -> dict[str, str]:
-    """Return, by name, a version string that changes with each issued certificate's Secrets.
+    """Map each issued certificate's name to a string that changes when its Secrets must be updated.
 
     A leaf's chain counts only where intermediates are involved, so that the fingerprints of earlier releases
     stay valid.
@@ -103,7 +103,8 @@ def _desired(resource: LeafSecretResource, known: str | None) -> Desired:
         needs=(Need(Key("cluster", resource.cluster)), Need(leaf)),
         in_place=True,
         follows=(leaf,),
-        always_runs=True,  # a renewed root changes ca.crt but not the leaf
+        # Renewing the root CA changes ca.crt in the Secret, but not the leaf certificate.
+        always_runs=True,
     )
 
 
@@ -120,7 +121,9 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     found = kube.get("v1", "Secret", resource.namespace, resource.secret)
     _refuse_foreign(resource, found, context)
     identity, secret = kube.identity(), _secret(resource, context)
-    if found is not None and found.get("type", secret["type"]) != secret["type"]:  # it is immutable
+    # Kubernetes does not allow a Secret's `type` to change, so the Secret must be deleted and created again.
+    # That happens when an authority's `format` changes between tls and istio.
+    if found is not None and found.get("type", secret["type"]) != secret["type"]:
         delete.own_objects((ObjectRef.of(found),), resource.cluster, context)
     objects = [*_namespace(resource, kube), secret]
     refs = kube.apply(

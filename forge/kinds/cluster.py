@@ -119,7 +119,11 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 
 def _connect(desired: Desired, resource: ClusterResource, context: ApplyContext) -> str:
-    """Wait for the server in a kubeconfig that a step has written, which may not listen yet."""
+    """Connect to an existing cluster whose kubeconfig a step has just written, and return its id.
+
+    The API server may not listen yet, so transient errors are retried for two minutes. Then Unhealthy FG0794
+    is raised.
+    """
     deadline = Deadline(context.cancel, _APPEAR_S)
     while True:
         try:

@@ -49,9 +49,10 @@ _BUILD_FILES = (*_DEFAULT_FILES, ".dockerignore")
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """Return the images that the lab needs.
+    """Return the images that the lab needs, or none on the embedded runtime.
 
-    Those of services with `autoStart: false` are normally pulled only when such a service starts.
+    An image that only services with `autoStart: false` use is pulled when such a service starts, unless the
+    lab builds it or loads it into a cluster.
     """
     if not context.traits.runs_images:
         return ()
@@ -196,8 +197,9 @@ def _hash_files(
     The first mapping has the files that a live-update rule covers, and the second has the others. Only the
     others enter the combined hash.
     """
-    # The state changes with every run, so an image whose context holds it would never be up to date.
-    # Nor may the logs that a failed `test` has saved make the next one replace the services.
+    # Two folders of Forge's own may lie in the build context, and both are left out of the hash. The state
+    # changes with every run, so the image would never be up to date. The logs that a failed `test` saves
+    # would make the next run rebuild the image and replace its services.
     logs = _in_context(build, files, [files.unwatched().path(".") / _SAVED_LOGS])
     state = DockerIgnore.parse("\n".join([*_state_paths(build, files), *logs]))
     ignored = DockerIgnore(_ignored(build, files).rules + state.rules)
@@ -240,7 +242,11 @@ def _in_context(build: Build, files: Files, folders: Sequence[Path]) -> list[str
 
 
 def sends_state(build: Build, files: Files) -> bool:
-    """Whether the build can copy the lab's state, with its keys, into the image."""
+    """Whether a build context includes the lab's state directory, which holds private keys.
+
+    That is so if the directory lies in the context and .dockerignore does not exclude it. The build could
+    then copy the keys into the image.
+    """
     for one in (build, *(Build(context=folder) for folder in build.context_folders.values())):
         if not all(map(_ignored(one, files).excludes, _state_paths(one, files)[:1])):
             return True
@@ -264,7 +270,8 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     try:
         return context.images.build(resource, context.owner, context.progress, context.cancel)
     except OperationFailed as error:
-        # The command that repairs the build, such as `uv lock`, may have to run in this very image.
+        # The command that fixes a failing build, such as `uv lock`, may have to run in this very image. The
+        # hint therefore says how to use the older image.
         if observed is not None and not context.cancel.is_set():
             error.hint = "; ".join(filter(None, (error.hint, _OLDER_IMAGE_HINT)))
         raise

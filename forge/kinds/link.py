@@ -71,7 +71,9 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     link = links.decode(desired.settings)
     context.apply_links(links.ends_of(link))
     try:
-        context.lab.links.prepare(links.paths_of(link))  # only a running service shows that it escapes
+        # On the embedded runtime, a service's traffic may bypass the link. That shows only once the service
+        # runs, so the link is checked here, after it is applied.
+        context.lab.links.prepare(links.paths_of(link))
     except ToolMissing as error:
         what = f"cannot apply {desired.key}"
         raise ToolMissing(error.code, what, why=error.why, hint=error.hint, changed=True) from error

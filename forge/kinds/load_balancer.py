@@ -31,7 +31,11 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 
 
 def _resource(cluster: Cluster, spec: Environment, context: PlanContext) -> BalancerResource | None:
-    """Return the cluster's load balancer, or None if it has no pool or its stacks install one."""
+    """Return the load balancer that Forge installs in a cluster, or None if it installs none.
+
+    Forge installs none in an existing cluster, in one without an address pool, with `type: none`, or in a
+    KIND cluster when `network.loadBalancer` is not set.
+    """
     pool = context.allocation.pools.get(cluster.name)
     balancer = spec.spec.network.load_balancer if spec.spec.network is not None else None
     if pool is None or cluster.driver == "existing" or (balancer is not None and balancer.type == "none"):

@@ -66,7 +66,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    """Let the nodes pull from the upstream registries again."""
+    """Remove the registry mirrors from a cluster's nodes, so that they pull from upstream again."""
     name = observed.key.name
     cluster = ClusterResource(name, context.records()[Key("cluster", name)].name, Driver.KIND)
     context.images.set_mirrors(cluster, {}, context.progress)

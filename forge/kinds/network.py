@@ -1,6 +1,7 @@
-"""The lab network, with an allocated or configured subnet.
+"""The resource kind for the lab network, with an allocated or configured subnet.
 
-IPv6 is not in its fingerprint: replacing the network for one cluster's sake would delete all the others.
+Whether it has IPv6 is not in its fingerprint. Otherwise adding one IPv6 cluster would replace the network,
+which would delete all the other clusters.
 """
 
 from __future__ import annotations

@@ -64,7 +64,8 @@ def _desired(own: Cluster, members: list[Cluster], spec: Environment, context: P
         needs=tuple(map(Need, clusters)),
         in_place=True,
         follows=clusters,
-        always_runs=True,  # a node that starts has lost its routes, and may have another address
+        # A node that restarts has lost its routes, and may have another address.
+        always_runs=True,
     )
 
 

@@ -56,7 +56,10 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 
 
 def resolve(spec: Environment, context: PlanContext, planned: Desired) -> Desired:
-    """Render the service once its template values exist. Raises TemplateFailed if one is missing."""
+    """Return a service's desired state with its templates rendered, once their values exist.
+
+    Raises TemplateFailed if a value is missing.
+    """
     service = next(s for s in spec.spec.services if s.name == planned.key.name)
     desired = _desired(_render(service, spec, context), spec, context)
     return _with_peers(desired, lab_hosts(spec, context.allocation))
@@ -139,10 +142,10 @@ def _resource(service: Service, spec: Environment, context: PlanContext) -> Serv
     declared = {one.name: one for one in spec.spec.images}.get(declared_name(spec.spec.images, service.image))
     if platform := platform_of(declared, context):
         flags += (f"--platform={platform}",)
+    # In Compose, a service's `healthcheck` replaces the image's HEALTHCHECK. Forge runs the service's check
+    # itself, so the engine must not go on running the image's.
     if service.compose_defaults and service.health_check and service.health_check.type != "image":
-        flags += (
-            "--no-healthcheck",
-        )  # Compose replaces the image's check, and Forge runs the new one itself
+        flags += ("--no-healthcheck",)
     return ServiceResource(
         name=service.name,
         container=f"{name}-{service.name}",
@@ -260,7 +263,9 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
     if change.verb is Verb.START and observed is not None:
         context.host.start_service(observed, resource)
         return observed.id
-    _ensure_platform(resource, context)  # first, so that a failed pull leaves the earlier container running
+    # The image is pulled before the old container is removed, so that a failed pull leaves that container
+    # running.
+    _ensure_platform(resource, context)
     if change.verb is Verb.REPLACE and observed is not None:
         delete.service(observed, context)
     try:
@@ -268,8 +273,9 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
             desired.key, resource, context.owner, desired.fingerprint, context.cancel
         )
     except ForgeError as error:
+        # The old container is already gone, so the error must not say that nothing was changed.
         if change.verb is Verb.REPLACE:
-            error.changed = True  # the earlier one is gone
+            error.changed = True
         raise
 
 

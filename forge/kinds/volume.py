@@ -1,4 +1,8 @@
-"""Named volumes. The host manages the volumes that images declare; forge/plan/data.py decides what stays."""
+"""The resource kind for the named volumes of spec.volumes.
+
+Volumes that images declare are managed by the host adapter instead. forge/plan/data.py decides which volumes
+are kept.
+"""
 
 from __future__ import annotations
 
@@ -34,8 +38,9 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         context.host.ensure_volume(desired.key, desired.name, context.owner, disk.tmpfs, disk.compose_name)
         return desired.name
     context.host.disks.ensure(desired.key, desired.name, context.owner, size)
+    # A volume that an earlier lab kept may still be full, if that lab went down during a `disk-full` fault.
     if observed is not None and observed.size and observed.fingerprint is None:
-        context.host.disks.free(observed)  # the lab that kept it may have gone down during a `disk-full`
+        context.host.disks.free(observed)
     return desired.name
 
 

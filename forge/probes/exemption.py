@@ -30,13 +30,17 @@ def bind_to_probe_port(own: socket.socket) -> None:
 
     Raises OSError.
     """
-    # A closed connection lingers on its port for a minute, which must not use the ports up.
+    # A closed connection stays in TIME_WAIT for a minute. Without SO_REUSEADDR, frequent probes would use up
+    # the 256 ports.
     own.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     own.bind(("", secrets.choice(PROBE_PORTS)))
 
 
 def are_probe_ports_reserved() -> bool:
-    """Whether the kernel never picks one of PROBE_PORTS for a client, which would then escape the fault."""
+    """Whether the kernel never picks one of PROBE_PORTS as an ordinary client's source port.
+
+    A client with such a port would look like a health check, and escape a fault with the peer `host`.
+    """
     try:
         highest = Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[1]
         reserved = Path("/proc/sys/net/ipv4/ip_local_reserved_ports").read_text().strip()

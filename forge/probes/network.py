@@ -18,14 +18,18 @@ from forge.probes.result import ProbeResult, http_request, status_result, timeou
 _MAX_LINE = 8 * 1024
 _MAX_BODY = 64 * 1024
 _DRAIN_S = 0.1
-"""Seconds for which a probe reads the body, so that closing does not reset the server's write.
+"""The most seconds that an HTTP probe spends reading the response body before it closes.
 
-The limit keeps a probe from waiting for a stream.
+Closing with unread data would reset the connection while the server still writes. The limit keeps the probe
+from waiting for an endless stream.
 """
 _PROXY_CLOSE_S = 0.5
 
 Exempt = Callable[[socket.socket], None]
-"""Prepares a socket so that a fault with this machine does not affect it (see exemption.py)."""
+"""A function that prepares a probe's socket, so that a fault with the peer `host` lets it pass.
+
+See exemption.py.
+"""
 
 
 async def tcp(

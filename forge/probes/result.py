@@ -22,7 +22,7 @@ def http_request(address: str, port: int, path: str, headers: Mapping[str, str] 
 
 
 def status_result(head: bytes) -> ProbeResult:
-    """Pass if the response starts with a status from 200 to 399."""
+    """Judge an HTTP probe by the start of its response: it passes on a status from 200 to 399."""
     if not head:
         return ProbeResult(ok=False, detail="closed without a response")
     words = head.splitlines()[0].split(b" ", 2)

@@ -27,7 +27,10 @@ def restart_command(services: Collection[str]) -> str:
 
 
 def edit_warning(files_by_service: Mapping[str, Sequence[str]]) -> str:
-    """Return the warning of a test or sweep that went on in spite of the edits."""
+    """Return a warning that services may run old code, with the edited files and a restart command.
+
+    It is for a test or sweep that ran although files were edited after the services started.
+    """
     edits = "; ".join(edit_lines(files_by_service))
     return f"the lab may run old code: {edits}. To load the edits, run {restart_command(files_by_service)}"
 

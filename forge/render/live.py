@@ -24,7 +24,10 @@ _ENDED: Final = {
     ActionEventType.STOPPED: ("!", "yellow"),
 }
 MAX_ROWS: Final = 30
-"""Maximum rows; a table taller than the screen would scroll and flicker."""
+"""The maximum number of rows in the live progress table.
+
+A table taller than the screen would scroll and flicker.
+"""
 _BESIDE_NAMES: Final = 42
 """The terminal columns that a row needs besides its name: mark, time and a short description."""
 _SHORTEST_NAME: Final = 24
@@ -51,7 +54,9 @@ class ProgressTable:
         with self._lock:
             row = self._rows.setdefault(event.key, _Row(event, self._now()))
             row.event = event
-            if row.ended is not None:  # a check at the end of the run; the time in between does not count
+            # A finished resource may get further events from a check at the end of the run. The idle time in
+            # between is left out of its duration.
+            if row.ended is not None:
                 row.started += self._now() - row.ended
                 row.ended = None
             if event.type in _ENDED:

@@ -1,4 +1,7 @@
-"""Format `status`: one table of the clusters, workloads, services and forwards, and of whatever is wrong."""
+"""Format the output of `status`: a table of clusters, workloads, services and forwards.
+
+Other resources get a row only if they have a problem.
+"""
 
 from __future__ import annotations
 
@@ -77,7 +80,8 @@ def _rows(status: LabStatus) -> Iterator[_Row]:
         if row.key.cluster in clusters or (row.ok and row.key.kind not in _ALWAYS_SHOWN):
             continue
         yield _with_fault(_resource_row(row), faults.get(str(row.key)))
-        if row.key.traits.is_cluster and row.live is not None:  # all contents of a missing one are missing
+        # Everything in a missing cluster is missing too, so rows for its contents would add nothing.
+        if row.key.traits.is_cluster and row.live is not None:
             contents = [inner for inner in status.rows if inner.key.cluster == row.key.name]
             yield from (replace(inner, name=f"  {inner.name}") for inner in _contents(contents, faults))
 
@@ -110,7 +114,9 @@ def _without_workloads(step: ResourceStatus) -> ResourceStatus:
 def _workload_row(name: str, workload: WorkloadStatus, fault: Fault | None) -> _Row:
     verdict = workload.verdict
     is_completed = workload.ref.is_job and verdict.state is State.READY and workload.ready >= workload.wanted
-    wanted = workload.wanted or (fault.replicas if fault else 0)  # a kill has scaled it down
+    # A `stop` or `kill` fault scales the workload to zero, so the row shows the replica count from before the
+    # fault.
+    wanted = workload.wanted or (fault.replicas if fault else 0)
     row = _Row(
         name,
         "completed" if is_completed else verdict.state.value,

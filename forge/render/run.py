@@ -35,7 +35,8 @@ _COMPLETED: Final = {
 def describe_event(event: ActionEvent) -> str:
     """Describe an event, such as `creating` or `waiting: connection refused`."""
     doing, completed = _IN_PROGRESS[event.verb], _COMPLETED[event.verb]
-    if event.key.kind == "fault":  # a plan only ever undoes one
+    # A plan never injects a fault. Its only action on a fault is to end it.
+    if event.key.kind == "fault":
         doing, completed = "restoring", "restored"
     match event.type:
         case ActionEventType.STARTED:

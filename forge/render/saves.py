@@ -1,4 +1,4 @@
-"""Format the line that `up --watch` prints for a save."""
+"""Format the line that `up --watch` prints after the user has saved a file."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ def changed_text(paths: Sequence[str]) -> str:
 
 
 def effects_text(effects: Mapping[str, str]) -> str:
-    """Say what a save did to the lab's programs.
+    """Summarize what `up --watch` did after a file was saved, as in `restarted web, api`.
 
     Args:
-        effects: By name, what was done to it, such as `restarted`.
+        effects: A mapping from each resource's name to what was done to it, such as `restarted`.
     """
     by_verb: dict[str, list[str]] = {}
     for name, verb in effects.items():

@@ -75,7 +75,7 @@ def status_lines(status: LabStatus, now: float, style: Style, width: int) -> tup
 
 
 def note_lines(status: LabStatus, problems: Sequence[str], now: float, style: Style) -> list[str]:
-    """Format what stands below the table: remarks, the *problems*, faults and the verdict."""
+    """Format the lines below the `status` table: remarks, *problems*, faults and the verdict."""
     drift = [f"{style.paint('!', 'red')} {problem}" for problem in problems]
     drift += [
         f"{style.paint('~', 'yellow')} {row.key}: stopped on request; `up` starts it"

@@ -79,7 +79,10 @@ class Source:
         on_key: bool = False,
         severity: Severity = Severity.ERROR,
     ) -> Problem:
-        """Build a problem for a path whose indices refer to the file rather than the model."""
+        """Build a problem at a path whose list indices are those of the YAML file.
+
+        `problem` takes indices of the validated model instead, from which invalid entries have been dropped.
+        """
         span = self.span(path, on_key=on_key)
         return self.problem_at(code, message, span, dotted(path), help=help, severity=severity)
 
@@ -127,7 +130,10 @@ class Source:
         return self.span(self.original(path)).is_compose
 
     def line(self, path: Path) -> str:
-        """Refer to a model path in a message: `line 7`, and its file if there are several."""
+        """Return the line of a model path as text for a message, such as `line 7`.
+
+        If the lab has several files, the text includes the file, as in `line 7 of db.yaml`.
+        """
         span = self.span(self.original(path))
         file = span.file or posixpath.basename(self.file)
         return f"line {span.line} of {file}" if len(self.documents) > 1 else f"line {span.line}"
@@ -144,7 +150,11 @@ class Source:
         return done
 
     def names(self, path: Path) -> frozenset[str]:
-        """Names declared in the file under a list or mapping, broken elements included."""
+        """Return the names declared at *path*: a mapping's keys, or the `name` of each entry of a list.
+
+        Entries that validation dropped are included, so that a reference to one is not reported as a second
+        error.
+        """
         node = at(self.root, path)
         if isinstance(node, MapNode):
             return frozenset(node.entries)

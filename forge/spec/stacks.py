@@ -1,4 +1,4 @@
-"""The stacks and loops that hold steps.
+"""Schema of a stack and of the `for-each` step.
 
 A step type holds both its schema and the code that runs it, and a lab without stacks needs neither. So the
 registry in forge/spec/steps.py is imported only when pydantic builds the validator of `Stack`, and
@@ -80,4 +80,7 @@ DeferredStack = Annotated[
         get_pydantic_json_schema=lambda _, handler: handler(_built_stack().__pydantic_core_schema__),
     ),
 ]
-"""A field that holds a `Stack`, whose validator is built for the first value."""
+"""A pydantic field type for a `Stack`, whose validator is built only when a stack is first read.
+
+A lab without stacks therefore never imports the step types.
+"""

@@ -21,7 +21,8 @@ def undeclared_secrets(secrets: Mapping[str, str], source: Source, path: Path) -
     declared = source.names(("spec", "secrets"))
     for key, name in secrets.items():
         if name not in declared:
-            message = "no such secret in spec.secrets"  # not quoted: it may be the secret itself
+            # The message does not quote the name, because the user may have written the secret itself there.
+            message = "no such secret in spec.secrets"
             yield source.problem(
                 "FG0121", message, (*path, "secrets", key), help=did_you_mean(name, declared)
             )

@@ -26,7 +26,10 @@ _PLACEHOLDERS: Mapping[str, object] = {
     "metadata": {"name": "environment"},
     "spec": {},
 }
-"""Substitutes for invalid required sections, so that the rest can be checked."""
+"""Valid stand-ins for the required top-level keys of forge.yaml.
+
+One replaces a key that is missing or invalid, so that the rest of the file can still be checked.
+"""
 _PLACEHOLDER_PARENTS: tuple[Path, ...] = ((), ("spec",))
 """Mappings whose missing keys get placeholders instead of invalidating the mapping."""
 
@@ -67,7 +70,10 @@ def validate(file: str, text: str, root: Node) -> ValidationResult:
 
 
 def _attempt(data: object) -> tuple[Environment | None, list[ErrorDetails]]:
-    """Validate once. The exception is dropped because it holds the input, which may contain secrets."""
+    """Validate *data* once, and return either the Environment or pydantic's errors.
+
+    The exception is dropped because it holds the input, which may contain secrets.
+    """
     try:
         return Environment.model_validate(data), []
     except ValidationError as error:
@@ -76,7 +82,8 @@ def _attempt(data: object) -> tuple[Environment | None, list[ErrorDetails]]:
 
 def _is_follow_on(found: SchemaViolation, gone: Mapping[Path, SchemaViolation]) -> bool:
     """Whether the violation only reports an element that an earlier round removed."""
-    is_absence = found.missing or "needs" in found.message.split()  # as a model words its own checks
+    # A model's own check reports a missing field in words such as "needs either file or value".
+    is_absence = found.missing or "needs" in found.message.split()
     return is_absence and any(path[: len(found.path)] == found.path for path in gone)
 
 

@@ -1,1 +1,1 @@
-"""What the pytest plugin runs, and the rules by which test processes share a lab."""
+"""The implementation of the pytest plugin, and the code by which test processes share a lab."""

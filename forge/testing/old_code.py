@@ -12,7 +12,9 @@ from forge.render.edited_code import edit_warning, uptime_note
 
 
 def old_code_warning(lab: LocatedLab, tests_began: float, say: Callable[[str], None]) -> str:
-    """Return the warning for the summary of the tests, or "" if no edit was found.
+    """Return a warning if services started before their source files were last edited, or else "".
+
+    The warning is for the summary of a test run.
 
     Args:
         tests_began: The Unix time before the lab was brought up to date.

@@ -1,4 +1,4 @@
-"""The released name of the pytest plugin, for `-p forge.testing.plugin`."""
+"""Re-exports the pytest plugin under its earlier module name, for `-p forge.testing.plugin`."""
 
 from pytest_praxis_forge import (
     _forge_run,

@@ -24,19 +24,21 @@ from forge.spec.services import Service
 
 _POLL_S = 0.2
 _SERVER_PATIENCE_S = 15.0
-"""Seconds from its start for which a known server is awaited.
+"""Seconds after its start that a known server, such as Redis, gets to open a TCP port.
 
-This is shorter than for `web`, because such a server may listen only on a Unix socket.
+This is shorter than for the `web` process, because such a server may listen only on a Unix socket.
 """
 
 
 def await_listening(lab: LocatedLab, note: Callable[[str], None], cancel: Cancel) -> None:
-    """Wait until `web` listens on its PORT, and each known server on any port. Warn if `web` does not.
+    """Wait until the lab's local processes listen, before `praxis-forge test` runs its command.
 
-    Raises Unhealthy FG0402 if such a process exits meanwhile.
+    The `web` service must listen on its PORT, and a known server such as Redis on any port. If `web` does
+    not, a warning is printed. Raises Unhealthy FG0402 if such a process exits meanwhile.
     """
     for service, host in _processes(lab):
-        if service.ports or service.health_check or service.job:  # `up` has waited for it
+        # `up` has already waited for a service that has a published port or a health check, and for a job.
+        if service.ports or service.health_check or service.job:
             continue
         if service.name == "web" and service.env.get("PORT"):
             port = service.env["PORT"]
@@ -78,7 +80,8 @@ def _await_port(
     """
     key = Key("service", name)
     first = host.inspect_service(key, name)
-    if first is None or first.phase is not Phase.RUNNING:  # a fault may hold it
+    # A fault may keep the service stopped on purpose, so waiting for it would be useless.
+    if first is None or first.phase is not Phase.RUNNING:
         return True
     deadline = (first.started_at or 0.0) + patience_s
     is_announced = False
@@ -86,7 +89,9 @@ def _await_port(
         listeners = host.listeners(key)
         if listeners is None or any(port in ("", str(listener.port)) for listener in listeners):
             return True
-        if listeners:  # it may have moved to the next port
+        # Some development servers move to the next port when theirs is taken. The test would then reach the
+        # other program that holds the port.
+        if listeners:
             refuse_held_ports(lab)
         live = host.inspect_service(key, name)
         if live is not None and live.phase in (Phase.FAILED, Phase.COMPLETED):

@@ -42,7 +42,7 @@ def _located(lab: Lab) -> labs.LocatedLab:
 
 
 class Run:
-    """The labs of one pytest process. It starts them, and gives each test exclusive use of one."""
+    """The pytest plugin's state for one process: it starts labs, and gives each test sole use of one."""
 
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
@@ -53,7 +53,8 @@ class Run:
         self._checked_for_edits: set[Path] = set()
 
     def reserve(self, test_file: Path) -> None:
-        with suppress(ForgeError):  # each test reports it
+        # The same error comes up again when each test opens the lab, and is reported as that test's failure.
+        with suppress(ForgeError):
             self._join(self._open(test_file))
 
     @contextmanager
@@ -93,7 +94,8 @@ class Run:
         try:
             self._revive(lab)
             self._warn_about_old_code(lab)
-            node.stash[_LAB].assert_no_crashes()  # the first look, which later ones are compared with
+            # The first call records the state of the services. The call after the test compares against it.
+            node.stash[_LAB].assert_no_crashes()
         except ForgeError as error:
             return error_text(error)
         return ""
@@ -115,7 +117,9 @@ class Run:
         self._checked_for_edits.add(lab.state_dir)
         located = _located(lab)
         warning = old_code_warning(located, self._began, self._say)
-        if lab.name or located.root != self._config.invocation_params.dir:  # pasted, it must reach this lab
+        # The user may paste the command from the warning. It needs flags to reach this lab if the lab has a
+        # name or lies in another folder.
+        if lab.name or located.root != self._config.invocation_params.dir:
             warning = warning.replace(
                 "`praxis-forge ", f"`praxis-forge {shlex.join(located.selecting_flags)} "
             )
@@ -133,7 +137,9 @@ class Run:
         """
         opened = [node.stash[_LAB] for node in item.listchain() if _LAB in node.stash]
         found = ""
-        for lab in opened:  # only the innermost knows what the test expected
+        # A test may have a Lab object of its own inside its module's. Only the innermost one knows which
+        # crashes the test expected, so its result counts.
+        for lab in opened:
             found = ""
             try:
                 lab.assert_no_crashes()

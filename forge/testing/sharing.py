@@ -72,7 +72,10 @@ class SharedLab:
         except OSError as error:
             hint = "make it writable, or set XDG_STATE_HOME to a directory that is"
             raise OperationFailed("FG0205", f"cannot use {folder}", why=str(error), hint=hint) from error
-        if _try_lock(users):  # a run was killed with its watchdog, and the user may have the lab by now
+        # No other test process uses the lab, so a `started` file can only be left from a run that was killed
+        # together with its watchdog. The user may be working with that lab by now, so it must not be removed
+        # after these tests.
+        if _try_lock(users):
             (folder / "started").unlink(missing_ok=True)
         fcntl.flock(users, fcntl.LOCK_SH)
         shared = cls(lab, folder, users, say)
@@ -116,7 +119,7 @@ class SharedLab:
                 self._end_last_turn()
 
     def start(self, *, keep: bool, up: Up | None = None, with_volumes: bool = False) -> None:
-        """Start the lab, or bring it up to date on the first call.
+        """Start the lab if it is down. If it is already up, update it, but only on the first call.
 
         Call it inside `turn`. An attachment is only checked, and a lab with active faults is used as it is.
 
@@ -128,7 +131,9 @@ class SharedLab:
         lab = self._lab
         up = up or lab.up
         if lab.is_attached:
-            require_working(self._located)  # before each test, since Forge starts nothing that has crashed
+            # Forge does not restart the crashed containers of an attached project, so they are checked before
+            # each test.
+            require_working(self._located)
             if not self._is_ready and (faults := lab.fault.active()):
                 self._say(f"using the attachment as it is, with {', '.join(map(str, faults))}")
         elif not lab.is_up:
@@ -139,7 +144,8 @@ class SharedLab:
             up()
         elif self._is_ready:
             return
-        elif faults := lab.fault.active():  # `up` would end them
+        elif faults := lab.fault.active():
+            # `up` would end the faults that the user has injected, so the lab is not updated.
             require_recorded_names(self._located)
             self._say(f"using {lab.config} as it is, with {', '.join(map(str, faults))}")
         else:
@@ -154,9 +160,10 @@ class SharedLab:
         self._faults_before_command = self._faults()
 
     def leave(self) -> None:
-        """Restore what a test left, and remove the lab if tests started it and no other process uses it.
+        """Stop using the lab: end the faults that tests left, or remove the lab.
 
-        After Ctrl-C here, the watchdog finishes the work.
+        The lab is removed if tests started it and no other process uses it. After Ctrl-C here, the watchdog
+        finishes the work.
         """
         try:
             self._clean_up()
@@ -174,7 +181,8 @@ class SharedLab:
                 (self._folder / name).unlink(missing_ok=True)
             return
         with (self._folder / "turn").open("ab") as turn:
-            if _try_lock(turn.fileno()):  # otherwise its holder has done this
+            # If another process holds the turn, it restored the last test's faults when it took the lock.
+            if _try_lock(turn.fileno()):
                 self._end_last_turn()
         if is_last and self._faults_before_command is not None:
             self._restore(self._faults_before_command)

@@ -15,7 +15,10 @@ class LabWarning(UserWarning):
 
 
 class WarningSummary(logging.Handler):
-    """Hands the warnings of the logger `forge` to pytest directly, so that `-W error` fails no test."""
+    """A logging handler that puts the warnings of the `forge` logger into pytest's warnings summary.
+
+    It calls pytest's hook instead of `warnings.warn`, so that `-W error` fails no test.
+    """
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
@@ -26,7 +29,10 @@ class WarningSummary(logging.Handler):
 
     @contextmanager
     def reported_for(self, node: pytest.Item | pytest.Collector) -> Iterator[None]:
-        """Report each warning of the block once. A test's block may lie inside its module's."""
+        """Collect Forge's warnings during the block, and report each once to pytest under *node*.
+
+        A test's block may lie inside its module's.
+        """
         logger = logging.getLogger("forge")
         is_outermost = self not in logger.handlers
         logger.addHandler(self)

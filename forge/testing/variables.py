@@ -44,7 +44,11 @@ environment.
 
 
 def command_environ(lab: LocatedLab, private: Path) -> dict[str, str]:
-    """Return this process's variables with those of the lab. It writes a kubeconfig into *private*."""
+    """Return the environment variables for the command that `praxis-forge test` runs.
+
+    They are this process's own, plus the lab's addresses and a KUBECONFIG with only the lab's clusters, which
+    is written into the folder *private*. Variables that point at other clusters are removed.
+    """
     spec = lab.load().environment.spec
     kubeconfig = str(_kubeconfig(lab, spec, private))
     # Terraform's Kubernetes and Helm providers ignore KUBECONFIG, and read KUBE_CONFIG_PATH.
@@ -95,11 +99,16 @@ def _kubeconfig(lab: LocatedLab, spec: EnvironmentSpec, folder: Path) -> Path:
 
 
 def _addresses(lab: LocatedLab) -> Iterator[tuple[str, Address]]:
-    """Yield each address under NAME-PORT, and the first of each resource also under NAME."""
+    """Yield (name, address) for each port of the lab that this machine can reach.
+
+    The name is SERVICE-PORT. The main port of each service or forward is also yielded under its plain name.
+    """
     allocated = lab.state().allocation.ports
     named: set[str] = set()
     environment = lab.load().environment
-    if lab.is_attached:  # the engine does not keep the order of the Compose file, so no port is the first
+    # The engine does not keep the order of the ports in the Compose file. An attached service with several
+    # ports therefore has no first port, and gets no variable without a port number.
+    if lab.is_attached:
         named.update(
             one.name for one in environment.spec.services if len({p.container for p in one.ports}) > 1
         )

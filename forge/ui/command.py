@@ -1,4 +1,4 @@
-"""Run the server until a signal, and open a browser on it."""
+"""Run the web server of `praxis-forge ui` until a signal arrives, and optionally open a browser."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ async def serve(
     """Call *on_ready* with the page's address, and serve it until SIGINT, SIGTERM or SIGHUP."""
     stop = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        if number is not signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN:  # as under nohup
+        # `nohup` starts a command with SIGHUP ignored, and it must stay ignored.
+        if number is not signal.SIGHUP or signal.getsignal(number) is not signal.SIG_IGN:
             asyncio.get_running_loop().add_signal_handler(number, stop.set)
     async with serving(lab, port, hint) as url:
         with ExitStack() as stack:

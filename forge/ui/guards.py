@@ -1,7 +1,8 @@
-"""Protect the lab from other users of this machine, and from other sites in the user's browser.
+"""Access checks and security headers for the web server of `praxis-forge ui`.
 
-The token stops both. The Host check also stops a site that resolves its own name to 127.0.0.1, and the
-Origin check one that has learnt the token. The page's own files hold nothing of the lab, and need no token.
+They protect the lab from other users of this machine, and from other sites in the user's browser. The token
+stops both. The Host check also stops a site that resolves its own name to 127.0.0.1, and the Origin check one
+that has learnt the token. The page's own files hold nothing of the lab, and need no token.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _HEADERS = {
 }
 
 server_log = logging.getLogger("forge.ui")
-# The parser's error quotes the request, and so its token.
+# aiohttp logs a malformed request with an error that quotes the request, which may include the token.
 server_log.addFilter(lambda r: not (r.exc_info and isinstance(r.exc_info[1], HttpProcessingError)))
 
 

@@ -1,6 +1,6 @@
-"""Define the fault buttons for an item on the page.
+"""Decide which fault buttons the web UI shows for a service, cluster, workload or link.
 
-One definition gives both the command that a button shows and its call.
+One definition gives both the command line that a button shows and the API call that it makes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The page's server: its files, four JSON views of a monitor, and one route that changes the lab.
+"""The HTTP server of `praxis-forge ui`: static files, four JSON views and a route for faults.
 
 The page polls, so with no page open nothing runs. These routes belong to the page and may change with it.
 """
@@ -123,9 +123,10 @@ class _Page:
         return web.Response(status=204)
 
     def _run(self, wanted: _FaultRequest) -> str:
-        """Run the fault button whose command is the requested one.
+        """Inject or restore the fault of the button that the user clicked, and return an error or "".
 
-        Return the problem, or "". The command is only compared, and never parsed.
+        The button is found by comparing its command line with the requested one, which is never parsed or
+        executed.
         """
         groups = offers(self._monitor.snapshot(), wanted.id, wanted.choices)
         offer = next(

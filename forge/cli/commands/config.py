@@ -89,7 +89,9 @@ def init(
     from forge.spec.init import compose_starter, name_from, starter
     from forge.spec.procfile import is_procfile_name
 
-    config = flags.config or Path("forge.yaml")  # never the lab of a parent folder
+    # Other commands search the parent folders for forge.yaml. `init` must write in this folder, and never
+    # over the lab of a parent.
+    config = flags.config or Path("forge.yaml")
     if flags.config is None and flags.compose_files and is_compose(Path(flags.compose_files[0])):
         config = Path(flags.compose_files[0])
     compose_file = None
@@ -98,7 +100,9 @@ def init(
         compose_file = config.name
     elif is_procfile_name(config.name) or is_other_input(config):
         procfile = config.name
-    if compose_file or procfile:  # it is the file to read, and even --force must not overwrite it
+    # The flags named a Compose file or Procfile to include. Even --force must not overwrite that file, so the
+    # new forge.yaml goes beside it.
+    if compose_file or procfile:
         config = config.with_name("forge.yaml")
         flags = replace(flags, config=config if config.parent != Path() else None)
     with session(replace(flags, config=config)) as (lab, console):

@@ -31,9 +31,10 @@ if TYPE_CHECKING:
 
 
 class FaultCommands(TyperGroup):
-    """The `fault` command group, which adds a plain command for each kind of fault without its own.
+    """The `fault` command group, which generates a subcommand for each fault kind that has none here.
 
-    Those are built on demand, because the registry is slow to import.
+    A generated subcommand takes only targets, `--for` and `--timeout`. It is built on demand, because the
+    registry of fault kinds is slow to import.
     """
 
     def list_commands(self, ctx: Any) -> list[str]:
@@ -92,7 +93,9 @@ def _percent(text: str) -> float:
 
 
 def _pod_name(text: str) -> str:
-    if not text:  # as from an unset variable, which must not widen the fault to all pods
+    # `--pod "$POD"` gives an empty name if the variable is unset. That must not widen the fault to all pods
+    # of the workload.
+    if not text:
         raise typer.BadParameter("write the name of a pod, or `any`")
     return text
 

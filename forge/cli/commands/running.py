@@ -208,7 +208,10 @@ def _has_terminal() -> bool:
 
 
 def _warn_about_unset(variables: list[str] | None, console: Console) -> None:
-    """Warn about each `-e NAME` that passes nothing on. Compose would look the name up in .env too."""
+    """Warn about each `-e NAME` whose variable is not set in the caller's environment.
+
+    Compose would look the name up in .env too, and Forge does not.
+    """
     for name in variables or ():
         if "=" not in name and name not in os.environ:
             console.note(

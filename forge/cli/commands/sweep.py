@@ -1,4 +1,4 @@
-"""The flags of `fault sweep`."""
+"""The `fault sweep` command and its flags. forge/cli/sweep.py runs the sweep."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The names that 0.2.0 released for forge/stack/steps/helm.py."""
+"""Keeps `helm` and `uninstall` importable from their path in release 0.2.0.
+
+The Helm step itself is in forge/stack/steps/helm.py.
+"""
 
 from __future__ import annotations
 
