@@ -10,6 +10,7 @@ import re
 from urllib.parse import unquote_to_bytes
 
 _UNUSUAL = re.compile(rb"%|//|/\.|;|\\|[^\x21-\x7e]")
+_PARAMETERS = re.compile(rb";[^/\\]*")
 _SLASHES = re.compile(rb"[/\\]+")
 
 
@@ -34,9 +35,9 @@ def normalise(path: bytes) -> bytes:
             break
         path = decoded
     segments: list[bytes] = []
-    parts = _SLASHES.sub(b"/", path).split(b"/")
-    for part in parts:
-        segment = part.partition(b";")[0]
+    # Parameters go first, because `/;x/admin` has an empty segment once they are gone.
+    parts = _SLASHES.sub(b"/", _PARAMETERS.sub(b"", path)).split(b"/")
+    for segment in parts:
         if segment == b"..":
             if len(segments) > 1:
                 segments.pop()

@@ -23,6 +23,8 @@ from edge.config.paths import normalise
         pytest.param(b"/x/%2e%2e/admin", b"/admin", id="escaped dots"),
         pytest.param(b"/x%2f..%2fadmin", b"/admin", id="escaped slashes"),
         pytest.param(b"/admin;v=1/x", b"/admin/x", id="a parameter"),
+        pytest.param(b"/;x/admin", b"/admin", id="a segment that is only a parameter"),
+        pytest.param(b"/x/;y/../admin", b"/admin", id="dots after such a segment"),
         pytest.param(b"\\admin", b"/admin", id="a backslash"),
         pytest.param(b"/admin/", b"/admin/", id="a trailing slash stays"),
         pytest.param(b"/a/b/..", b"/a/", id="dots at the end"),
