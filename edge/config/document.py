@@ -226,7 +226,8 @@ class _Reader:
             self.document.blank.add(path)
         try:
             return self._constructor.construct_object(node)
-        except (yaml.YAMLError, ValueError):
+        # PyYAML does not check a tagged value, so `!!bool x` and `!!timestamp x` fail with other errors.
+        except (yaml.YAMLError, ValueError, LookupError, AttributeError):
             self._problem(node, path, f"cannot be read as {node.tag.rpartition(':')[2]}")
             self.document.unread.add(path)
             return None

@@ -69,6 +69,9 @@ def test_positions_point_at_keys_and_items() -> None:
         pytest.param("[" * 100_000, "f.yaml: nested too deeply", id="very deep"),
         pytest.param("[" * 201 + "]" * 201, "f.yaml: nested too deeply", id="just too deep"),
         pytest.param("a: !!int x", "cannot be read as int", id="a tag that lies"),
+        pytest.param("a: !!bool x", "cannot be read as bool", id="text tagged as a boolean"),
+        pytest.param("a: !!timestamp x", "cannot be read as timestamp", id="text tagged as a time"),
+        pytest.param("a: !!int ''", "cannot be read as int", id="nothing tagged as a number"),
         pytest.param("a: !!python/object:os.system {}", "", id="a tag that would run something is data"),
     ],
 )

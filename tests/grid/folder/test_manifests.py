@@ -57,6 +57,7 @@ def problems(text):
         pytest.param(SITE.replace("v1alpha1", "v2"), "1: apiVersion: must be", id="another version"),
         pytest.param("kind: Deployment\n", "1: kind: must be one of", id="another kind"),
         pytest.param("- a\n", "1: kind: must be one of", id="no mapping"),
+        pytest.param("a: !!bool x\n", " not valid YAML", id="text tagged as a boolean"),
         pytest.param("a: &a [*a]\n", " not valid YAML", id="contains itself"),
         pytest.param(SECRET + "stringData: {../k: v}\n", "4: stringData.../k", id="a path as a key"),
     ],
