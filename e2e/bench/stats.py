@@ -162,8 +162,10 @@ def _served_capacity(run: Run) -> float:
     """Return the fraction of the servers' capacity during the burst that successful requests used."""
     start, end = run.workload.burst
     prefill = {server.name: server.ttft_ms / 1000 for server in run.schedule.servers}
+    # A router may drop the field that names the server. Its requests then get the servers' mean prefill.
+    usual = sum(prefill.values()) / len(prefill)
     used = sum(
-        max(0.0, min(end, o.ended) - max(start, o.at + o.first_token - prefill[o.server]))
+        max(0.0, min(end, o.ended) - max(start, o.at + o.first_token - prefill.get(o.server, usual)))
         for o in run.outcomes
         if not o.error and o.first_token is not None
     )

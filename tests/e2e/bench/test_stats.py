@@ -62,6 +62,14 @@ def test_overload_counts_slot_time_within_the_burst_without_the_queue():
     }
 
 
+def test_overload_is_summarized_for_a_router_that_hides_the_server():
+    def share(server):
+        outcome = served(20, server, wait=30.1, ended=80, tenant="big")
+        return summarize([run("overload", outcome)]).figures["served_capacity_share"]
+
+    assert share("") == pytest.approx(share("home"))
+
+
 def test_a_trace_reports_hits_by_token_and_the_busiest_server():
     made = run(
         "equal", served(1, prompt_tokens=30, cached_tokens=10), served(2), served(3, "east", prompt_tokens=10)
