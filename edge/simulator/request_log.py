@@ -22,6 +22,7 @@ class RequestRecord:
     status: int = 200
     outcome: str = "answered"
     fault: str | None = None
+    finish_reason: str = "stop"
     tokens_in: int = 0
     tokens_out: int = 0
     first_token_s: float | None = None
@@ -35,7 +36,7 @@ def log_request(record: RequestRecord, seconds: float, metrics: SimMetrics, sett
     failed = record.status >= 500 or record.outcome in {"reset", "malformed", "hung"}
     metrics.record_request(seconds, failed=failed)
     if record.model is not None:
-        reason = "stop" if record.outcome == "answered" else "abort"
+        reason = record.finish_reason if record.outcome == "answered" else "abort"
         metrics.prompt_tokens.add(record.model, by=record.tokens_in)
         metrics.generated.add(record.model, by=record.tokens_out)
         metrics.finished.add(record.model, reason)

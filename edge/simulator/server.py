@@ -181,6 +181,7 @@ class Simulator:
         prompt = tokens.split(params.full_prompt(api))
         record.tokens_in = len(prompt)
         text, finish = self._text(params, api)
+        record.finish_reason = finish
         self.apply_capacity_fault()
         headers = self._identity_headers(record.request_id)
         writer = CompletionWriter(self.latency, self.faults, request, record, headers)

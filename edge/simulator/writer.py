@@ -79,8 +79,11 @@ class CompletionWriter:
                 openai_api.chunk(completion.metadata, token, first=first, wants_usage=wants_usage)
             )
             self.record.tokens_out = index + 1
+        # An answer may be too short to reach the chunk at which a fault was to strike.
         if reset is not None:
             raise self._reset()
+        if malformed is not None and malformed.after >= len(completion.tokens):
+            await self._malform(response, malformed)
         await response.write(
             openai_api.chunk(completion.metadata, None, completion.finish, wants_usage=wants_usage)
         )

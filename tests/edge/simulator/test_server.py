@@ -312,8 +312,16 @@ async def test_reset_breaks_the_answer_in_the_middle(sim: SimulatorProcess, stre
         await ask(sim, stream=streamed)
 
 
-async def test_malformed_framing_is_a_protocol_error(sim: SimulatorProcess) -> None:
-    await switch(sim, "PUT", "/faults/malformed", after=1)
+async def test_an_answer_that_max_tokens_cut_short_is_counted_as_in_vllm(sim: SimulatorProcess) -> None:
+    assert (await ask(sim, max_tokens=1)).json()["choices"][0]["finish_reason"] == "length"
+    async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{sim.port}") as plain:
+        lines = (await plain.get("/metrics")).text.splitlines()
+    assert [float(line.split()[-1]) for line in lines if 'finished_reason="length"' in line] == [1]
+
+
+@pytest.mark.parametrize("after", [1, 1000], ids=["within the answer", "past a short answer's end"])
+async def test_malformed_framing_is_a_protocol_error(sim: SimulatorProcess, after: int) -> None:
+    await switch(sim, "PUT", "/faults/malformed", after=after)
     with pytest.raises(httpx.RemoteProtocolError):
         await ask(sim, stream=True)
 
