@@ -268,7 +268,8 @@ def _is_host(text: str) -> bool:
         return not starts_as_a_number and bool(
             re.fullmatch(rf"{_DNS_LABEL}(?:\.{_DNS_LABEL})*", text.lower())
         )
-    return True
+    # Python accepts almost any text as the zone of an IPv6 address, even braces and line breaks.
+    return "%" not in text or bool(re.fullmatch(r"[^%]+%[A-Za-z0-9_.-]+", text))
 
 
 def _https(value: str) -> str:
