@@ -13,9 +13,9 @@ import ssl
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 
-from forge.probes.result import ProbeResult, http_request, status_result, timeout_result
+from forge.probes.result import ProbeResult, final_response, http_request, status_result, timeout_result
 
-_MAX_LINE = 8 * 1024
+_MAX_HEAD = 16 * 1024
 _MAX_BODY = 64 * 1024
 _DRAIN_S = 0.1
 """The most seconds that an HTTP probe spends reading the response body before it closes.
@@ -75,7 +75,10 @@ async def http(
         ):
             writer.write(http_request(address, port, path, headers).encode())
             head = b""
-            while b"\n" not in head and len(head) < _MAX_LINE and (chunk := await reader.read(_MAX_LINE)):
+            while b"\n" not in final_response(head) and len(head) < _MAX_HEAD:
+                chunk = await reader.read(_MAX_HEAD)
+                if not chunk:
+                    break
                 head += chunk
             deadline.reschedule(None)
             with suppress(OSError, EOFError):
@@ -129,6 +132,9 @@ def _insecure_context() -> ssl.SSLContext:
 def _failure(error: OSError | ValueError, timeout_s: float) -> ProbeResult:
     if isinstance(error, TimeoutError):
         return timeout_result(timeout_s)
+    # The errno of an SSLError is a code of OpenSSL's, which strerror would call "operation not permitted".
+    if isinstance(error, ssl.SSLError):
+        return ProbeResult(ok=False, detail=f"TLS failed: {getattr(error, 'reason', None) or error}")
     number = error.errno if isinstance(error, OSError) else None
     text = os.strerror(number) if number is not None and number > 0 else str(error)
     return ProbeResult(ok=False, detail=text[:1].lower() + text[1:])

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
+
+_INTERIM_START = re.compile(rb"HTTP/[0-9.]+ 1(?!01)[0-9][0-9]\b")
+_HEAD_END = re.compile(rb"\n\r?\n")
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,8 +25,20 @@ def http_request(address: str, port: int, path: str, headers: Mapping[str, str] 
     return "\r\n".join(lines)
 
 
+def final_response(received: bytes) -> bytes:
+    """Return the received bytes without interim responses, such as `103 Early Hints`.
+
+    The kubelet skips those too. The result is empty if the final response has not begun yet.
+    """
+    while _INTERIM_START.match(received):
+        end = _HEAD_END.search(received)
+        received = received[end.end() :] if end else b""
+    return received
+
+
 def status_result(head: bytes) -> ProbeResult:
     """Judge an HTTP probe by the start of its response: it passes on a status from 200 to 399."""
+    head = final_response(head)
     if not head:
         return ProbeResult(ok=False, detail="closed without a response")
     words = head.splitlines()[0].split(b" ", 2)

@@ -32,25 +32,45 @@ _CLIENT_START_S = 0.5
 
 _NO_PROGRAM = (126, 127)
 
-# Each takes an address, a port, a timeout and a request (empty for TCP), and prints the status line.
+# Each takes an address, a port, a timeout and a request (empty for TCP), and prints the status line. Interim
+# responses, such as `103 Early Hints`, are skipped up to the empty line that ends them.
 _PYTHON = """
 import socket, sys
 _, address, port, timeout, request = sys.argv
 peer = socket.create_connection((address, int(port)), float(timeout))
 if request:
     peer.sendall(request.encode())
-    sys.stdout.buffer.write(peer.makefile("rb").readline(1024))
+    response = peer.makefile("rb")
+    line = response.readline(1024)
+    while line[8:12] in (b" 100", b" 102", b" 103"):
+        while response.readline(65536).strip():
+            pass
+        line = response.readline(1024)
+    sys.stdout.buffer.write(line)
+"""
+_STATUS_LINE = """
+status_line() {
+  while read -r "$@" line; do
+    case $line in HTTP/1.?" 10"[023]*) ;; *) break ;; esac
+    while read -r "$@" line && [ ${#line} -gt 1 ]; do :; done
+  done
+  printf %s "$line"
+}
 """
 _BASH = """
 exec 3<>"/dev/tcp/$1/$2" || exit 1
-[ -z "$4" ] || { printf %s "$4" >&3; read -r -t "$3" line <&3; printf %s "$line"; }
+[ -z "$4" ] || { printf %s "$4" >&3; status_line -t "$3" <&3; }
 """
 _NC = """
 command -v nc >/dev/null || exit 127
 [ -n "$4" ] || { nc -z -w "$3" "$1" "$2" 2>/dev/null || nc -w "$3" "$1" "$2"; exit; }  # some lack -z
-printf %s "$4" | nc -w "$3" "$1" "$2" | { read -r line; printf %s "$line"; }
+printf %s "$4" | nc -w "$3" "$1" "$2" | status_line
 """
-_IN_CONTAINER = (("bash", "-c", _BASH, "probe"), ("python3", "-ISc", _PYTHON), ("sh", "-c", _NC, "probe"))
+_IN_CONTAINER = (
+    ("bash", "-c", _STATUS_LINE + _BASH, "probe"),
+    ("python3", "-ISc", _PYTHON),
+    ("sh", "-c", _STATUS_LINE + _NC, "probe"),
+)
 
 
 def probe(

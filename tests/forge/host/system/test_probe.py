@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
+import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -10,7 +12,9 @@ from contextlib import contextmanager
 
 import pytest
 
+from forge.host.engine import health
 from forge.host.system import probe
+from forge.probes import network
 from tests.kit.ports import dead_port
 
 
@@ -59,6 +63,16 @@ def test_http_reports_connection_refused() -> None:
     assert probe.http("127.0.0.1", dead_port(), "/", 5).detail == "connection refused"
 
 
+def test_https_on_a_plain_port_reports_the_tls_error() -> None:
+    with listener(b"HTTP/1.1 400 Bad Request\r\n\r\n") as (port, _):
+        result = asyncio.run(network.http("127.0.0.1", port, "/", 10, tls=True))
+    assert not result.ok
+    assert result.detail.startswith("TLS failed: ")
+
+
+EARLY_HINTS = b"HTTP/1.1 103 Early Hints\r\nLink: </app.css>; rel=preload\r\n\r\n"
+
+
 @pytest.mark.parametrize(
     ("answer", "ok", "detail"),
     [
@@ -69,6 +83,11 @@ def test_http_reports_connection_refused() -> None:
         pytest.param(b"HTTP/1.1 400 x\r\n\r\n", False, "HTTP 400", id="400 fails"),
         pytest.param(b"HTTP/1.1 503 Busy\r\n\r\n", False, "HTTP 503", id="busy fails"),
         pytest.param(b"HTTP/1.1 200\r\n", True, "HTTP 200", id="a head cut short still has its status"),
+        pytest.param(
+            EARLY_HINTS + b"HTTP/1.1 200 OK\r\n\r\n", True, "HTTP 200", id="early hints are skipped"
+        ),
+        pytest.param(EARLY_HINTS + b"HTTP/1.1 500 x\r\n\r\n", False, "HTTP 500", id="an error after hints"),
+        pytest.param(EARLY_HINTS, False, "closed without a response", id="only hints fail"),
         pytest.param(b"SSH-2.0-OpenSSH\r\n", False, "the response is not HTTP", id="another protocol fails"),
         pytest.param(b"HTTP/1.1 2x0 OK\r\n\r\n", False, "the response is not HTTP", id="no number fails"),
         pytest.param(b"", False, "closed without a response", id="an end without a word fails"),
@@ -79,6 +98,15 @@ def test_http_checks_the_status_code(answer: bytes, ok: bool, detail: str) -> No
     with listener(answer) as (port, _):
         result = probe.http("127.0.0.1", port, "/", 10)
     assert (result.ok, result.detail) == (ok, detail)
+
+
+@pytest.mark.parametrize("program", health._IN_CONTAINER[:2], ids=["bash", "python"])
+@pytest.mark.parametrize("interim", [b"", EARLY_HINTS * 2], ids=["plain", "after early hints"])
+def test_the_programs_that_probe_inside_a_container_print_the_final_status(program, interim) -> None:
+    with listener(interim + b"HTTP/1.1 503 Busy\r\n\r\n") as (port, _):
+        request = probe.http_request("127.0.0.1", port, "/")
+        printed = subprocess.check_output([*program, "127.0.0.1", str(port), "10", request])
+    assert printed.strip() == b"HTTP/1.1 503 Busy"
 
 
 def test_http_sends_the_path_and_host_header() -> None:
