@@ -23,7 +23,10 @@ VERSION: Final = 1
 WHOLE_MONTH: Final = "-total"
 """The suffix of a whole month's period in `sums`, as in `2027-01-total`. It sorts after the days."""
 CORRECTION: Final = "correction:"
-"""The prefix of the writer name under which a model's correction is shared."""
+"""The prefix of the `writer` column in rows that correct a model's recorded cost.
+
+Gateways exchange these rows through the store, as they exchange their spend.
+"""
 UNNAMED: Final = "unnamed-"
 """The prefix of the writer name for spend that was booked before the file recorded its runs."""
 

@@ -194,7 +194,7 @@ def _has_recovered(requests: Sequence[Request], failed: Sequence[Request], allow
 
 
 def successes(recording: Recording) -> str:
-    """Check that every call reached the system and failed.
+    """Check that no call succeeded, and that the calls are enough evidence of that.
 
     Returns an empty string if so, and otherwise the reason, such as the number of calls that succeeded.
     """

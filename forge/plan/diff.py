@@ -1,7 +1,7 @@
 """Compare desired, observed and recorded state, and decide what to change and why.
 
-The observed state is authoritative. The state file adds only what labels cannot hold: an interrupted
-operation, a passed health gate, or a stop that the user requested.
+The observed state is authoritative. The state file adds what labels do not hold, such as an interrupted
+operation, a passed health gate, a stop that the user requested, or the inputs of an image's last build.
 """
 
 from __future__ import annotations

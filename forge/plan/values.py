@@ -322,17 +322,17 @@ class Verb(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """An action on a resource, with its cause.
+    """A planned action on one resource, such as creating or replacing it, with its cause.
 
     UPDATE reconciles in place and may find nothing to do. WAIT only awaits the health gate; KEEP does
     nothing.
 
     Attributes:
-        data_loss: The stored data that it deletes, as a phrase.
-        lost: The names of the things that hold that data.
-        is_loss_conditional: They go only if a value that the run computes turns out to differ.
+        data_loss: A phrase that describes the stored data which the action deletes.
+        lost: The names of the volumes, objects or files that hold that data.
+        is_loss_conditional: The data is deleted only if a value that is computed during the run has changed.
         layer_files: The lost files, if they are all in a container's own layer.
-        only_restarts: The step is unchanged, and is not applied again just because workloads restart.
+        only_restarts: The step is unchanged, so only its workloads restart and it is not applied again.
     """
 
     verb: Verb

@@ -35,9 +35,9 @@ class Undo:
     """A saved command that reverses an `exec` step.
 
     Attributes:
-        step: Its name in errors.
-        cluster_id, at: Where and when it ran.
-        is_done: Its command succeeded.
+        step: The step's name, for errors.
+        cluster_id, at: Where and when the step ran.
+        is_done: The step's own command succeeded. If false, a failing undo is only a warning.
         root, state_dir: Where forge.yaml and the state were then. Earlier releases did not save them.
     """
 

@@ -241,7 +241,7 @@ class Rounds:
         self.is_halted = False
 
     def repair_command(self) -> str:
-        """Return the command that restarts a broken lab."""
+        """Return the part of a message that tells the user which commands restart a broken lab."""
         if self.is_halted:
             return "`praxis-forge up`"
         ended = sorted(self._running - self.facts.jobs - self.services_in(Phase.RUNNING))

@@ -210,7 +210,7 @@ def _build_content(target: OverlayTarget, rankings: list[CachedRanking]) -> Over
 
 
 def _cut_capabilities(rankings: Sequence[CachedRanking], kept: Sequence[Candidate]) -> Offers:
-    """Return the eligible offers of the capabilities that the limits left without a candidate."""
+    """Return the offers of each model or tool that lost all its candidates to the overlay's size limits."""
     served = {(each.kind, each.name) for each in kept}
     eligible = (cached.ranking.offers for cached in rankings if cached.ranking.offers)
     return {key: offers for offers in eligible if (key := (offers[0].kind, offers[0].name)) not in served}

@@ -155,7 +155,8 @@ class SwimNode:
     def offer(self, now: float, *, whole: bool = False) -> bytes:
         """Build a push/pull request with all members, this site's facts, and digests of other sites' facts.
 
-        With *whole*, this site's large payloads are included too, instead of only their digests.
+        With *whole*, this site's large payloads replace their digests, if the request then still fits
+        MAX_OFFER.
         """
         return self._sender.offer(now, whole=whole)
 

@@ -101,7 +101,8 @@ class ApiSession:
         """Run an idempotent *operation*, retrying transient failures. Return None for a status in *ignore*.
 
         Errors quote *action* (`apply Deployment shop/web`) and *source* (the manifest). Raises FG0730
-        without a response, FG0755 for 401 and 403, FG0735 for other rejections, and Interrupted.
+        without a response, FG0755 for a 401 or a missing permission, FG0735 for other rejections, and
+        Interrupted.
         """
         budget = budget or RetryBudget(_READ_BUDGET_S)
         attempt, renewed = 0, False
