@@ -46,14 +46,15 @@ class AllocationRequest:
     """The addresses that a lab needs.
 
     Attributes:
-        environment: Seeds the subnet search.
+        environment: The lab's name, whose hash decides where the search for a free subnet starts.
         network: Whether the lab has a network.
-        subnet: Spec.network.subnet, if set.
-        services: Each gets an address.
-        clusters: Each gets a pool of `pool_size` addresses (0 for none).
-        embedded: Clusters that also get a loopback block.
-        cluster_ranges: Pod and Service ranges, which a new automatic subnet avoids.
-        fixed: The addresses that services ask for.
+        subnet: The value of `spec.network.subnet` in forge.yaml, if set.
+        services: The names of the services that need an IP address.
+        clusters: The names of the clusters that get a load-balancer pool of `pool_size` addresses (0 for
+            none).
+        embedded: The names of the embedded clusters, each of which also gets a block of loopback addresses.
+        cluster_ranges: The clusters' pod and Service CIDRs, which a new automatic subnet avoids.
+        fixed: The IP addresses that forge.yaml sets for services, by service name.
     """
 
     environment: str
@@ -69,7 +70,10 @@ class AllocationRequest:
 
 
 def is_allocated(request: AllocationRequest, recorded: Allocation) -> bool:
-    """Whether the recorded allocation already satisfies the request."""
+    """Return True if the recorded allocation has the subnet, and every address, block and pool, requested.
+
+    A service's recorded address is not compared with a fixed one that the request sets.
+    """
     if not request.network:
         return True
     fixed = recorded.subnet is not None and request.subnet in (None, recorded.subnet)
@@ -103,7 +107,7 @@ def dynamic_range(subnet: str) -> str:
 
 
 def service_range(runtime: str, subnet: str) -> Iterator[IPv4Address]:
-    """Addresses for services, lowest first."""
+    """Yield the IP addresses of a lab's subnet that services may get, lowest first."""
     network = IPv4Network(subnet)
     if traits_of(runtime).uses_loopback:
         return (network[i] for i in range(257, _BLOCK) if i % 256 not in (0, 255))
@@ -184,7 +188,10 @@ def _configured_subnet(
 
 
 def _blocks(request: AllocationRequest, subnet: IPv4Network, kept: Mapping[str, str]) -> Mapping[str, str]:
-    """Assign a /20 to each embedded cluster. The first one is reserved for services."""
+    """Assign a /20 of the subnet to each embedded cluster.
+
+    The subnet's first /20 is reserved for services.
+    """
     if not request.embedded:
         return {}
     blocks = {name: kept[name] for name in request.embedded if name in kept}

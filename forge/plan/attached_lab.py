@@ -114,7 +114,7 @@ def records(attachment: Attachment, halted: Collection[Key]) -> Iterator[Recorde
     """Yield the state records that an attachment's containers or cluster would have in a lab.
 
     Args:
-        halted: The services that a fault has stopped, killed or paused.
+        halted: The keys of the services that a fault has stopped, killed or paused.
     """
     created = RecordPhase.CREATED
     for container in attachment.containers:

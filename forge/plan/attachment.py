@@ -156,7 +156,8 @@ def merged_containers(
 
     Args:
         known: The containers in the record.
-        found: The containers that the engine lists now. `is_job` says whether one has exited like a job.
+        found: The containers that the engine lists now. Their `is_job` is True if they have exited like a
+            job.
         with_faults: The names that active faults refer to. Scaling `web` from one replica to two would
             otherwise rename it to `web-1`, and its fault would have no target.
     """
@@ -210,7 +211,10 @@ def _with_last_addresses(now: ProjectContainer, before: ProjectContainer | None)
 
 
 def address_changes(before: ProjectContainer, after: ProjectContainer) -> list[str]:
-    """Describe how a restarted container's addresses and ports differ. Its clients may know the old ones."""
+    """Return a message for each IP address or host port that a container's restart has changed.
+
+    The container's clients may still use the old ones.
+    """
     changes = []
     for network, address in after.own_networks.items():
         old_address = before.networks.get(network)

@@ -47,7 +47,8 @@ class _Stage:
     """What one stage of a Dockerfile has declared so far.
 
     Attributes:
-        copies: For the line and source of each COPY, the RUN instructions that come after it.
+        copies: For the line and source of each COPY, ADD or bind mount, the RUN instructions that may read
+            its files.
     """
 
     variables: dict[str, str] = field(default_factory=dict)

@@ -43,7 +43,10 @@ def is_build_skipped(desired: Desired) -> bool:
 
 
 def builds_to_skip(desired: Mapping[Key, Desired], observed: Mapping[Key, Observed]) -> set[Key]:
-    """Return the images that `--no-build` uses as they are. Raises UsageError FG0962 for a missing one."""
+    """Return the keys of all images with a `build`, which `--no-build` uses without rebuilding them.
+
+    Raises UsageError FG0962 if one of those images does not exist.
+    """
     built = {key for key, one in desired.items() if has_build(one)}
     missing = sorted(key.name for key in built - observed.keys())
     if missing:

@@ -41,7 +41,7 @@ class ContextCopy:
 
     Attributes:
         source: A path or pattern, or empty for the whole context.
-        runs: The later commands, which may read it.
+        runs: The RUN instructions that come after the copy, and so may read its files.
     """
 
     source: str

@@ -1,7 +1,8 @@
 """Detect a slow crash loop from the durations of a program's last runs. No I/O.
 
 A framework may load for many seconds before it crashes, so most checks find it running. A healthy program
-also exits now and then, for example until its database is up. So only a repeated run duration counts.
+also exits now and then, for example until its database is up. So one exit is no pattern. Two short runs are,
+and so are three long runs of about the same duration.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ def crash_period_s(runs: Sequence[EndedRun], *, is_only_last_known: bool) -> flo
     """Return after how long the program usually crashes, or 0 if its runs show no pattern.
 
     Args:
-        runs: Oldest first.
+        runs: The program's finished runs, oldest first.
         is_only_last_known: Only the last run is on record, as in a pod's status. Earlier runs are then
             assumed to have been as long.
     """

@@ -15,8 +15,8 @@ class ServiceRun:
     """A service's observed state at one moment, and whether a fault or a command explains an outage.
 
     Attributes:
-        is_held: A fault or `service stop` keeps it down.
-        has_full_disk: A fault has filled its disk, so it may exit.
+        is_held: True if a fault or `service stop` keeps the service down.
+        has_full_disk: True if a fault has filled the service's disk, so that an exit is expected.
     """
 
     live: Observed

@@ -83,10 +83,10 @@ class VolumeClaims:
 
     Attributes:
         declared: The volumes that the lab's files use now. As with Compose, no others are deleted.
-        kept_by_file: Those with an explicit `keep: true`.
-        external: Those that a Compose file calls `external`.
+        kept_by_file: The volumes with an explicit `keep: true`.
+        external: The volumes that a Compose file marks as `external`.
         own_ids: The ids of this folder's present and earlier labs.
-        other_users: Who else uses a volume, by its name on the engine.
+        other_users: A description of each volume's other user, keyed by the volume's name on the engine.
         other_names: For each of the lab's volumes, the other Compose volumes whose data it holds too.
     """
 

@@ -30,11 +30,12 @@ class Deletion:
     """A resource, Kubernetes object or file that a command is about to delete or replace.
 
     Attributes:
-        name: As a plan names it, such as `cluster/east` or `file out/key`.
-        is_ours: Whether this lab made it.
-        holds_data: Whether it has something that the next `up` cannot make again.
-        cluster: The cluster whose step or object it is, if any.
-        is_requested: Forge.yaml itself asks for this, as a `delete` step does, whoever made the thing.
+        name: Its name as a plan shows it, such as `cluster/east` or `file out/key`.
+        is_ours: True if this lab created it.
+        holds_data: True if it contains data that the next `up` cannot create again.
+        cluster: For a step or a Kubernetes object, the name of its cluster.
+        is_requested: True if forge.yaml itself asks for the deletion, as a `delete` step does. The lab then
+            need not own the target.
     """
 
     name: str
@@ -65,8 +66,9 @@ class DeletionPolicy:
     """Decides which deletions a command may make.
 
     Attributes:
-        command: As the user types it, such as `fault restore`.
-        announced: The cluster and name of each thing whose data the command's plan said it would delete.
+        command: The name of the command, as the user types it, such as `fault restore`.
+        announced: The cluster and name of each resource, object or file whose loss the command's plan has
+            warned about.
     """
 
     command: str = "this command"
@@ -91,7 +93,8 @@ class DeletionPolicy:
     def admit(self, plan: Plan) -> DeletionPolicy:
         """Check a whole plan, and return a policy that allows the data losses that the plan announces.
 
-        Raises UsageError FG0874 if the plan deletes data and this command may not.
+        Raises UsageError FG0874 if the plan deletes data and this command may not. A loss that depends on
+        values computed during the run raises nothing here; `check` refuses it if it comes about.
         """
         losing = [action.change for action in plan.actions if action.change.data_loss]
         if self.discards_layers:
@@ -110,10 +113,11 @@ class DeletionPolicy:
         return self.command in _EXIST_TO_DELETE or (self.may_lose_data and is_announced)
 
     def check(self, deletion: Deletion) -> None:
-        """Check that one deletion is allowed.
+        """Check that one deletion is allowed, and raise an error if it is not.
 
-        Raises NotOurs FG0876 if the lab does not own the resource, and UsageError FG0874 or FG0875 for its
-        data.
+        Raises NotOurs FG0876 if the lab does not own the target, unless forge.yaml asks for the deletion. If
+        the target holds data, raises UsageError FG0874 if this command may not delete data, and FG0875 if the
+        plan did not warn about the loss.
         """
         if not deletion.is_ours and not deletion.is_requested:
             raise NotOurs(

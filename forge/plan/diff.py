@@ -72,7 +72,10 @@ def diff(
 
 
 def removal(owner: Owner, observed: Mapping[Key, Observed]) -> tuple[Change, ...]:
-    """Return the changes for `down`: remove what this environment owns, except volumes to keep."""
+    """Return the changes for `down`: remove what this environment owns, except volumes to keep.
+
+    Resources inside a cluster that is deleted get no change of their own, unless they have an undo command.
+    """
     mine = [key for key, live in observed.items() if live.owner == owner]
     changes = {
         key: Change(Verb.KEEP, key, f"its data stays in {observed[key].id}")

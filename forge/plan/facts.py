@@ -11,8 +11,8 @@ class ClusterAddresses:
     """The API URL, addresses and CA with which other members of the lab network reach a cluster.
 
     Attributes:
-        server: Its API's URL.
-        ca: PEM, empty for a public CA.
+        server: The URL of the cluster's API server.
+        ca: The API server's CA certificate as PEM, or empty if a public CA signed its certificate.
     """
 
     server: str
@@ -28,11 +28,11 @@ class RuntimeFacts:
     Attributes:
         captures: Cluster -> key -> value.
         pools: Cluster -> load-balancer range as `first-last`.
-        fingerprints, previous: Leaf -> hex SHA-256 of its current and previous certificate.
+        fingerprints, previous: Certificate name -> hex SHA-256 of its current and of its previous version.
         addresses: Service -> lab network address.
-        secrets: Name -> hex SHA-256 of the value.
-        authorities: Name -> its ca.crt.
-        cluster: Looks one up, giving None while it is not up.
+        secrets: Generated secret's name -> hex SHA-256 of its value.
+        authorities: Certificate authority's name -> the content of its ca.crt.
+        cluster: Returns a cluster's addresses by its name, or None while the cluster is not up.
     """
 
     captures: Mapping[str, Mapping[str, str]] = field(default_factory=dict)

@@ -185,14 +185,16 @@ class Fault:
     fault with such a name keeps running.
 
     Attributes:
-        name: For any other fault, the target as text, including a workload's namespace.
+        name: One of the names above or, for any other fault, the target as text, including a workload's
+            namespace.
         at: When it was injected, in Unix seconds.
         replicas, uid, generation: A workload's values before it was scaled down.
         until: When it ends by itself, in Unix seconds, if it has a duration.
         volumes: The volumes that a `disk-full` fault has filled.
-        pod: The only pod of the workload that it hits, or "" for all.
-        had_no_pods: None of the workload's pods was running when it was injected.
-        unused_volumes: The volumes that it hits, if the service had written to none of them since its start.
+        pod: The name of the one pod of the workload that the fault hits, or "" if it hits all pods.
+        had_no_pods: True if none of the workload's pods was running when the fault was injected.
+        unused_volumes: The volumes that a disk fault hits, if the service had written to none of them since
+            its start. Otherwise empty.
         container: In an attached Compose project, the run of the target's container that the fault hit.
         pod_traffic: Set for a network fault between pods, which is named like one with `traffic`.
     """
@@ -298,11 +300,12 @@ def services_with_full_disks(faults: Iterable[Fault]) -> list[Key]:
 def with_faults_restored(
     faults: Iterable[Fault], desired: Mapping[Key, Desired], *, partial: bool = False
 ) -> dict[Key, Desired]:
-    """Extend the desired state so that `up` restores every fault.
+    """Extend the desired state so that `up` ends the active faults.
 
-    Faulted services start regardless of autoStart, and workloads and partitions are restored before any
-    step runs in their cluster. Restoring traffic needs nothing, so it starts no cluster or service, and a
-    *partial* run, such as a service's restart, leaves it impaired.
+    Faulted services start regardless of autoStart, and workloads and partitions are restored before any step
+    runs in their cluster. The action that ends a network fault has no dependencies, so it starts no cluster
+    or service. In a *partial* run, such as a service's restart, nothing depends on that action either, so the
+    network fault stays.
     """
     wanted = dict(desired)
     for fault in faults:

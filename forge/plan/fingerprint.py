@@ -4,7 +4,8 @@ The hash is stored in a label. Live resources are never compared field by field:
 fields, and a false difference would replace a running resource. Pull policy, health checks and dependencies
 are excluded because they do not affect what is created.
 
-A plain hash confirms a guess at a password, so those that may cover one are keyed with the lab's random key.
+A plain hash confirms a guess at a password, so hashes that may cover a password are keyed with the lab's
+random key.
 The HMAC is taken of the plain hash. That converts what earlier releases stored without knowing their inputs.
 """
 

@@ -17,9 +17,9 @@ class FolderWriter:
     """A running container or process, and a path on this machine to which it has write access.
 
     Attributes:
-        target: Where it has that path mounted.
-        is_at_volume: Its image has a `VOLUME` there.
-        lab, project: The lab or the Compose project that it belongs to.
+        target: The path inside the container at which `path` is mounted.
+        is_at_volume: True if the container's image declares a `VOLUME` at `target`.
+        lab, project: The lab or the Compose project that the container or process belongs to.
     """
 
     program: str

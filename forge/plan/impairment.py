@@ -10,9 +10,9 @@ class Impairment:
     """The delay, loss and bandwidth limit of a link or a network fault.
 
     Attributes:
-        delay_s: One way, varying evenly by up to jitter_s.
-        loss: 0 to 1.
-        rate: Bits per second, 0 for any.
+        delay_s: The one-way delay in seconds, which varies uniformly by up to `jitter_s`.
+        loss: The share of packets to drop, from 0 to 1.
+        rate: The bandwidth limit in bits per second, or 0 for no limit.
     """
 
     delay_s: float = 0.0

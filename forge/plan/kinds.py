@@ -16,17 +16,19 @@ class KindTraits:
     """How the resources of one kind relate to other resources.
 
     Attributes:
-        place: Where they are observed. In a `cluster`, a resource's name begins with the cluster's, and it is
-            deleted together with that cluster.
-        is_cluster: The kind is a cluster, and so contains such resources.
-        in_sequence: The resources of one cluster are applied in order, and may take over each other's
-            objects.
+        place: Where resources of this kind are observed. In a `cluster`, a resource's name begins with the
+            cluster's, and it is deleted together with that cluster.
+        is_cluster: True if the resources are clusters, which contain the resources whose place is `cluster`.
+        in_sequence: True if the resources of one cluster are applied in order, and may take over each other's
+            Kubernetes objects.
         used_by: The kinds that must be removed before this one.
-        adopted_by: The kinds that may take over its objects, and so are applied before it is removed.
-        is_storage: Only `down` deletes it, and a later lab may reuse it.
-        data_loss: A phrase for the data that its deletion destroys, such as "deletes its key".
-        has_gates: Its dependents wait for a condition, such as `healthy`, after it is applied.
-        keyed_field: The field whose hash may cover a secret, and so is keyed with the lab's key.
+        adopted_by: The kinds that may take over a resource's objects, and so are applied before it is
+            removed.
+        is_storage: True for volumes, which `up` never deletes, and which a later lab may reuse.
+        data_loss: A phrase for the data that deleting a resource destroys, such as "deletes its key".
+        has_gates: True if dependents may wait for a condition, such as `healthy`, after a resource is
+            applied.
+        keyed_field: The field whose hash may cover a secret, and so is an HMAC with the lab's random key.
     """
 
     place: Literal["host", "disk", "cluster", "process", "network"] | None = None

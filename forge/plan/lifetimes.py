@@ -78,9 +78,9 @@ def with_due_services(
         observed: The live state of the resources in this run.
         desired: The desired state of the same resources.
         recorded: Their records in the state.
-        named: The resources on the command line. A named service always runs, and so does a server that it
-            may need.
-        is_whole_up: The command is a plain `up`, which repeats Compose's one-offs. `up --watch`, tests,
+        named: The resources on the command line. A named service always runs, and so does a Compose service
+            that it needs, if that may be a server which exited with 0.
+        is_whole_up: True for a plain `up`, which repeats Compose's one-offs. `up --watch`, tests,
             sweeps and restores do not.
     """
     marked = dict(observed)
@@ -97,8 +97,8 @@ def is_repeat(desired: Desired, live: Observed, record: Recorded, verb: Verb) ->
     """Return True if this service is an unchanged Compose one-off that has already succeeded once.
 
     Args:
-        live: Its observed state, after `with_exit_judged`.
-        verb: The change that the plan has for it.
+        live: The service's observed state, after `with_exit_judged`.
+        verb: The action that the plan has for the service.
     """
     # The user added `job: true` after the service had been repeated. Its last run is still a repeat, so a
     # failure of that run must not turn into the failure of a first run.

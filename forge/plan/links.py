@@ -37,9 +37,9 @@ class Topology:
     """The delay, loss and rate limit between a lab's clusters and services, from its links and faults.
 
     Attributes:
-        names: What the engine calls its network, clusters and services.
-        to_all_others: What the faults that name no peer do to the packets that each target sends. In an
-            attachment, they also cover containers that Forge does not know.
+        names: The engine's names for the lab's network, clusters and services.
+        to_all_others: For each target of a fault that names no peer, the impairment of the packets that it
+            sends. In an attachment, that also covers packets to containers that Forge does not know.
     """
 
     paths: Paths

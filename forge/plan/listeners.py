@@ -12,16 +12,17 @@ DOES_NOT_LISTEN = "it does not listen on its published port"
 
 @dataclass(frozen=True, slots=True)
 class Listener:
-    """A TCP socket on which a service takes connections.
+    """A TCP socket on which a service accepts connections.
 
     Attributes:
         port: The port that the program asked for.
-        address: Where the socket really is.
+        address: The IP address and port to which the socket is really bound.
         entrance: The best address for clients on this machine, which is localhost if that leads to the
             socket.
         outsider: The program outside the lab that holds this port on the machine's localhost, if any.
-        is_outsider_a_lab: That program only passes the port on to a service or pod of an embedded lab.
-        misled: The services that have connected to the outsider.
+        is_outsider_a_lab: True if that program only passes the port on to a service or pod of an embedded
+            lab.
+        misled: The services that have connected to that outside program instead of this socket.
         moved_to: The port that the program took instead, if it found `port` taken.
     """
 
@@ -78,8 +79,9 @@ def main_port(ports: Sequence[PortBinding], preferred: Sequence[str]) -> PortBin
     """Choose the port that `lab.address(name)` means, or return None if the user must pick one.
 
     Args:
-        ports: Where the service is reached.
-        preferred: The container ports that it publishes, and then its variable PORT.
+        ports: The host ports at which the service is reachable.
+        preferred: The container ports to try in order: those that the service publishes, and then the value
+            of its environment variable PORT.
     """
     for target in preferred:
         for port in ports:
@@ -93,9 +95,10 @@ class OutsiderUse:
     """The clients that have connected to an outside program which holds a service's port on localhost.
 
     Attributes:
-        by_test: The process of the test or the sweep has connected to it.
-        by_unknown_client: Another process has, which may be the test's `curl`, or unrelated.
-        are_parallel_copies: The outside program is another lab, and this lab's service has clients too.
+        by_test: True if the process of the test or the sweep has connected to the outside program.
+        by_unknown_client: True if another process has connected. That may be the test's `curl`, or unrelated.
+        are_parallel_copies: True if the outside program is another lab, and this lab's service has clients
+            too.
     """
 
     by_test: bool = False

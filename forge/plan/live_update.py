@@ -1,7 +1,8 @@
 """Decide whether an edit is a live update of an image, and which services and workloads it restarts.
 
 A live update changes only files that `build.liveUpdate` maps into the image. The image's history lists its
-versions since the last other change, each with what it restarts. A container is up to date as long as no
+versions since its last full build, each with the services and workloads that it restarts. A container is up
+to date as long as no
 later version concerns it, although new containers get the newest one.
 """
 

@@ -31,8 +31,8 @@ class Loss:
     Attributes:
         name: The name of the deleted resource, object or file, as in `Deletion`.
         phrase: The text that the plan shows for the loss.
-        is_conditional: It is lost only if a value that the run computes turns out to differ.
-        layer_files: The files, if they are in a container's own layer.
+        is_conditional: True if the data is lost only if a value that is computed during the run has changed.
+        layer_files: The paths of the lost files, if they are in a container's writable layer.
     """
 
     name: str

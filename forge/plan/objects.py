@@ -29,15 +29,16 @@ class ObjectRef:
     """A reference to a Kubernetes object as of Forge's last write.
 
     Attributes:
-        namespace: Empty if cluster-scoped.
-        generation: 0 if the kind has none.
+        namespace: Empty if the object is cluster-scoped.
+        generation: The object's `metadata.generation`, or 0 if its kind has none.
         fields: Hash of the field set that Forge manages, empty if the server does not report it. Another
             writer that changes a managed field takes it over and so changes the hash; writes to other fields
             do not.
-        defaulted: Its step named no namespace, so the default one was used.
+        defaulted: True if the object's step named no namespace, so the default one was used.
         ignored: JSON Pointers of the fields that anyone may change without causing drift.
         placeholders: JSON Pointers of the fields that only a controller may change without causing drift.
-        field_sets: The `fieldsV1` of its writer, in a ref that was just observed. The state omits them.
+        field_sets: The `fieldsV1` entries of the field manager that applied the object. Only a ref that was
+            just observed has them; the state file omits them.
     """
 
     api_version: str
@@ -98,10 +99,10 @@ class CommandEdit:
     """A change that an `exec` step's command made to an object that another step had applied.
 
     Attributes:
-        applied_by: The key of that step.
+        applied_by: The key of the step that had applied the object.
         ref: The object as the command left it. It has no UID if the command deleted it.
-        paths: The fields that commands have taken from that step, as in `managedFields`.
-        digest: A keyed hash of their values.
+        paths: The fields whose ownership commands have taken over from that step, as in `managedFields`.
+        digest: A keyed hash of the values of those fields.
     """
 
     applied_by: str
@@ -115,7 +116,7 @@ class HelmRelease:
     """A Helm release.
 
     Attributes:
-        defaulted: Its step named no namespace; an older Forge then recorded an empty one.
+        defaulted: True if the release's step named no namespace. An older Forge then recorded an empty one.
     """
 
     namespace: str

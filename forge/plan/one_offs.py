@@ -22,10 +22,11 @@ class OneOff:
     """The arguments of `praxis-forge run`, which runs one command in a new container of a service.
 
     Attributes:
-        command: Empty for the service's own.
-        entrypoint: None for the service's own. Another one also drops the service's command.
-        with_ports: Publish the service's ports.
-        keep: Leave the container until `down`.
+        command: The command to run, or empty for the service's own command.
+        entrypoint: The entrypoint, or None for the service's own. Setting it also drops the service's
+            command.
+        with_ports: If True, publish the service's ports.
+        keep: If True, the container stays until `down`.
     """
 
     service: str

@@ -121,7 +121,7 @@ def _may_adopt(key: Key, gone: Key) -> bool:
 
 
 def _is_used_by(key: Key, user: Key) -> bool:
-    """Whether `user` must be removed before `key`, judging by their keys alone."""
+    """Return True if the resource *user* must be removed before the resource *key*, judging by their keys."""
     return user.kind in key.traits.used_by or (key.traits.is_cluster and user.cluster == key.name)
 
 

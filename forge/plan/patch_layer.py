@@ -1,7 +1,7 @@
 """Compute the image layer of a live update, from the changed files and the image's current content.
 
-A layer must never leave old code running. So a change is refused unless the image holds the file's previous
-content at the mapped path, which proves that the build only copies it.
+A layer must never leave old code running. So an edit is refused unless the image holds the file's previous or
+new content at the mapped path, which proves that the build only copies it.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ class FileChange:
     """An added, edited or deleted source file, with the path that a live update gives it in the image.
 
     Attributes:
-        before: Its earlier digest.
-        content: None if deleted.
-        lost_folders: How many of its parents went with it.
+        before: The digest of the file's previous content, or None for a new file.
+        content: The file's new content, or None if it was deleted.
+        lost_folders: For a deleted file, how many of its parent directories were deleted with it.
     """
 
     path: str
@@ -76,7 +76,8 @@ def layer_entries(
     Raises NeedsBuild if a change needs a full build.
 
     Args:
-        image: By absolute path, everything in the mapped *targets*, and the directories above them.
+        image: The image's files and directories, by absolute path. It covers the *targets*, which are the
+            paths that live-update rules copy into, and the directories above them.
     """
     children: dict[str, list[str]] = {}
     for path in image:

@@ -19,9 +19,11 @@ class Expectation:
     """How long a run waits for a program, and what happens if the program does not become ready.
 
     Attributes:
-        is_required: The program must become ready, and has until the run's timeout.
+        is_required: If True, the run fails unless the program becomes ready. The wait lasts up to the run's
+            timeout, or `PATIENCE_S` if the program lacks something such as a Secret.
         may_fail: If false, print a warning instead of failing.
-        repair_s: The time that an operator gets to fix the program, after everything else has come up.
+        repair_s: The seconds that a Kubernetes operator gets to fix the program, after everything else has
+            come up.
     """
 
     patience_s: float = PATIENCE_S
@@ -35,8 +37,9 @@ class Clock:
     """The points in time that decide whether a wait goes on, in Unix seconds.
 
     Attributes:
-        quiet_at: When the last thing came up that a crashing program may have been missing.
-        installed_at: The same for a missing image or executable, which only a command can supply.
+        quiet_at: When the last resource came up whose absence may have made the program crash.
+        installed_at: The time from which no command of the run can still supply a missing image or
+            executable.
         other_started_at: When the newest of the lab's other ready programs started.
     """
 

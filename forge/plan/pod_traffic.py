@@ -44,9 +44,10 @@ class PodTraffic:
         peers: The workloads and pods on the other side, or `CLUSTER/api`. Empty for all traffic.
         direction: `both`, or `out` or `in` as seen from the target.
         loss: The share of packets to drop, up to 1.
-        chain: The start of the names of its iptables chains.
+        chain: The name prefix of the fault's iptables chains.
         api_endpoints: The addresses and ports of the API server, if that is a peer.
-        node_runs: The container id and start time of each target pod's node. A restart deletes the rules.
+        node_runs: The container id and start time of each target pod's node. A node's restart deletes the
+            rules.
     """
 
     target: str

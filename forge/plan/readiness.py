@@ -70,12 +70,12 @@ class ContainerState:
     """The observed state of a service, or of one container of a pod, as input for judging readiness.
 
     Attributes:
-        phase: PRESENT until it first starts.
-        detail: Why it does not run, or why its probe fails.
+        phase: The container's lifecycle phase, which is PRESENT until it first starts.
+        detail: Why the container does not run, or why its probe fails.
         started_at: The start of its current or last run, in Unix seconds.
         restarts: The number of restarts after it exited by itself.
-        builds: The image ids that it may run, if the lab builds its image.
-        cpu_wait_s: How long it has waited for a free CPU, which does not count as staying up.
+        builds: The image ids that count as current, if the lab builds the container's image.
+        cpu_wait_s: How long it has waited for a free CPU. That time does not count as uptime.
         ended_runs: The last runs before its restarts, oldest first, as far as its runtime remembers them.
     """
 
@@ -101,9 +101,10 @@ class Verdict:
     Attributes:
         pod, started_at: The pod and the start time of the container that the reason describes.
         remark: A warning for the user, which does not fail the run.
-        is_judged: False if nothing shows whether it works. Its cause is then NONE.
-        is_at_work: It runs, so its outcome is still open: after a crash, or as a Job that is not awaited.
-        is_slow_crash: It is down after a run that was long enough to count as ready.
+        is_judged: False if nothing shows whether the program works. `cause` is then NONE.
+        is_at_work: True if the program is running and its outcome is still open: it was restarted after a
+            crash, or it is a Job that `up` does not wait for.
+        is_slow_crash: True if the program is down after a run that was long enough to count as ready.
     """
 
     cause: Cause = Cause.NONE

@@ -61,8 +61,8 @@ class LocalRegistry:
     """The addresses of the lab's own image registry.
 
     Attributes:
-        port: On the host's loopback address.
-        address: HOST:PORT on the lab network.
+        port: The registry's port on the host's loopback address.
+        address: The registry's HOST:PORT on the lab network.
     """
 
     port: int

@@ -21,8 +21,8 @@ def surplus_replicas(
     Args:
         replicas: By the name of each Compose service, the names that its replicas should have.
         selected: The services that the run covers.
-        declared: All the services that the lab's files want.
-        existing: The services that the lab has.
+        declared: All the services that the lab's files declare.
+        existing: The services that currently exist in the lab.
     """
     surplus = set()
     for service, wanted in replicas.items():

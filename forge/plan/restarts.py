@@ -17,11 +17,12 @@ class RestartTrigger:
 
     Attributes:
         key: The service, or the step that applied the workload.
-        source: The input, such as `image app:1`.
-        changed: It already differs from what the program started with.
-        producers: Resources that write it.
-        workload: Such as `Deployment shop/web`; empty for a service.
-        unready: Instead of an input, why a workload that an earlier run has changed is still not ready.
+        source: A description of the input, such as `image app:1`.
+        changed: True if the input already differs from what the program started with.
+        producers: The resources that write the input.
+        workload: The workload's name, such as `Deployment shop/web`, or empty for a service.
+        unready: Why a workload that an earlier run has changed is still not ready. If set, the trigger
+            describes that problem instead of an input.
     """
 
     key: Key
@@ -50,8 +51,8 @@ def choose_restart(*, is_live_update: bool, can_reload: bool, has_copy: bool) ->
     """Choose how a workload gets its changed inputs: by a reload, an in-place restart or a rollout.
 
     Args:
-        is_live_update: No other input has changed.
-        has_copy: Every container has received its files.
+        is_live_update: True if a live update of an image is the only change to the workload's inputs.
+        has_copy: True if the changed files have been copied into every running container of the workload.
     """
     if not is_live_update:
         return RestartKind.ROLLOUT

@@ -12,12 +12,14 @@ class RuntimeTraits:
     """The differences between runtimes that a plan depends on.
 
     Attributes:
-        runs_images: It builds, pulls and loads images. Otherwise a command replaces each image.
-        has_volumes: It has named volumes of its own. Otherwise each is a folder in the state directory.
-        uses_loopback: All addresses are this machine's. So every service has one, and pods are reached
-            directly.
-        has_load_balancer: Its clusters serve LoadBalancer Services without MetalLB.
-        shapes_in_kernel: Links and network faults need the kernel's traffic control.
+        runs_images: True if the runtime builds, pulls and loads images. Otherwise a command replaces each
+            image.
+        has_volumes: True if it has named volumes of its own. Otherwise each is a folder in the state
+            directory.
+        uses_loopback: True if all addresses are this machine's loopback addresses. Every service then has
+            one, and pods are reached directly.
+        has_load_balancer: True if its clusters serve LoadBalancer Services without MetalLB.
+        shapes_in_kernel: True if links and network faults need the kernel's traffic control.
         driver: The driver that creates its clusters.
     """
 

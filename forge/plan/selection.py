@@ -13,9 +13,10 @@ class Reach:
     """Which resources a partial run, such as `up SERVICE`, includes.
 
     Attributes:
-        with_dependencies: Also start the services that the named ones depend on.
-        with_named: Start the named ones. `run` only prepares what they need.
-        with_unscaled: Start a named Compose service that has 0 replicas. `up SERVICE` does not.
+        with_dependencies: If True, also start the services that the named services depend on.
+        with_named: If True, start the named services themselves. `run` only prepares their dependencies.
+        with_unscaled: If True, start a named Compose service even if it has 0 replicas. `up SERVICE` does
+            not.
     """
 
     with_dependencies: bool = True
@@ -27,7 +28,10 @@ WHOLE_REACH = Reach()
 
 
 def select(resources: Mapping[Key, Desired], named: Collection[Key], reach: Reach) -> dict[Key, Desired]:
-    """Return the named resources and their dependencies, all set to start regardless of `autoStart`."""
+    """Return the named resources and their dependencies, all set to start regardless of `autoStart`.
+
+    *reach* can leave out the named resources themselves, or the services that they depend on.
+    """
     available = dict(resources)
     if not reach.with_dependencies:
         for key in named:

@@ -28,7 +28,7 @@ def waits_for_workloads(desired: Desired) -> bool:
 
 
 def awaits_readiness(desired: Desired) -> bool:
-    """Whether `up` waits for the step's workloads."""
+    """Return True if this is a stack step whose workloads `up` waits for until they are ready."""
     resource = desired.resource
     if not isinstance(resource, StepResource):
         return False

@@ -65,7 +65,7 @@ class Allocation:
         addresses: Service -> address.
         pools: Cluster -> load-balancer range as `first-last`.
         blocks: Embedded cluster -> loopback CIDR.
-        ports: Automatic host ports.
+        ports: The host ports that Forge picked for published ports and forwards that set none.
         ranges: `cluster/podSubnet` or `cluster/serviceSubnet` -> CIDR, for flat networks.
     """
 
@@ -98,25 +98,27 @@ class Desired:
     """The desired state of one resource.
 
     Attributes:
-        name: Its network or container name, image reference, or the file that a step writes.
-        fingerprint: Hash of the fields Forge sets; empty while an input such as a capture is unknown.
+        name: The resource's network or container name, its image reference, or the file that a step writes.
+        fingerprint: A hash of the fields that Forge sets; empty while an input such as a capture is unknown.
         resource: The definition that `apply` needs; may be None while the fingerprint is empty.
-        needs: Its dependencies.
+        needs: The resource's dependencies.
         start: False for a service with `autoStart: false`, which is left alone.
-        gated: `up` waits until it is healthy or has completed.
-        replaces_with: Resources whose replacement also replaces this one.
+        gated: True if `up` waits until the resource is healthy or has completed.
+        replaces_with: The resources whose replacement also replaces this one.
         owned: False for images, which are unlabelled and never replaced or removed.
-        in_place: Changes are applied by UPDATE rather than REPLACE.
-        follows: Resources whose change causes this one to be re-evaluated.
-        watched: Absolute paths whose change replaces a service.
-        always_runs: An UPDATE is applied even if the fingerprint is unchanged.
-        timeout_s: The time that applying it may take, if that exceeds the run's limit.
-        captures_secrets: Its captures are stored apart from the state.
+        in_place: True if changes are applied by UPDATE rather than REPLACE.
+        follows: The resources whose change causes this one to be re-evaluated.
+        watched: The absolute paths whose change replaces a service.
+        always_runs: True if an UPDATE is applied even though the fingerprint is unchanged.
+        timeout_s: The time that applying the resource may take, if that exceeds the run's limit.
+        captures_secrets: True if the values that a step captures are secret, and so stay out of the state
+            file.
         settings: Text to record, for commands that must know the resource without reading forge.yaml.
-        is_server: It must keep running, so it has not completed if it exits with 0.
-        depends_on: The services in a service's `dependsOn`. It ends before them.
-        lifetime: Whether a service is meant to end. It says more than `is_server`, which is a released name.
-        summary: What a step applies, for a plan's reader. It has no secret.
+        is_server: True if a service must keep running, so that an exit with 0 does not count as completion.
+        depends_on: The services in a service's `dependsOn`. The service is stopped before them.
+        lifetime: Whether a service is meant to end. It says more than `is_server`, which stays for
+            compatibility.
+        summary: A description of what a step applies, which the plan shows. It contains no secret.
         sources: Like `watched`, for a service's source code. Caches, logs and databases there do not count.
     """
 
@@ -176,23 +178,24 @@ class Observed:
     """The live state of one resource.
 
     Attributes:
-        owner, fingerprint: From its labels, if any.
+        owner, fingerprint: The owning lab and the configuration hash in the resource's labels, if any.
         id: The engine's id.
         started_at: Unix seconds.
         exit_code: The exit code of the last run.
-        address: On the lab network.
+        address: The resource's IP address on the lab network.
         detail: A one-line explanation.
-        kept: It outlives `down`, as an `existing` cluster does.
+        kept: True if the resource outlives `down`, as an `existing` cluster or a kept volume does.
         image_id: The image that a container was created from.
         volumes: Mount path -> engine volume.
-        needs_lab: Removing it takes the rest of the lab, because it is a step with an undo command, or a
-            cluster whose kubeconfig a step writes.
-        unpaused: The processes of a paused service that run nevertheless.
+        needs_lab: True if the rest of the lab must still be running when this resource is removed. That is so
+            for a step with an undo command, and for a cluster whose kubeconfig a step writes.
+        unpaused: The number of a paused service's processes that are running nevertheless.
         size: A named volume's size in bytes; 0 if it has none, and None if this host could not give it one.
         ended_runs: The last runs of a service that its restart policy has started again, oldest first.
         tmpfs: The paths at which a container mounts a tmpfs.
-        clock_lead_s: What was subtracted from the engine's times, to put them on this machine's clock.
-        changed_inputs: The files of an image's build that differ from those of its last one.
+        clock_lead_s: The seconds that were subtracted from the engine's times, to put them on this machine's
+            clock.
+        changed_inputs: For an image, the build files that have changed since its last build.
         ended_at: When the last run of a service ended, in Unix seconds.
         compose_name: From a named volume's label: the name that Compose would have given it.
         made_by: The id of the lab that created a named volume, which a later lab may have adopted.
@@ -247,21 +250,24 @@ class Recorded:
     Attributes:
         name: Its name in the container engine.
         at: Unix seconds of the last write.
-        ready: It passed its health gate since it last started.
-        stopped: It was stopped on request, as by `service stop`.
+        ready: True if the resource has passed its health check since it last started.
+        stopped: True if the resource was stopped on request, as by `service stop`.
         expires_at: Unix seconds when it must be renewed, if ever.
-        pending: For a step, it must run again even if nothing changes. For a service, its health check is
-            put off until the lab's faults have ended.
-        secret: Its captures are stored apart from the state.
-        resume: The next `up` must start it, because `stop` or a sweep's restart has stopped it.
+        pending: True if a step must run again even if nothing changes, or if a service's health check is put
+            off until the lab's faults have ended.
+        secret: True if the step's captured values are secret, and so stay out of the state file.
+        resume: True if the next `up` must start the resource, because `stop` or a sweep's restart stopped it.
         settings: Text that describes the resource to commands that do not read forge.yaml.
         edits: The changes that this step's command made to objects that steps have applied.
-        lasting: The UIDs of the resources that still met this `wait` step after the later steps had run.
-        refused: The things that its last run did not delete, because the plan had not warned about them.
+        lasting: For a `wait` step, the UIDs of the objects that still met its condition after the later steps
+            had run.
+        refused: The names of the objects, files or resources that the last run refused to delete, because the
+            plan had not warned about their data.
         depends_on: The services in a service's `dependsOn`; None from an earlier release.
         left_as: The service's phase at the end of the run that started it; see lifetimes.py.
-        has_listened: A run left the service listening on a port, or could not tell, so it is no one-off.
-        is_repeat: The service is a Compose one-off that had exited with 0 before its last run.
+        has_listened: True if a run left the service listening on a port, or could not tell. The service then
+            does not count as a one-off job.
+        is_repeat: True if the service is a Compose one-off that had exited with 0 before its last run.
     """
 
     key: Key
@@ -331,8 +337,9 @@ class Change:
         data_loss: A phrase that describes the stored data which the action deletes.
         lost: The names of the volumes, objects or files that hold that data.
         is_loss_conditional: The data is deleted only if a value that is computed during the run has changed.
-        layer_files: The lost files, if they are all in a container's own layer.
-        only_restarts: The step is unchanged, so only its workloads restart and it is not applied again.
+        layer_files: The paths of the lost files, if they are all in a container's writable layer.
+        only_restarts: True if a step is unchanged, so that only its workloads restart and it is not applied
+            again.
     """
 
     verb: Verb

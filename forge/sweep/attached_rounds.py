@@ -13,7 +13,7 @@ from forge.sweep.rounds import Rounds
 
 
 class AttachedRounds(Rounds):
-    """Runs a sweep on the user's own project or cluster, which it never starts, restarts or resets."""
+    """Runs a sweep on the user's own Compose project or kind cluster, without starting or resetting it."""
 
     @property
     def survey(self) -> LabSurvey:

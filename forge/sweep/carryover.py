@@ -26,7 +26,8 @@ class Layout:
         ports: The listening ports of each running service, or None if they cannot be read.
         entrance: The service that receives the sweep's requests, if known. No other service can replace it.
         network_owners: For each sidecar, the service whose network it uses.
-        mentioned_names: The host names in each service's settings, where `services` lacks those settings.
+        mentioned_names: For an attached Compose project, the host names in each container's settings.
+            `services` lacks those settings there.
     """
 
     services: Mapping[str, Service]

@@ -22,7 +22,7 @@ class RequestShape:
     """The method, headers, body and TLS verification of the sweep's request.
 
     Attributes:
-        removed: The default headers that are not sent.
+        removed: The names of the HTTP client's default headers to leave out, as with curl's `-H 'Name:'`.
     """
 
     method: str = "GET"

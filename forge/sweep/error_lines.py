@@ -16,7 +16,9 @@ _STACK_FRAME = re.compile(r"\s+(File |at |raise |except |from )")
 
 
 def last_errors(logs: Mapping[str, Sequence[str]], down: Collection[str]) -> list[str]:
-    """Return the last error lines of the failing services, each after the name of its service.
+    """Return the last error lines of the failing services' logs, each prefixed with its service's name.
+
+    For a service that is down, its last log line is included even if that does not look like an error.
 
     Args:
         logs: What each service has logged since the fault began. The lines are masked already.

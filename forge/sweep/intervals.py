@@ -24,7 +24,7 @@ class Period:
 
 @dataclass(frozen=True, slots=True)
 class Interval:
-    """The number of requests and failures in a part of a sweep without a fault, such as the baseline."""
+    """The number of requests and failures in a part of a sweep that has no table row, like the baseline."""
 
     name: str
     requests: int

@@ -36,9 +36,10 @@ class Row:
     """One row of the sweep's table: the result of one experiment. Secrets in its texts are masked.
 
     Attributes:
-        errors: The failed requests, counted by cause.
+        errors: A text that counts the failed requests by cause.
         median_s: The median latency of the requests that succeeded during the fault.
-        carried_data: Descriptions of the data that survived earlier rounds, and may still reflect a failover.
+        carried_data: Descriptions of the lab's data that was not reset after earlier rounds, and so may still
+            reflect a failover that they caused.
     """
 
     experiment: Experiment
@@ -97,7 +98,7 @@ class SweepResult:
         edited_code: The files that the user chose to ignore with `--ignore-edits`, by service.
         not_started: The jobs and other exited services that the sweep did not start again.
         command_for_more: The command that also runs the opt-in faults that this sweep left out.
-        attachment: The user's own project or cluster, if the sweep did not run on a lab.
+        attachment: The user's own Compose project or kind cluster, if the sweep did not run on a lab.
     """
 
     rows: list[Row] = field(default_factory=list)

@@ -32,7 +32,7 @@ class Landing:
 
     Attributes:
         paths: The paths to which the first requests were redirected.
-        is_settled: The baseline is over, so no further path is accepted as normal.
+        is_settled: True once the sweep's baseline is over, so that no further path is learned as normal.
     """
 
     def __init__(self) -> None:

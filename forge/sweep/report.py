@@ -69,7 +69,10 @@ def failed_text(row: Row) -> str:
 
 
 def single_points_of_failure(rows: Sequence[Row]) -> list[str]:
-    """Return the labels of the targets whose fault caused an outage, even if the restore did not end it."""
+    """Return the labels of the targets whose fault caused an outage, whether or not the restore ended it.
+
+    Outages that `--expect` accepts are included.
+    """
     outages = [row for row in rows if row.outcome in (Outcome.DOWN, Outcome.BROKEN)]
     # A row can be broken without a failed request, if a replica does not come back.
     labels = [row.experiment.label for row in outages if row.outcome is Outcome.DOWN or row.failed]
@@ -192,7 +195,7 @@ def _row_json(row: Row) -> dict[str, Any]:
 
 
 def junit_xml(result: SweepResult) -> str:
-    """Format a test case for each row, and a failed one if the sweep left the lab broken."""
+    """Return a sweep's JUnit XML: a test case for each row, and a failed one if it left the lab broken."""
     cases = [_junit_case(row) for row in result.rows]
     if result.final_problem:
         cases.append(api.JUnitCase("the lab works after the sweep", failure=result.final_problem))

@@ -30,10 +30,11 @@ class LabFacts:
     """The observations about a lab that decide whether a sweep may reset it. The sets hold service names.
 
     Attributes:
-        older: The services, volumes and clusters that existed before the sweep.
+        older: The services, writable volumes and clusters that existed before the sweep.
         running: The services that were running before the sweep.
         exited: The services that had exited in a running lab. The sweep does not start them.
-        failed: How each exited service ended, if a fresh lab would need it. Any entry stops the sweep.
+        failed: The exited services that count as failed, each with a phrase such as "exited with 1". Any
+            entry stops the sweep.
         jobs: The services that are declared as jobs, or were seen to complete.
         data: A description of existing data that a job might overwrite, or an empty string.
         written: The mounted paths that have changed during the sweep.
@@ -107,7 +108,10 @@ def repeated_jobs(plan: Plan, jobs: Collection[str]) -> list[str]:
 
 
 def edited_programs(plan: Plan, observed: Mapping[Key, Observed]) -> list[Key]:
-    """Return the services and steps whose running containers or pods a plan may replace or remove."""
+    """Return the services and steps whose running containers or pods a plan may replace or remove.
+
+    An update that every run repeats counts only if the plan also builds or pulls an image.
+    """
     rebuilds = any(action.change.key.kind == "image" for action in plan.actions)
     found = []
     for action in plan.actions:

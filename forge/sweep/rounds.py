@@ -56,7 +56,7 @@ class Rounds:
     Attributes:
         facts: The observations that decide whether the lab may be reset.
         kept_images: The images that are not built again, because only mounted files have changed.
-        is_halted: The sweep has ended services, and has not started them again yet.
+        is_halted: True while the sweep has ended services for a reset, and has not started them again yet.
     """
 
     def __init__(self, located: labs.LocatedLab, options: RunOptions, *, may_restart: bool = False) -> None:
@@ -180,7 +180,10 @@ class Rounds:
 
     @property
     def servers(self) -> list[str]:
-        """The services that are safe to restart: they ran at the baseline, are no jobs, and have no tmpfs."""
+        """The services that the sweep may restart: those that ran at the baseline, apart from jobs.
+
+        Services that keep data in a tmpfs are left out too, because a restart would delete it.
+        """
         return sorted(self._running - self.facts.jobs - self.facts.tmpfs.keys())
 
     def _look_at_mounts(self) -> None:
@@ -196,7 +199,7 @@ class Rounds:
         self.await_jobs(timeout_s)
 
     def await_jobs(self, timeout_s: float) -> set[str]:
-        """Wait for the lab's jobs to finish, and return the names of those that are still running.
+        """Wait up to *timeout_s* for the lab's jobs to finish, and return the names of those still running.
 
         `up` does not wait for a job on which no other service depends.
         """

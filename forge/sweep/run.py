@@ -59,10 +59,10 @@ class Timing:
     """The durations and the request rate of a sweep's rounds.
 
     Attributes:
-        hold_s: The length of a fault.
+        hold_s: How long each fault lasts.
         rest_s: How long all requests must succeed before and after a fault.
         recovery_s: How long requests may keep failing after a restore. Also the wait for a proxy's cooldown.
-        rate: Requests a second.
+        rate: The number of requests to send each second.
     """
 
     hold_s: float
@@ -166,9 +166,10 @@ class Sweep:
             yield row or Row(experiment, Outcome.NOT_JUDGED, (failure,))
 
     def finish(self) -> str:
-        """Reset the lab if allowed, so that no failover stays behind, and check that it still works.
+        """End a sweep: reset the lab if allowed, so that no failover stays behind, and check that it works.
 
-        Returns a description of the problem, or an empty string.
+        Returns a description of the problem, or an empty string. The check is skipped if no fault has been
+        injected since the last one.
         """
         self._progress("checking that the lab still works")
         return self._prepare("after the last round", 0.0)
@@ -222,8 +223,10 @@ class Sweep:
     def _prepare(self, interval: str, quiet_s: float) -> str:
         """Reset the lab if that is allowed, and wait until it works. Return why it does not, or "".
 
+        Does nothing if no fault has been injected since the lab was last prepared.
+
         Args:
-            interval: The name under which the requests are counted.
+            interval: The name under which the report counts the requests that are sent during this wait.
             quiet_s: How long a reset lab runs before it gets requests. Otherwise a proxy may mark a server as
                 failed only because it was still starting.
         """
@@ -345,9 +348,9 @@ class Sweep:
             time.sleep(_POLL_S)
 
     def _unhealthy(self) -> str:
-        """Describe the first resource that is down or unhealthy, or return an empty string.
+        """Describe the first resource that is down, unhealthy or just restarted, or return an empty string.
 
-        Requests can succeed without it, but the next fault would then be blamed for an outage.
+        Requests may succeed without that resource, but the next fault would then be blamed for an outage.
         """
         asked_at = time.time()
         for row in self._lab.status().rows:
@@ -414,7 +417,8 @@ def _failures(requests: Sequence[Request]) -> list[Request]:
 def _deserves_second_try(row: Row) -> bool:
     """Whether a row is a surprising outage, which the sweep confirms with another round.
 
-    An outage is a surprise if something could have taken over, and `--expect` does not name it.
+    An outage is a surprise if another pod or service could have taken over, and `--expect` does not list the
+    fault.
     """
     return row.outcome is Outcome.DOWN and row.experiment.has_twin and not row.experiment.is_outage_expected
 

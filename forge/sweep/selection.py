@@ -16,10 +16,11 @@ class OptIn:
     """Marks a fault that a sweep runs only if an argument asks for it, and gives the reason.
 
     Attributes:
-        has_row: The table lists it as skipped until then. A fault that a released lab's sweep never had gets
-            no row, so that the table and the reports of that sweep stay the same.
-        own_target: A pattern for only these faults. If it is set, an argument that also selects a usual fault
-            is no request, so that `partition:*` keeps the rows that it had in earlier releases.
+        has_row: True if the table lists the fault as skipped when nobody asks for it. Faults that earlier
+            releases did not have get no row, so that the tables and reports of existing labs stay the same.
+        own_target: A target pattern that selects only these faults. If it is set, an argument that also
+            selects an ordinary fault does not request them, so that `partition:*` keeps the rows that it had
+            in earlier releases.
     """
 
     reason: str
@@ -32,15 +33,19 @@ class Experiment:
     """One fault on one target, which a sweep tries in a round and reports as a row of its table.
 
     Attributes:
-        target: As `fault list` writes it.
+        target: The fault's target, as `fault list` writes it.
         label: The target's shortest unambiguous name.
-        skip_reason: Why the sweep leaves it out.
-        is_outage_expected: `--expect` names it.
-        aliases: Further names of a service, such as its name in a Compose file.
-        pod: The one of the workload's `pods` that it hits, or `any`.
-        has_twin: Another pod, or a service with the same image or likewise without one, might take over.
-        program: A text that is equal for workloads with the same images and commands, and for all clusters.
-        opt_in: Set if it runs only when an argument names its fault, as `kill:*` does.
+        skip_reason: Why the sweep skips this experiment, or empty if it runs.
+        is_outage_expected: True if `--expect` matches this experiment, so that an outage does not fail the
+            sweep.
+        aliases: Further names of a target service, such as its name in a Compose file.
+        pod: The one pod that the fault hits, or `any`. Empty if it hits the whole target.
+        pods: The number of pods of the target workload, if `pod` is set.
+        has_twin: True if the target has a possible stand-in: another pod, or another service with the same
+            image. Services without an image count as having the same one.
+        program: A text that identifies what the target runs. It is equal for workloads with the same images
+            and commands, and for all clusters.
+        opt_in: Set if the experiment runs only when an argument names its fault, as `kill:*` does.
         peer: The other side of a network fault between pods.
     """
 

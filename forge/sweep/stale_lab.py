@@ -24,7 +24,7 @@ def failure_of(lifetime: Lifetime, record: Recorded, live: Observed | None) -> s
     """Return how a service that no longer runs has failed, or "" if a sweep may go on without the service.
 
     Args:
-        live: None if its container was removed.
+        live: The service's observed state, or None if its container was removed.
     """
     if record.stopped or (live is not None and live.phase is Phase.STOPPED):
         return ""

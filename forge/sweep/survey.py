@@ -72,10 +72,10 @@ def find_facts(prepared: PreparedPlan) -> LabFacts:
 
 
 def images_with_mounted_edits(prepared: PreparedPlan) -> frozenset[Key]:
-    """Return the images that need no rebuild, as their services also mount each changed file.
+    """Return the images that a sweep does not rebuild, because each changed build file is also mounted.
 
-    Such a file may be a log that the service itself wrote, and a rebuild would needlessly replace the
-    service.
+    It is enough that one of the image's running services mounts the file. Such a file may be a log that the
+    service itself wrote, and a rebuild would needlessly replace the service.
     """
     root = prepared.lab.root
     services = {service.name: service for service in prepared.desired_state.spec.spec.services}
@@ -97,9 +97,9 @@ def images_with_mounted_edits(prepared: PreparedPlan) -> frozenset[Key]:
 
 
 def _has_exited(key: Key, prepared: PreparedPlan) -> bool:
-    """Return True if a service has ended by itself, or its container was removed.
+    """Return True if a service of the lab has ended or was stopped, or its container was removed.
 
-    A service that `stop` or a fault has halted does not count, because `up` starts it again.
+    A service that the lab-wide `stop` or a fault has halted does not count, because `up` starts it again.
     """
     state = prepared.state
     if state is None or key not in state.resources:
@@ -166,7 +166,8 @@ class NewerFiles:
     """Mounted files that have changed since a service started.
 
     Attributes:
-        are_edits: No service can write to their folder, so the user must have edited them.
+        are_edits: True if the mount is not a folder that a service can write to, so the files count as the
+            user's edits.
     """
 
     service: str
@@ -180,7 +181,8 @@ def newer_files(
     """Yield the files of each of a service's mounts that changed after a Unix time, except a database's.
 
     Args:
-        may_restart: The user passed `--restart`. For a service without an image, any newer file in the lab's
+        may_restart: True if the user passed `--restart`. For a service without an image, any newer file in
+            the lab's
             folder then counts, whether or not git tracks it.
     """
     written: set[Path] = set()

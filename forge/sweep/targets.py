@@ -188,7 +188,10 @@ def _of_cluster(target: str, label: str, workloads: Sequence[Workload]) -> Itera
 
 
 def writable_folders(lab: Lab, experiments: Sequence[Experiment]) -> dict[str, list[str]]:
-    """Map each of the user's folders that a fault's target can write to the names of those targets."""
+    """Map each of the user's folders that a fault can affect to the services or clusters that write to it.
+
+    Only services and clusters with an experiment that is not skipped count.
+    """
     targets = {experiment.target for experiment in experiments if not experiment.skip_reason}
     root = lab.config.parent
     spec = lab.spec()

@@ -24,7 +24,7 @@ class Workload:
     """A Deployment, StatefulSet, ReplicaSet or DaemonSet that a sweep found running.
 
     Attributes:
-        is_in_own_cluster: Forge created its cluster.
+        is_in_own_cluster: True if Forge created the workload's cluster.
     """
 
     target: FaultTarget

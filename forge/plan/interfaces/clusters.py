@@ -30,11 +30,11 @@ class ClusterAccess:
     """Connection details of a cluster.
 
     Attributes:
-        kubeconfig, context: Forge's private file (0600) and the context in it.
-        server: API URL from the host.
-        network_server: API URL from the lab network.
-        ca: PEM.
-        identity: Its recorded id, if any.
+        kubeconfig, context: Forge's private kubeconfig file (0600) and the context in it.
+        server: The API server's URL as seen from the host.
+        network_server: The API server's URL as seen from the lab network.
+        ca: The API server's CA certificate, as PEM.
+        identity: The cluster's recorded id, if any.
     """
 
     kubeconfig: Path
@@ -59,7 +59,11 @@ class NodeAccess:
 
 
 class Clusters(Protocol):
-    """Cluster lifecycle for every driver. Ownership comes from the record and marker, never the name."""
+    """Creates, observes, stops and deletes clusters of every driver, and injects faults into their nodes.
+
+    A cluster's owner is read from the state record and from the ConfigMap kube-system/forge-owner, and never
+    from the cluster's name.
+    """
 
     def observe(
         self, owner: Owner, wanted: Mapping[Key, ClusterResource], recorded: Mapping[Key, Recorded]
@@ -67,7 +71,7 @@ class Clusters(Protocol):
         """Return the live state of desired and recorded clusters, in under a second if all respond.
 
         An owned cluster with an unreachable API is BROKEN or STOPPED, with the reason. `id` is the UID of
-        kube-system; owner and fingerprint come from the marker.
+        kube-system; owner and fingerprint come from the ConfigMap kube-system/forge-owner.
         """
         ...
 

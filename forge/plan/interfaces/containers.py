@@ -12,7 +12,7 @@ class Container(NamedTuple):
     """A running container.
 
     Attributes:
-        node: The name of its KIND node; empty for a service.
+        node: For a pod's container, the name of its KIND node. Empty for a service's container.
     """
 
     id: str

@@ -29,11 +29,12 @@ LINES_LOST = "[lines lost: the log was rotated before they were read]"
 
 @dataclass(frozen=True, slots=True)
 class PortHolder:
-    """The listener on a host port.
+    """The container or process that listens on a host port.
 
     Attributes:
-        holder: Such as `container old-edge`, `process 4711 (nginx)` or `another process`.
-        owner, key: Set if it is a Forge resource.
+        holder: A description of the listener, such as `container old-edge`, `process 4711 (nginx)` or
+            `another process`.
+        owner, key: The listener's lab and resource key, if it is a Forge resource.
     """
 
     bind: str
@@ -58,7 +59,8 @@ class LogLine:
     Attributes:
         at: Unix seconds.
         stream: `stdout` or `stderr`.
-        run: Changes on each start, to distinguish identical lines from different runs.
+        run: A token that changes on each start of the service, to distinguish identical lines from different
+            runs.
     """
 
     service: str
@@ -94,8 +96,8 @@ class EngineMachine:
     """A VM or remote machine that runs the containers.
 
     Attributes:
-        memory: Its total, in bytes.
-        cgroup: 1 or 2.
+        memory: The machine's total memory, in bytes.
+        cgroup: The machine's cgroup version, 1 or 2.
     """
 
     memory: int

@@ -15,8 +15,8 @@ class SeenJob:
 
     Attributes:
         job: The object, without its pod template and annotations.
-        seen_at: When it was seen to change last, in Unix seconds.
-        is_new: Whether the present run is the first that has seen it.
+        seen_at: When Forge last saw the Job change, in Unix seconds.
+        is_new: True if no earlier Forge command has seen this Job.
     """
 
     job: Object

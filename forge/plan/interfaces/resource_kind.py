@@ -39,9 +39,9 @@ class PlanContext:
     Attributes:
         root: Absolute base of the paths in forge.yaml.
         state_dir: Absolute path of `.forge`.
-        runtime: `docker` or `embedded`.
-        files: None when only names and order are needed.
-        key: For fingerprints.
+        runtime: The runtime's name, such as `docker` or `embedded`.
+        files: Access to the lab's files, or None if the caller needs only the resources' names and order.
+        key: The lab's random HMAC key, for fingerprints that may cover a secret.
         default_platform: The user's DOCKER_DEFAULT_PLATFORM.
     """
 
@@ -61,13 +61,13 @@ class PlanContext:
 
 @dataclass(frozen=True, slots=True)
 class ApplyResult:
-    """The result of applying a resource, to be stored as `Recorded`.
+    """The result of applying a resource, to be stored in the state file as a `Recorded`.
 
     Attributes:
-        id: The engine's id, or that of the containing cluster.
-        fingerprint: None if it equals the desired one.
-        leftovers: The objects that a step no longer declares but could not prune yet, because another step
-            may adopt it.
+        id: The resource's id in the engine or, for a resource inside a cluster, that cluster's id.
+        fingerprint: The fingerprint to record, or None to record the desired one.
+        leftovers: The objects that a step has stopped declaring but could not prune yet, because another step
+            may adopt them.
     """
 
     id: str
@@ -103,15 +103,16 @@ class ApplyContext:
         facts, records: Return the current runtime values and state records.
         previous, installed, outputs: The objects, Helm releases and outputs that this resource created
             earlier.
-        known: Releases recorded for the whole cluster.
-        intend: Records objects before they are created, so a partial failure leaks none.
-        cache: Lives as long as the run.
-        apply_links: Enforces the recorded links, checking the given ends.
-        deletions: Decides about deletions; the default lets no data be lost.
-        is_live_update: A service is replaced for an edit, so its old process gets little time to end.
-        secrets: Returns the values to mask in a command's output, before its lines are cut.
-        note: Prints a line that stays, unlike *progress*.
-        desired: All resources of the run.
+        known: The Helm releases that the state records for the resource's whole cluster.
+        intend: Records objects in the state before they are created, so that a partial failure leaks none.
+        cache: A dictionary that the resources of one run share.
+        apply_links: Applies the recorded links, and also checks the rules of the given clusters and services.
+        deletions: The policy that allows or refuses each deletion. The default lets no data be lost.
+        is_live_update: True if a service is replaced for a live update, so that its old process gets only a
+            short grace period.
+        secrets: Returns the values to mask in a command's output, before its lines are truncated.
+        note: Prints a permanent line, whereas the next *progress* message replaces the last.
+        desired: The desired state of all resources of the run.
     """
 
     host: Host

@@ -81,9 +81,9 @@ class Tools(Protocol):
         Args:
             env: Added to Forge's environment.
             files: Argv placeholder -> content of a private file whose path replaces it.
-            contexts: Clusters for a private KUBECONFIG, the first being current.
+            contexts: The clusters to put into a private KUBECONFIG. The first is the current context.
             secrets: Strings to mask in the output.
-            hide_stdout: Keep it out of the progress and the result's lines.
+            hide_stdout: If True, keep stdout out of the progress messages and the result's `lines`.
         """
         ...
 
@@ -93,7 +93,8 @@ class Tools(Protocol):
         """Run a command with a private scratch directory as its last argument. Its `lines` omit stdout.
 
         Args:
-            entries: By name, the content of a file in that directory, or the target of a link.
+            entries: What to put into that directory, by name: bytes become a file, and a path becomes a
+                symlink.
         """
         ...
 

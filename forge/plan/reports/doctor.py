@@ -32,19 +32,22 @@ class DoctorFinding:
 
 @dataclass(frozen=True, slots=True)
 class HostFacts:
-    """Measurements of the host; None where unavailable.
+    """The measurements of the host that `doctor` checks. A value is None if it is unavailable.
 
     Attributes:
-        is_engine_elsewhere: Containers run in a VM or on another machine, and memory and cgroup describe
-            that.
-        disk_free, memory_available: Bytes. inotify_*: kernel limits.
-        file_limit: Hard limit on open files.
-        cgroup: 1 or 2.
-        engine: Its description, or None with `engine_error` if unreachable.
-        missing_programs: Command not on PATH -> what needs it.
-        missing_images: Includes node images.
+        is_engine_elsewhere: True if containers run in a VM or on another machine. `memory_available` and
+            `cgroup` then describe that machine.
+        disk_free, memory_available: In bytes.
+        inotify_instances, inotify_watches: The kernel's limits for each user.
+        file_limit: The hard limit on open files.
+        cgroup: The cgroup version, 1 or 2.
+        engine: The container engine's description, or None if it is unreachable. `engine_error` then says
+            why.
+        state_writable: The reason why a state directory is not writable, or None if all are writable.
+        missing_programs: Each command that is not on PATH, with the part of the lab that needs it.
+        missing_images: The lab's images that the engine lacks, including node images.
         kind_error: Why kind cannot run, if the lab needs it.
-        missing_modules: Those of the engine's kernel that links need.
+        missing_modules: The kernel modules that links need and the engine's kernel lacks.
         service_links_error: Why the embedded runtime cannot impair traffic between services.
     """
 
@@ -75,7 +78,7 @@ class HostRequirements:
     Attributes:
         modules: The kernel modules that its links need.
         nodes: The number of nodes in its KIND clusters.
-        unlabelled: The services with mounts that SELinux may deny them.
+        unlabelled: The services with a bind mount that has no SELinux label, so that access may be denied.
     """
 
     runtime: str

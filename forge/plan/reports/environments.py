@@ -12,9 +12,9 @@ from forge.plan.values import Owner
 class EnvironmentStatus(StrEnum):
     """The status of a lab in `praxis-forge ls`, which depends on whether its state directory exists.
 
-    UP, STOPPED or SUSPENDED: it does. ORPHAN: it is gone or now belongs to another environment. UNKNOWN: the
-    engine has the environment's resources but no directory is registered (another user or machine). MOVED: it
-    exists under another path.
+    UP, STOPPED or SUSPENDED: the directory exists. ORPHAN: the directory is gone or belongs to another lab.
+    UNKNOWN: the engine has the lab's resources, but no directory is registered, as for another user's or
+    machine's lab. MOVED: the directory exists under another path.
     """
 
     UP = "up"
@@ -27,12 +27,12 @@ class EnvironmentStatus(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class EnvironmentSummary:
-    """One row of the environment listing.
+    """One lab's row in the output of `praxis-forge ls`.
 
     Attributes:
-        resources: Count in the state file, None without one.
-        on_engine: Count of its containers, networks and nodes.
-        last: Its last operation.
+        resources: The number of resources in the lab's state file, or None if there is no state file.
+        on_engine: The number of the lab's containers, networks and nodes on the container engine.
+        last: The lab's last operation.
     """
 
     owner: Owner

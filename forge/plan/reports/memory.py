@@ -15,7 +15,7 @@ _EMBEDDED_CLUSTER_MIB: Final = 300
 
 
 def memory_needed(desired: Iterable[Desired], observed: Mapping[Key, Observed]) -> int:
-    """Bytes for the clusters and services that `up` would start."""
+    """Estimate the memory, in bytes, of the clusters and services that `up` would start."""
     running = {key for key, found in observed.items() if found.phase is Phase.RUNNING}
     return sum(_mebibytes(one) for one in desired if one.start and one.key not in running) * 2**20
 

@@ -48,7 +48,7 @@ class ActionTiming:
     """When an action started, was applied and passed its gate, in seconds since the run began.
 
     Attributes:
-        waited_for: The action whose completion unblocked it.
+        waited_for: The key of the action whose completion let this one start.
     """
 
     started: float
@@ -66,10 +66,11 @@ class RunOutcome:
     """The result of applying a plan: which actions succeeded, failed or were skipped, and their timings.
 
     Attributes:
-        cancelled: A signal or the run's timeout stopped it.
+        cancelled: True if a signal or the run's timeout stopped the run.
         skipped: Actions that never started or were cancelled.
-        not_ready: Why each service, workload or forward that has not failed is not ready, by its name.
-        ports: Where this machine reaches each service whose listeners the runtime knows.
+        not_ready: The services, workloads and forwards that are not ready but have not failed, by name, each
+            with the reason.
+        ports: The host ports of each service, if the runtime can tell where the service listens.
     """
 
     done: tuple[Key, ...]

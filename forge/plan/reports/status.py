@@ -31,7 +31,8 @@ class WorkloadStatus:
     """A workload, Job or bare pod, with the numbers of `kubectl get`.
 
     Attributes:
-        ready, wanted: Its pods. For a Job, those that have succeeded, and its completions.
+        ready, wanted: The numbers of ready and of desired pods. For a Job, the numbers of succeeded pods and
+        of required completions.
         created_at: Unix seconds.
     """
 
@@ -49,7 +50,7 @@ class HealthReport:
     """The result of checking one resource's health once.
 
     Attributes:
-        probe: Its health, or None without evidence.
+        probe: The result of the health check, or None if there is no evidence.
         remarks: Warnings for the user, which do not make the resource unhealthy.
         is_judged: False if nothing shows whether the resource works.
         endpoints: Where this machine reaches a service without an image, as `up` prints it.
@@ -110,13 +111,13 @@ class LabStatus:
     """The status of a whole lab.
 
     Attributes:
-        is_up: The state file has resources.
+        is_up: True if the state file lists any resources.
         last_operation: The last command and its outcome, if any.
         config_error: Set if forge.yaml is invalid. The rows then show only recorded and live state.
-        is_stopped: `stop` has halted the lab, and nothing that it halted runs again.
+        is_stopped: True if `stop` has halted the lab, and none of the halted resources has started since.
         overdue: The faults that should have ended by now.
         lapsed: The name of each fault that has lost its effect, with the reason.
-        is_suspended: `suspend` has frozen the lab.
+        is_suspended: True if `suspend` has frozen the lab.
         attached_to: For an attachment, a phrase such as `the Compose project shop`.
     """
 
@@ -157,7 +158,7 @@ def resource_status(
     """Build a resource's status.
 
     Args:
-        owner: None before the first `up`, when nothing counts as drift.
+        owner: The lab's name and id, or None before the first `up`, when nothing counts as drift.
         judged: Whether forge.yaml loaded, so that a missing `desired` means the resource was removed from it.
     """
     health, detail = Health.NONE, ""
@@ -186,8 +187,8 @@ def with_unfinished_run(
 
     Args:
         began_at: When the last command that changed the lab began, in Unix seconds.
-        outcome: That command's. It stays `running` if the command is killed.
-        is_locked: A command is changing the lab now.
+        outcome: That command's recorded outcome. It stays `running` if the command is killed.
+        is_locked: True if a command holds the lab's lock, and so is changing the lab at this moment.
     """
     record = row.recorded
     if (

@@ -23,19 +23,20 @@ class Driver(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ClusterResource:
-    """A Kubernetes cluster.
+    """The desired settings of a Kubernetes cluster. A driver in parentheses is the only one to use a field.
 
     Attributes:
-        name: As in forge.yaml.
-        full_name: Its name in kind or the embedded daemon.
+        name: The cluster's name in forge.yaml.
+        full_name: The cluster's name in kind or in the embedded daemon.
         context: The user's kubeconfig context (EXISTING).
-        network: The engine network of its nodes, None for the default.
-        block: Its loopback CIDR (EMBEDDED).
-        pool: load-balancer range as `first-last`.
-        images: Image reference -> argv (EMBEDDED), reloaded without recreating the cluster.
-        kubeconfig: Absolute path of the file that has its context, if not the user's (EXISTING).
-        is_late: A step writes that file.
-        loads: The images that go onto its nodes (KIND).
+        network: The engine network of the nodes, or None for the default one.
+        block: The cluster's CIDR of loopback addresses (EMBEDDED).
+        pool: The load balancer's address range, as `first-last`.
+        images: The command that runs in place of each image (EMBEDDED). A change does not recreate the
+            cluster.
+        kubeconfig: The absolute path of the file that has `context`, if not the user's kubeconfig (EXISTING).
+        is_late: True if a stack step writes the `kubeconfig` file, so that it exists only after that step.
+        loads: The images to load onto the nodes (KIND).
     """
 
     name: str
@@ -69,8 +70,8 @@ class BalancerResource:
     """A cluster's load balancer.
 
     Attributes:
-        pool: `first-last`.
-        manifest: Installs MetalLB; None on embedded.
+        pool: The range of IP addresses that it hands out, as `first-last`.
+        manifest: The manifest that installs MetalLB, or None for an embedded cluster, which needs none.
     """
 
     cluster: str
@@ -83,15 +84,15 @@ class StepResource:
     """A stack step in one cluster. Its templates stay unrendered until the values they read exist.
 
     Attributes:
-        index: Position in the stack, from 1.
-        reads: Captures it needs, as (cluster, key).
-        writes: Capture keys it sets.
-        scope: Template variables.
-        root: Spec.root.
-        contexts: Cluster -> kubeconfig context for commands, its own first.
-        embedded: Whether its cluster is an embedded one.
-        cluster_steps: Returns all steps of its cluster, in order.
-        sources: The template paths that it reads under `clusters` and `authorities`.
+        index: The step's position in its stack, from 1.
+        reads: The captures that the step needs, as (cluster, key).
+        writes: The keys of the captures that the step sets.
+        scope: The variables that its templates can use.
+        root: The value of `spec.root` in forge.yaml.
+        contexts: Cluster -> kubeconfig context for the step's commands, with its own cluster first.
+        embedded: True if the step's cluster is an embedded one.
+        cluster_steps: Returns all steps of the same cluster, in order.
+        sources: The template variables under `clusters` and `authorities` that the step reads, as paths.
         key: The lab's random key, for hashes that may cover a secret.
     """
 

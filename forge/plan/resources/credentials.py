@@ -13,10 +13,10 @@ class AuthorityResource:
     """A certificate authority.
 
     Attributes:
-        directory: Absolute path; ca.crt is written there.
-        lifetime_s: Seconds.
-        parent: The authority that signs it; None for a root.
-        path_length: Levels of authorities below it.
+        directory: The absolute path of the directory into which ca.crt is written.
+        lifetime_s: How long the authority's certificate is valid, in seconds.
+        parent: The name of the authority that signs this one, or None for a root.
+        path_length: The number of levels of authorities below this one.
     """
 
     name: str
@@ -33,7 +33,7 @@ class LeafResource:
     """A certificate and its key: tls.crt, tls.key (0600) and ca.crt in directory (absolute path).
 
     Attributes:
-        reads: The template paths in its names.
+        reads: The template variables that the certificate's names refer to, each as a path of keys.
     """
 
     name: str

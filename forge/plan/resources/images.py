@@ -26,11 +26,11 @@ class LiveRule:
 
     Attributes:
         source: A path in the build context, or empty for all of it.
-        restart: Patterns such as `service/db`.
-        exclude: .dockerignore patterns for the files that it does not map.
+        restart: Patterns such as `service/db`, for the services and workloads that restart after an edit.
+        exclude: .dockerignore patterns for the files that the rule does not copy.
         reload: Patterns for the targets in `restart` that need no restart. They get a copy of the files, and
             then `signal`.
-        ignores_runs: No later RUN derives anything from the files.
+        ignores_runs: True if the user declares that no later RUN instruction derives anything from the files.
     """
 
     source: str
@@ -47,10 +47,10 @@ class LiveSources:
     """An image build's inputs, split into the files that a live update can copy and everything else.
 
     Attributes:
-        files: The digest of each file that a rule maps.
-        other_inputs: A keyed hash of everything else.
-        is_rebuilt: This run builds in full, whatever has changed.
-        copies: How the build uses its context.
+        files: The digest of each file that a live-update rule copies.
+        other_inputs: A keyed hash of all other build inputs.
+        is_rebuilt: True if this run does a full build, whatever has changed.
+        copies: The paths of the build context that the Containerfile copies or mounts.
     """
 
     rules: tuple[LiveRule, ...]
@@ -80,13 +80,14 @@ class BuildRecipe:
 
     Attributes:
         context, file: Absolute paths; `file` defaults to the context's Containerfile or Dockerfile.
-        digest: Hash of the build's files, apart from those in `live`.
+        digest: A hash of the build's files, apart from those that a live update can copy (`live`).
         target: The stage to build; None for the last.
-        parents: The images that it is built from.
-        inputs: A short hash of each file, by its path from the context, to name those that have changed.
-        no_cache: This build runs every instruction again.
+        parents: The base images, as in FROM.
+        inputs: A short hash of each file, by its path from the context, to report which files have changed.
+        no_cache: If True, the build ignores the builder's cache, and runs every instruction again.
         contexts: The name of each additional context, and its source as `--build-context` spells it.
-        secrets, ssh: They are no inputs, just as they are none for the builder's cache.
+        secrets, ssh: The secrets and SSH keys that the build may mount. As with the builder's cache, changing
+        them causes no rebuild.
     """
 
     context: str
@@ -108,9 +109,9 @@ class ImageResource:
     """A container image.
 
     Attributes:
-        process: The argv that replaces it on the embedded runtime; () runs the service's args directly, and
-            None means unmapped.
-        build: None if it is pulled or already present.
+        process: The command that runs in place of the image on the embedded runtime. () runs the service's
+            args directly, and None means that no command is configured.
+        build: How to build the image, or None if it is pulled or already present.
     """
 
     reference: str
@@ -133,9 +134,9 @@ class LoadResource:
     """An image that must be on every node of a cluster, or in a registry for an existing one.
 
     Attributes:
-        full_name: What kind calls the cluster.
-        via: Set if it goes through the local registry.
-        push: The reference to push it to instead of loading it.
+        full_name: The cluster's name in kind.
+        via: The image's names in the lab's local registry, if it reaches the nodes through that registry.
+        push: The reference to which the image is pushed instead of being loaded onto nodes, if any.
     """
 
     reference: str

@@ -15,9 +15,9 @@ class NetworkResource:
     """The lab network.
 
     Attributes:
-        subnet: CIDR, a loopback range on embedded.
+        subnet: The network's CIDR. On the embedded runtime, this is a range of loopback addresses.
         dynamic: The range from which the engine assigns addresses; None for the whole subnet.
-        ipv6: It is created with an IPv6 subnet too.
+        ipv6: True if the network also gets an IPv6 subnet.
     """
 
     name: str
@@ -41,7 +41,7 @@ class RoutesResource:
 
     Attributes:
         subnet, zone: The lab's subnet and DNS zone.
-        has_cni: Pods run before any step does.
+        has_cni: True if the cluster has kind's default CNI, so that pods can run before any step has run.
     """
 
     own: FlatMember
@@ -56,9 +56,9 @@ class ServiceTarget:
     """A TCP port of a Kubernetes Service.
 
     Attributes:
-        namespace: None for the context's.
-        port: Its number or name; None for the only one.
-        direct: Its pods listen on this machine, as those of an embedded cluster do.
+        namespace: The Service's namespace, or None for that of the kubeconfig context.
+        port: The port's number or name, or None for the Service's only port.
+        direct: True if the Service's pods listen on this machine, as those of an embedded cluster do.
     """
 
     cluster: str
@@ -74,7 +74,7 @@ class ServiceTarget:
 
 @dataclass(frozen=True, slots=True)
 class ForwardResource:
-    """A port of this machine that leads to a Service."""
+    """A port forward: a port of this machine that leads to a Kubernetes Service."""
 
     name: str
     target: ServiceTarget

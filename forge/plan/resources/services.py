@@ -54,13 +54,14 @@ class PortBinding:
 
 @dataclass(frozen=True, slots=True)
 class Mount:
-    """A mount of a service.
+    """A bind mount or volume mount of a service.
 
     Attributes:
-        create: A missing source is created as a directory.
-        volume: The source is an engine volume.
-        is_foreign: The source is outside the lab, such as a socket, so the image's user is kept.
-        engine_creates: The engine creates a missing source, for root.
+        create: If True, Forge creates a missing source as a directory.
+        volume: True if the source is a volume of the container engine, and not a path.
+        is_foreign: True if the source is outside the lab, such as a socket. Such a mount does not change the
+            user that the container runs as.
+        engine_creates: If True, the container engine creates a missing source, which root then owns.
         options: Further mount options, as in Docker's `--volume`.
     """
 
@@ -117,17 +118,19 @@ class ServiceResource:
     """A standalone service.
 
     Attributes:
-        container: Its name on the engine.
-        process: See `ImageResource`.
-        network_name: Set only for ENVIRONMENT.
-        address: Its lab network address, if attached; always set on embedded.
+        container: The name of the service's container on the engine.
+        process: The command that runs in place of the image on the embedded runtime; see `ImageResource`.
+        network_name: The engine's name for the lab network, set only if `network` is ENVIRONMENT.
+        address: The service's IP address, if it joins the lab network. On the embedded runtime, it always has
+            one.
         inherit_host_group: Add the state directory's group to the process.
         hostname: None means the service's name. That default is not hashed, so containers of earlier releases
             are not replaced.
         flags: Further flags for `docker create`.
-        peers: The lab's names and addresses.
+        peers: The lab's host names and IP addresses, which are exempted from an HTTP proxy.
         folder: The lab's folder, in which a service without an image runs. Forge never clears it.
-        is_job: The service is known to be a job. This is not hashed, or declaring it would repeat the job.
+        is_job: True if the service is known to be a job. This is left out of the fingerprint, or adding `job:
+            true` would repeat the job.
         unset_env: Variables of the image to remove. Not hashed, so that containers of earlier releases stay.
     """
 
