@@ -1,7 +1,7 @@
 """The filter chain, and the types and functions that a filter imports.
 
-A filter implements one or more of the hooks below. Hooks are synchronous and do no I/O. Returning a Response
-from the first two ends the request. Each Exchange field has one writer and is None until that filter runs;
+A filter implements one or more of the hooks below. Hooks are synchronous and do no I/O. A Response from
+on_head or on_body ends the request. Each Exchange field has one writer and is None until that filter runs;
 `edge.filters.order` rejects chains that read a field too early.
 
     on_head     before the body is read: identity, limits
@@ -58,8 +58,8 @@ class Step:
     """One filter in a chain.
 
     name: the filter type, as in the configuration.
-    applies: a condition evaluated when the step is reached; None means always.
-    open_on_error: log an exception from the filter and continue.
+    applies: the condition under which the filter runs, evaluated when the step is reached; None means always.
+    open_on_error: if True, an exception from `on_head` or `on_body` is logged and the request continues.
     applies_to_reply: a further condition for the filter's `on_reply` alone, on the status and the headers.
     """
 
@@ -71,7 +71,10 @@ class Step:
 
 
 class Chain(Hooks):
-    """Ordered steps with their hooks resolved once. Reply and end hooks run in reverse order."""
+    """A listener's filters in order, with the hooks of each phase looked up once.
+
+    The reply and end hooks run in reverse order.
+    """
 
     def __init__(self, steps: Iterable[Step] = ()) -> None:
         super().__init__()

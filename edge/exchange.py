@@ -268,7 +268,8 @@ class Exchange(RequestState):
     def on_unsent(self, fault: RemoteFault) -> Response | Cluster:
         """Handle an attempt that the upstream did not run: fail over, or respond with an error.
 
-        A request that `takes_back` has amended is sent to the same upstream again instead.
+        Returns the cluster for the next attempt, or a local response. If the `amend` callback has changed the
+        request after the upstream rejected it, the request is sent to the same upstream again instead.
         """
         if self._is_amended and self.upstream is not None:
             self._is_amended = False
@@ -424,8 +425,8 @@ class Exchange(RequestState):
 class Hooks:
     """A chain's hooks for each phase, in the order in which they run.
 
-    successor: the chain that a reload has put in its place.
-    is_retired: a reload has replaced it or removed its listener.
+    successor: the chain that a configuration reload has put in this chain's place, if any.
+    is_retired: True once a reload has replaced this chain or removed its listener.
     """
 
     head: tuple[Callable[[Exchange], Response | None], ...]

@@ -10,14 +10,14 @@ from typing import Protocol
 class Traits:
     """A filter's ordering constraints, exposed as its `traits` attribute.
 
-    reads, writes: names of the Exchange fields that it requires and sets.
-    heeds: fields that it uses if another filter sets them.
-    security: must be unconditional, fail closed and precede routing.
-    ends: responds to every request that reaches it.
-    first: must be first in its chain.
-    guard: a filter type that must be first in the chain and unconditional.
-    needs_client_certificate: its listeners must require a client certificate.
-    is_body_filter: it has an `on_head`, but needs `reads` only in `on_body`.
+    reads, writes: names of the Exchange fields that the filter requires and sets.
+    heeds: Exchange fields that the filter uses if another filter sets them.
+    security: True if the filter must be unconditional, fail closed and precede routing.
+    ends: True if the filter responds to every request that reaches it.
+    first: True if the filter must be first in its chain.
+    guard: the type of another filter, which must be first in the chain and unconditional.
+    needs_client_certificate: True if the chain's listeners must require a client certificate.
+    is_body_filter: True if the filter has an `on_head`, but needs the `reads` fields only in `on_body`.
     """
 
     reads: frozenset[str] = frozenset()

@@ -45,7 +45,8 @@ class OverlayFile:
     """An overlay file and its last good content.
 
     path: never resolved, because a symlink on it may change.
-    logged_digest, logged_rejections, logged_unconfigured: what has already been logged.
+    logged_digest, logged_rejections, logged_unconfigured: the overlay digest, the count of rejected overlays
+    and the count of candidates without a cluster that were last logged, so that none is logged twice.
     unconfigured_since: since when some candidate has had no cluster, in Unix seconds.
     """
 
@@ -66,7 +67,7 @@ class OverlayFile:
         return self.offer(content, now, modified_at)
 
     def read(self) -> tuple[bytes | None, float | None]:
-        """Return the file's content and modification time. Blocks."""
+        """Return the file's content and modification time, each None if it cannot be read. Blocks."""
         return read(self.path), _modified_at(self.path)
 
     def offer(self, content: bytes | None, now: float, modified_at: float | None) -> ReloadOutcome:
@@ -129,7 +130,7 @@ def count_reload(metrics: EdgeMetrics, file: OverlayFile, outcome: ReloadOutcome
 
 
 def register_labels(metrics: EdgeMetrics, overlay: Overlay) -> None:
-    """Allow the overlay's models and sites as metric label values, up to the limit."""
+    """Allow the overlay's models and sites as metric label values, up to 4,096 values per label."""
     for label, names in (
         (metrics.model, [candidate.name for candidate in overlay.candidates]),
         (metrics.site, [candidate.site for candidate in overlay.candidates]),

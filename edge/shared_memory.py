@@ -28,9 +28,11 @@ Region = tuple[int, int, bool]
 class SharedMemory:
     """One sparse file in memory, created by the supervisor and inherited by its workers.
 
-    worker: this process's column; -1 in the supervisor, which alone adds regions.
-    regions: by table name. Workers receive new ones before they build a configuration.
-    salt, secret: random and the same in every worker; for the tables, and for affinity without a secret file.
+    worker: this worker's index, which is its column in each table; -1 in the supervisor, which alone adds
+        tables.
+    regions: where each table lies, by name. Workers receive new regions before they build a configuration.
+    salt: the random key for hashing table keys, the same in every worker. `secret` is a second such key, for
+        session affinity without a secret file.
     """
 
     def __init__(self, workers: int) -> None:
@@ -46,7 +48,8 @@ class SharedMemory:
     def table(self, name: str, keys: int, *, held: bool = False) -> SharedTable:
         """Return the table *name*, with room for at least *keys* keys in use.
 
-        held: the values count what a worker holds, such as open requests, and end with that worker.
+        held: True if the values count a worker's resources, such as open requests, and must be cleared when
+            that worker dies.
         """
         name = f"{name}/{keys}"
         if name not in self._tables:

@@ -2,7 +2,7 @@
 
 An unusable file is an error that names it; there is no fallback to plaintext, to no verification or to
 another certificate. A listener keeps one front context without a certificate, whose SNI callback selects the
-real one. A reload therefore touches no connection; `is_trusted` tells which of them must end.
+real one. A reload therefore touches no connection; `is_trusted` tells which open connections must be closed.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class CertificateFiles:
 
     certificate: PEM, leaf first.
     server_names: exact names, or "*.example" to match one label.
-    default: used when the SNI is missing or unknown.
+    default: True if this certificate is used when the SNI is missing or unknown.
     """
 
     certificate: Path
@@ -188,7 +188,11 @@ class UpstreamContext:
         self._context = context
 
     def is_trusted(self, tls: ssl.SSLObject, now: float) -> bool:
-        """Return whether the server of an open connection would still pass verification."""
+        """Return whether an open connection's server certificate is unexpired and its CA still trusted.
+
+        With the system's CAs only the expiry is checked. With verification turned off, the result is always
+        True.
+        """
         if not self._files.verify:
             return True
         if tls not in self._chains:

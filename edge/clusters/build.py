@@ -44,8 +44,8 @@ class ReloadableTlsContext:
 class ManagedCluster:
     """A running cluster with its configuration.
 
-    context: None without TLS.
-    renewed: replaces the TLS context when this configuration is activated.
+    context: the TLS context that the cluster's new connections use; None without TLS.
+    renewed: the freshly loaded TLS context, which replaces that one when this configuration is activated.
     """
 
     model: Model

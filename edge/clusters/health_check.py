@@ -17,8 +17,8 @@ from edge.wire.pool import Cluster, Endpoint
 class HealthCheckSettings:
     """Health check parameters.
 
-    type: None disables active probes.
-    interval_s: from the end of one probe to the start of the next.
+    type: the protocol of the active probes; None disables them.
+    interval_s: the seconds from the end of one probe to the start of the next.
     active, passive: thresholds for probes and for real requests.
     """
 

@@ -43,7 +43,7 @@ class FilterConfigError(Exception):
 
 @dataclass(slots=True)
 class FilterStateStore:
-    """Filter state that survives reloads. `end` drops the entries that were not used since `begin`.
+    """Filter state that survives reloads. `end()` drops the entries that were not used since `begin()`.
 
     shared: memory for limits that hold across workers; None in a single process.
     health, outbound: the servers' health, and the connector for probing them. All filters share these.
@@ -79,7 +79,7 @@ class SecretReader:
 
     Attributes:
         seen: The files that the configuration needs.
-        optional: Files that it uses if they exist.
+        optional: The files that the configuration uses if they exist.
         snapshot: The hashes of the files when they were read.
     """
 
@@ -137,12 +137,13 @@ class GeneratedRouting:
 class FilterContext:
     """The inputs of a filter's `build`.
 
-    filter_id: stable across reloads, such as `main/rate_limit#1`.
-    now, wall: monotonic and Unix seconds.
+    filter_id: the filter's identifier, which is stable across reloads, such as `main/rate_limit#1`.
+    now, wall: clocks that return monotonic seconds and Unix seconds.
     new_id: generates a unique ID.
     access: receives access log records.
-    topology: None if the configuration has no `topology`.
-    store: the client and this configuration's plan for it; None if the configuration has no `store`.
+    topology: the clusters and routes from the topology files; None if the configuration has no `topology`.
+    store: the client of the store that gateways share, and this configuration's plan for using it; None if
+        the configuration has no `store`.
     environ: the environment variables, for secrets that are not in files.
     """
 

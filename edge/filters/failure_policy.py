@@ -26,7 +26,8 @@ class FailurePolicy:
 
     result: the evidence of the server's health; None if the failure is no evidence.
     breaker: whose circuit the failure counts towards. It is the tenant's if a request could have caused it.
-    is_local: no upstream was contacted, so failing over costs no retry budget.
+    is_local: True if a gateway turned the attempt away without trying to reach the backend, so failing over
+        costs no retry budget.
     """
 
     result: Result | None = None
@@ -102,7 +103,10 @@ def _answer_so_far(exchange: Exchange) -> UsageReader | None:
 
 
 def parse_retry_after(value: bytes, now: float) -> float | None:
-    """Convert Retry-After to 1-300 seconds, or None if it is invalid. *now* is Unix seconds."""
+    """Convert a Retry-After value to seconds, limited to 1-300; None if it is invalid.
+
+    *now* is in Unix seconds, and is used if the value is a date.
+    """
     try:
         date = parsedate_tz(value.decode())
         seconds = float(value) if date is None else mktime_tz(date) - now

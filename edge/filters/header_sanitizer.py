@@ -31,7 +31,7 @@ class _FilterMetadata:
 class HeaderSanitizer(_FilterMetadata):
     """The built-in filter that strips internal headers.
 
-    for_peers: the clients are trusted gateways.
+    for_peers: True if the listener's clients are trusted gateways, whose routing headers are kept.
     extra: further request headers to strip.
     session: the one internal header that clients may send.
     verdicts: cache of whether a request header name is stripped.

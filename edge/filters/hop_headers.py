@@ -2,7 +2,8 @@
 
 A client's headers can name the user. Only the provider gateway can filter them, because its own file may keep
 some that the edge knows nothing about. So the edge lists the headers that its configuration sets or keeps,
-and the provider gateway passes on those, its own, and the short form's list.
+and the provider gateway passes on those, the ones that its own configuration sets or keeps, and the standard
+API headers in `API_HEADERS`.
 """
 
 from __future__ import annotations

@@ -70,7 +70,7 @@ def without_long_strings(body: bytes | bytearray) -> bytes | None:
 
 
 def _backslashes(body: bytes | bytearray, end: int) -> int | None:
-    """Count the backslashes just before *end*; None if there are too many."""
+    """Count the backslashes just before the offset *end*; None if there are 64 or more."""
     before = body[max(0, end - _MAX_BACKSLASHES) : end]
     count = len(before) - len(before.rstrip(b"\\"))
     return None if count == _MAX_BACKSLASHES else count

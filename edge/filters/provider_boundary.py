@@ -58,7 +58,8 @@ _COLON: Final = ord(":")
 class ProviderResponseSanitizer:
     """Drop upstream headers that reveal a provider's session, account or private address.
 
-    It is last in the chain, so it sees a response first and never removes a header that a filter adds.
+    This filter is last in the chain, so it sees a response first and never removes a header that another
+    adds.
     """
 
     traits: ClassVar[Traits] = Traits()

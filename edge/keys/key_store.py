@@ -38,7 +38,7 @@ class KeysUnchanged(Exception):
 
 
 def configured_key_file(config: Path, environ: Mapping[str, str]) -> Path:
-    """Return the configuration's only key file, even if other settings are invalid.
+    """Return the path of the API key file that *config* names, even if other settings are invalid.
 
     Raises KeysUnchanged.
     """

@@ -44,7 +44,7 @@ class _Stored:
         keys: The entries with a valid signature.
         revoked: The SHA-256 of each key whose revocation has a valid signature.
         names: The names of keys, by their SHA-256.
-        ignored: The number of other records.
+        ignored: The number of records with an invalid signature, or with a key that this release cannot read.
     """
 
     keys: list[ApiKey] = field(default_factory=list)
@@ -61,7 +61,7 @@ class SharedKeys:
         file: The key file.
         import_file: A read-only key file. Its keys are added only together with the store's revocations.
         revoked: The digests of the revoked keys in the store, even if the file could not be written.
-        has_other_secret: At the last sync, the store had records with another signature.
+        has_other_secret: True if, at the last sync, the store had records signed with another secret.
     """
 
     def __init__(self, plan: StorePlan, file: Path) -> None:
@@ -84,7 +84,8 @@ class SharedKeys:
     async def sync(self, *, is_new: bool = False) -> list[str]:
         """Merge keys and revocations between the file and the store, and return warnings.
 
-        If the gateway *is_new* and the store has only records that it cannot verify, this raises OtherSecret.
+        If the gateway *is_new* and can verify none of the store's keys or revocations, this raises
+        OtherSecret.
         Any other gateway goes on, since it may be the first to get a new secret. Also raises StoreFailure or
         KeysUnchanged.
         """

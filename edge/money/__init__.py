@@ -1,8 +1,8 @@
 """Price requests, record their cost and enforce spending caps, for the `usage` and `quota` filters.
 
-A paid request first reserves the most that it can cost, and leaves only if that fits under its caps. When it
-ends, its charge replaces the reservation. Both are kept in one SQLite file, the usage file, so the caps hold
-across processes and restarts.
+A paid request under a cap first reserves the most that it can cost. It is sent only while the spend and the
+other requests' reservations are below each cap. When it ends, its charge replaces the reservation. Both are
+kept in one SQLite file, the usage file, so the caps hold across processes and restarts.
 
     tariffs        each upstream's prices and caps, whose settings are in `edge.config.spending`
     token_usage    reads the tokens that an answer reports, with `usage_fields` and `usage_scanner`

@@ -36,11 +36,12 @@ class Bill:
     The day in each key is an empty string unless the report is daily.
 
     Attributes:
-        tenants: By day and tenant. Only the USD, their estimated part and the unpriced requests are set.
+        tenants: The amounts by day and tenant. Only the USD, estimated USD and unpriced requests are set.
         upstreams: The USD by day, model and `billed_as`.
-        shared_months: The months that cover all gateways.
+        shared_months: The months for which the report covers all gateways.
         own_months: The months for which only this file's spend is known.
-        is_current: The store was asked. Otherwise the bill is as of the file's last exchange with it.
+        is_current: True if the store was asked for this report. Otherwise the report is as of the usage
+            file's last sync with the store.
     """
 
     tenants: dict[tuple[str, str], Amounts] = field(default_factory=lambda: defaultdict(Amounts))

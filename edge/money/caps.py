@@ -1,8 +1,8 @@
 """Decide whether a request fits under its upstream's caps, its account's and its tenant's budget. No I/O.
 
 A request's cost is known only at its end, so parallel requests could pass a cap together. Each one therefore
-reserves the most that it can cost. A request leaves while the spend plus those reservations is below each
-cap, so the bill passes a cap by one request at most.
+reserves the most that it can cost. A request is sent while the spend plus the other requests' reservations is
+below each cap, so the bill passes a cap by one request at most.
 """
 
 from __future__ import annotations
@@ -38,13 +38,15 @@ class Claim:
     """A request to reserve money under the spending caps, for one paid attempt.
 
     Attributes:
-        tariff: The prices and caps of its upstream.
-        usage_key: The row of the usage file that counts it.
-        caps: The caps of each scope that counts it.
-        reserved_usd: The most that it can cost.
-        first_charge: The estimate that is booked when it is sent, and so stays if the gateway is killed then.
+        tariff: The prices and caps of the attempt's upstream.
+        usage_key: The row of the usage file in which the attempt is counted.
+        caps: The caps of each upstream, account or tenant that the attempt counts against.
+        reserved_usd: The most that the attempt can cost.
+        first_charge: The estimated cost that is booked when the attempt is sent. It stays booked if the
+            gateway is killed then.
         arrived_at: When the claim was made, in Unix seconds.
-        must_fit: It is sent only if its whole reservation fits under each cap, as the gateway's probes do.
+        must_fit: True if the attempt may be sent only if its whole reservation fits under each cap. This is
+            set for the gateway's health probes.
     """
 
     tariff: Tariff
@@ -86,10 +88,11 @@ class Reservation(NamedTuple):
 
     Attributes:
         day: The day on which the request is booked.
-        scope: Whose cap it counts against.
+        scope: The upstream, account or tenant whose cap the reservation counts against.
         reserved_usd: The most that the request can cost.
-        charged_usd: The estimate that is already booked for it.
-        since: It holds back the requests that arrive after this Unix time; 0, so all, once it runs.
+        charged_usd: The estimated cost that is already booked for the request.
+        since: For a waiting request, its arrival in Unix seconds: only later requests count this reservation.
+            It is 0 for a running request, whose reservation counts for all.
     """
 
     day: str
@@ -133,7 +136,8 @@ def matching_payees(paid: Payee, configured: Collection[Payee]) -> list[Payee]:
     """Return the configured upstreams whose spending caps count money that was paid to *paid*.
 
     The first of these that exists applies: *paid* itself, the same upstream under a new model name, the
-    shared entry for the model's external candidates, or all upstreams of that model.
+    shared entry for the model's external candidates, or all upstreams of that model. Money paid to an
+    upstream without a tariff (UNPRICED) matches none.
     """
     if paid in configured:
         return [paid]
@@ -174,8 +178,9 @@ def spend_by_scope(
 
     Args:
         month: This month's costs, by day and by payee or tenant.
-        configured: Each configured payee's account, or an empty name.
-        past_accounts: The accounts through which a payee was paid this month. They keep that spend.
+        configured: The account of each configured upstream, or an empty name if it has none.
+        past_accounts: The accounts through which each upstream was paid this month. That spend stays with
+            these accounts even if the configuration has changed.
     """
     totals: dict[Scope, Spend] = dict.fromkeys(configured, Spend())
     for (day, paid), usd in month.items():

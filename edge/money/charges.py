@@ -59,7 +59,7 @@ class ChargeKey(NamedTuple):
         usage: The day, tenant, key and model.
         billed_as: The upstream that was paid, as in `Payee`.
         account: The account that paid; empty without one.
-        basis: The evidence for the amount.
+        basis: How the amount was determined, such as from a reported cost or by estimate.
     """
 
     usage: UsageKey
@@ -76,7 +76,7 @@ class Charge:
         input_tokens: The whole prompt, including the cached parts.
         output_tokens: The generated tokens, including reasoning.
         cache_read_tokens: The part of the prompt that was read from a cache.
-        cache_write_tokens: The part that was written to a cache.
+        cache_write_tokens: The part of the prompt that was written to a cache.
         long_cache_write_tokens: The part of those writes that lasts an hour or more.
         usd: The cost, as far as it is known.
         unpriced_requests: The requests whose cost is missing from `usd`, wholly or in part.

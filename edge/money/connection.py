@@ -41,7 +41,7 @@ class UsageConnection:
 
     Attributes:
         name: A random name, which changes whenever the file is opened.
-        found_no_books: The last transaction began on a file without tables.
+        found_no_books: True if the last transaction began on a new or empty file, which had no tables.
     """
 
     def __init__(self, file: Path, *, leaves_log: bool = True) -> None:
@@ -135,7 +135,7 @@ class UsageConnection:
             self._note_status()
 
     def _note_status(self) -> os.stat_result | None:
-        """Remember and return the file's status; None once the path no longer names the open file."""
+        """Remember and return the usage file's `stat` result; None if it was deleted or replaced."""
         before = self._status
         self._status = None
         with suppress(OSError):

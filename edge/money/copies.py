@@ -1,12 +1,13 @@
 """Remove spend that the store counts twice because a usage file of 0.6.0 or earlier was copied.
 
 Those releases record nothing that tells a copy, or a restored backup, from a second gateway with the same
-totals. So both files
-count, as shares of two *unnamed* writers (see `edge.money.runs`), and the gateway reports the doubt. Once the
-operator declares a copy, its shares get a new version with the amount 0, which travels like any other change.
-A share is withdrawn only if another file's covers it, so repeating that at the original loses nothing.
+totals. So both files count, as shares of two *unnamed* writers (see `edge.money.runs`), and the gateway warns
+that one may be a copy. Once the operator declares a copy with `mark-copy`, its shares get a new version with
+the amount 0, which reaches the other gateways like any other change. A share is withdrawn only if another
+file's share covers it, so running `mark-copy` at the original too loses nothing.
 
-The file's own books stay as they are. Every function blocks, and runs within the caller's transaction.
+The file's own usage records stay as they are. Every function blocks, and runs within the caller's
+transaction.
 """
 
 from __future__ import annotations
@@ -34,8 +35,8 @@ class EarlierSpend(NamedTuple):
     """One month's shares of spend from usage files of 0.6.0 or earlier.
 
     Attributes:
-        brought: This file's shares as it first sent them.
-        own: The same shares as they count now.
+        brought: This file's daily spend totals (shares), as it first sent them to the store.
+        own: The same shares as they count now, with an amount of 0 if `mark-copy` withdrew them.
         others: The shares of other files.
     """
 

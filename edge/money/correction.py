@@ -54,9 +54,10 @@ class Correction(NamedTuple):
     """The result of correcting one model's day.
 
     Attributes:
-        before_usd: The day's total before.
-        after_usd: The day's total now.
-        kept_usd: The part of both that could not be recomputed, or that other upstreams charged.
+        before_usd: The model's total for the day before the correction.
+        after_usd: The same total after the correction.
+        kept_usd: The part of both totals that was left alone: it could not be recomputed, or other upstreams
+            charged it.
         unpriced_requests: The requests that still lack a price.
         elsewhere_usd: The USD that is in neither total, since only another gateway's file has its tokens.
     """
@@ -176,7 +177,11 @@ def _billed_by(upstream: str | None, charges: Charges) -> Charges:
 
 
 def _fit(usd: float, charges: Charges) -> Charges:
-    """Adjust the least certain charges so that the total becomes *usd*, and return those charges."""
+    """Adjust the least certain of a day's *charges* so that all add up to *usd*; return those adjusted.
+
+    Estimated and unpriced charges are changed first, then those computed from tokens, and costs that the API
+    reported last.
+    """
     difference = usd - _total(charges)
     estimated = {key: charge for key, charge in charges.items() if key.basis in ESTIMATED_BASES}
     doubtful = estimated | {key: charge for key, charge in charges.items() if charge.unpriced_requests}
@@ -191,7 +196,10 @@ def _fit(usd: float, charges: Charges) -> Charges:
 
 
 def _raise_by_tokens(usd: float, charges: Charges) -> Charges:
-    """Divide *usd* among *charges* by their tokens. One that already exceeds its part stays as it is."""
+    """Divide *usd* among *charges* in proportion to their tokens, and return the charges with their new cost.
+
+    A charge that already exceeds its part keeps its cost, and is left out of the result.
+    """
     rate = usd / sum(map(_tokens, charges.values()))
     higher = {key: charge for key, charge in charges.items() if charge.usd > rate * _tokens(charge)}
     if higher:

@@ -44,7 +44,7 @@ class LivenessLock:
         fcntl.flock(self._lock, fcntl.LOCK_EX)
 
     def is_running(self, process: int) -> bool:
-        """Return whether the process with that `id` still holds its lock."""
+        """Return whether the gateway process whose lock ID is *process* still holds its lock file."""
         return _is_locked(self._path(process))
 
     def close(self) -> None:

@@ -12,7 +12,8 @@ class ModelPrices:
     """Prices by model. The name `*` covers all others.
 
     Attributes:
-        cost_reporters: The stable IDs of the candidates that have reported a cost, which beats these prices.
+        cost_reporters: The stable IDs of the candidates that have reported a cost, which overrides these
+            prices.
     """
 
     def __init__(self, prices: Mapping[str, Price]) -> None:

@@ -45,12 +45,13 @@ class MonthTotals:
     """This month's spend totals, read within the caller's transaction. The constructor and `of_tenant` block.
 
     Attributes:
-        own: What each upstream got through this file, including estimates for running requests.
-        estimated: The part of that which no API reported.
+        own: The USD that this usage file has booked for each upstream, with estimates for running requests.
+        estimated: The part of `own` that is estimated, because no API reported it.
         cost_reporters: The upstreams that have reported a cost above 0.
         own_accounts: The accounts through which this file has paid each upstream.
-        shared_accounts: The same for all gateways, as far as the shares say.
-        unnamed_changes: Rises when a share from a file of 0.6.0 or earlier arrives or changes.
+        shared_accounts: The accounts through which any gateway of the store has paid each upstream.
+        unnamed_changes: A counter that rises when shared spend from a file of 0.6.0 or earlier arrives or
+            changes.
     """
 
     def __init__(self, database: sqlite3.Connection, today: str, prefix: str | None) -> None:

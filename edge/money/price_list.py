@@ -48,7 +48,7 @@ class Cost(NamedTuple):
 
     Attributes:
         usd: The sum of the parts that have a price.
-        is_complete: Whether every part has one.
+        is_complete: True if every part of the usage has a price.
     """
 
     usd: float
@@ -72,8 +72,9 @@ class PriceList:
     """The prices of one model at one upstream. They are unknown if none are configured or published.
 
     Attributes:
-        typed: The prices in the configuration, under the names of `Price`. They win in every tier.
-        listing: The published prices; None if there are none, or if input and output prices are typed.
+        typed: The prices in the configuration, under the names of `Price`. They override published prices in
+            every service tier.
+        listing: The published prices; None if there are none, or if input and output prices are configured.
     """
 
     typed: dict[str, float]
@@ -87,7 +88,10 @@ class PriceList:
 
     @property
     def lacks_output_price(self) -> bool:
-        """Whether only input has a price, which is enough for an embedding model and for no other."""
+        """Whether prices are configured without an output price, and none is published.
+
+        That is enough for an embedding model, but not for a model that generates text.
+        """
         return self.listing is None and bool(self.typed) and "output" not in self.typed
 
     def is_free(self, wall: float) -> bool:

@@ -82,10 +82,10 @@ class _Sum(NamedTuple):
     """What the rows of a table add to `sums`, in SQL in which `@` stands for the row.
 
     Attributes:
-        table: The table.
+        table: The name of the table whose rows are summed.
         names: The values of source, name, detail, kind and owner.
-        amount: The amount.
-        condition: Which rows count.
+        amount: The expression for the amount that a row adds.
+        condition: The expression that selects the rows that count.
     """
 
     table: str

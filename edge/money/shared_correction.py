@@ -29,7 +29,8 @@ class SharedDay:
     """One day's charges at all gateways of a store. Only the constructor uses the file, and may write to it.
 
     Attributes:
-        news: The breakdowns that were added for this file's earlier charges. The store needs them.
+        news: The per-key usage breakdowns that were just backfilled for this file's old charges. The caller
+            must send them to the store.
     """
 
     def __init__(self, database: sqlite3.Connection, prefix: str, day: str) -> None:
@@ -50,8 +51,9 @@ class SharedDay:
         Raises UsageFileError.
 
         Args:
-            is_total: The rule fits the day to a total, and so needs no tokens.
-            is_running: Requests still run, and their ends will take their estimates back.
+            is_total: True if *rule* fits the day to a given total, and so needs no token counts.
+            is_running: True if requests for the model still run. Their provisional charges are left alone,
+                because they are replaced when those requests end.
         """
         writer = CORRECTION + model
         earlier = [each for each in self._corrections if each.writer == writer]

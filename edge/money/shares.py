@@ -76,7 +76,8 @@ class Item(NamedTuple):
     Its values are stored in the usage file.
 
     Attributes:
-        kind: `upstream`, `account` or `tenant`.
+        kind: `upstream`, `account` or `tenant`. PAID_THROUGH records and breakdowns reuse this key, with
+            kinds of their own.
         name: The model, the account or the tenant.
         detail: An upstream's `billed_as`. Otherwise empty for USD, or ESTIMATED, or UNPRICED_REQUESTS.
         day: The date in UTC.
@@ -126,7 +127,8 @@ def gains_from(month: str, *booked: Entries) -> dict[Item, float]:
 class Share(NamedTuple):
     """One process's part of a daily total that the gateways of a store add up.
 
-    The *writer* names the process. The amount is negative if the writer found a correction in the books.
+    The *writer* names the process. The amount can be negative, if that process found that a correction had
+    lowered the usage file's totals.
     """
 
     item: Item
@@ -177,15 +179,19 @@ class Sharing:
 
     Attributes:
         prefix: The store's `key_prefix`. Shares of another prefix are neither counted nor sent.
-        writer: This process's name.
-        version: Higher than in any earlier transaction of this writer.
+        writer: The random name under which this process's shares are stored.
+        version: The version for the shares that change, higher than in any earlier transaction of this
+            process.
         received: The shares that have arrived since the last transaction.
         reservations: The reservations of other processes, by the ID of their liveness lock.
-        checks_all: Compare the whole books with the shares.
-        sends_all: The store needs every share of the month.
-        refuses: The store is down, and no request may leave without it.
+        checks_all: True to compare all of the file's totals for the month with its shares, to find unshared
+            spend.
+        sends_all: True if the store needs every share of the month, and not only the changed ones.
+        refuses: True if the store is down and the configuration then refuses paid requests that are under a
+            cap.
         credited: The amounts of this writer's shares so far, which outlast the loss of the file.
-        checks_upstreams: Compare the upstreams' books with the shares, and the whole books if they differ.
+        checks_upstreams: True to compare the upstreams' totals with the shares, and all totals if those
+            differ.
         unnamed_changes: The value of `unnamed_changes` in the last transaction's result.
     """
 

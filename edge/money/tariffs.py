@@ -44,8 +44,8 @@ class Payer:
     """A tenant or a vendor account, whose spend is added up across models.
 
     Attributes:
-        kind: Which of the two it is.
-        name: Its name in the keys or in `accounts`.
+        kind: Whether the payer is a tenant or an account.
+        name: The tenant's name, or the account's name in the `accounts` option.
     """
 
     kind: Literal["tenant", "account"]
@@ -87,15 +87,15 @@ class Tariff:
 
     Attributes:
         cluster: The upstream's cluster, or ANY_EXTERNAL.
-        payee: The name under which its spend is booked.
+        payee: The name under which the upstream's spend is booked.
         spending: The operator's settings, with the upstream's own caps.
-        prices: The typed and published prices.
+        prices: The configured and published prices.
         output_limit: The operator's ceiling on output tokens; 0 if the client's limit is dropped.
         request_usage: Whether the upstream may be asked to report usage.
-        account_caps: The caps of its account.
+        account_caps: The caps of the vendor account that pays for the upstream.
         budgets: The tenants' budgets.
         fixed_params: The operator's request fields that change the cost; None for a dropped one.
-        is_known_to_bill: False for a server that may be the operator's own.
+        is_known_to_bill: True if the upstream is known to charge; False for a server that may be self-hosted.
         default_params: The fields that change the cost, and that a request gets unless it has its own.
     """
 
@@ -118,7 +118,7 @@ class Tariff:
 
     @property
     def has_cap(self) -> bool:
-        """Whether its own cap, its account's or any budget is set."""
+        """Whether the upstream or its account has a spending cap, or any tenant has a budget."""
         return self.spending.has_cap or self.account_caps.has_cap or self.budgets.are_set
 
     def shared_caps(self) -> dict[Scope, Caps]:

@@ -43,26 +43,26 @@ _SEPARATE_ITERATIONS: Final = ("compaction", "advisor_message")  # not in Anthro
 class UsageReader(BodyObserver):
     """Reads token usage and errors from a response body as it is relayed. It is complete after `finish`.
 
-    bytes_per_token: for `unreported`; 0 if no estimate is wanted.
-    tokens: as last reported. The prompt includes `cache_read` and `cache_write`.
+    bytes_per_token: the bytes of text that count as one token in `unreported`; 0 if no estimate is wanted.
+    tokens: the (prompt, output) counts last reported. The prompt includes `cache_read` and `cache_write`.
     long_cache_write: the part of `cache_write` that lasts an hour or more.
     reported_usd: the cost, if the API reported one.
-    is_priced_upstream, is_free_upstream: set by the `usage` filter.
+    is_priced_upstream, is_free_upstream: set by the `usage` filter if the upstream may bill, or is known
+    free.
     report_texts: for pricing, the body, or the first and the last event that have usage.
     plain_ending: for pricing, the end of a body that is not JSON, such as subtitles.
-    was_scanned: the report was in a text too large to keep, so only its `usage` is known.
-    has_final_report: `tokens` is more than the opening report of a stream.
-    is_running_total: that report came beside a choice that had not finished.
-    unreported: the estimated output since the last report; None if the body's text could not be read.
-    is_object: the body is a JSON object.
-    has_begun: the body has more than whitespace and comment lines.
-    is_answering: the stream has had text of the answer, and no sign of reasoning since. Known only with
-        `bytes_per_token`.
-    is_done: the stream's last event, `[DONE]`, has arrived. Clients often leave as soon as they have it.
-    has_other_model: `tokens` includes those of a further model, such as Anthropic's advisor.
-    error: what the body or an event says about its failure, despite the status; empty if none does.
-    batch_output: with `is_batch`, the estimated text of a body, or the number of text pieces of a stream.
-    estimated: what a quota charged on top of `tokens`.
+    was_scanned: True if the usage was in a body or event too large to keep, so that only `usage` is known.
+    has_final_report: True if `tokens` comes from a report other than a stream's opening `message_start`.
+    is_running_total: True if the last report came in an event with an unfinished choice, so more may follow.
+    unreported: the estimated output tokens since the last report; None if the body's text could not be read.
+    is_object: True if the body is a JSON object.
+    has_begun: True once the body has more than whitespace and comment lines.
+    is_answering: True if the stream has had answer text, and no reasoning since. Needs `bytes_per_token`.
+    is_done: True once the stream's last event, `[DONE]`, has arrived. Clients often leave right after it.
+    has_other_model: True if `tokens` includes those of a further model, such as Anthropic's advisor.
+    error: the error text in the body or in an event, despite a 2xx status; empty if there is none.
+    batch_output: with `is_batch`, the estimated output tokens of a body, or the text events of a stream.
+    estimated: the (prompt, output) tokens that were charged by estimate, on top of `tokens`.
     """
 
     def __init__(self, bytes_per_token: int = 0) -> None:

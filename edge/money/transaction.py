@@ -49,9 +49,9 @@ class Batch:
 
     Attributes:
         today: The date in UTC.
-        entries: The usage since its last transaction.
-        running: The reservations of its running requests.
-        claims: Its requests that wait for a reservation, oldest first.
+        entries: The process's usage since its last transaction.
+        running: The reservations of the process's running paid requests.
+        claims: The process's paid requests that wait for a reservation, oldest first.
         payees: The configured upstreams, with the name of each one's account.
         tenants: The tenants who have asked what they have spent.
     """
@@ -65,7 +65,7 @@ class Batch:
 
     @property
     def tenants_to_read(self) -> frozenset[str]:
-        """The tenants who have asked for their spend, or have a claim."""
+        """The tenants who have asked for their spend, or have a paid request waiting for a reservation."""
         return self.tenants.union(claim.usage_key.tenant for claim in self.claims)
 
 
@@ -79,13 +79,13 @@ class CommitResult:
         spend: The spend of each upstream and account, and of the batch's tenants.
         estimated: The part of `spend` that no API reported.
         verdicts: The decision on each claim.
-        is_new_file: The transaction found no usage file, or one without tables.
+        is_new_file: True if the transaction found no usage file, or one without tables.
         unpriced: This month's unpriced requests today and earlier, for the tenants who asked.
         cost_reporters: The upstreams that have reported a cost above 0 this month.
         held: This process's reservations, for running requests and for places in a queue.
-        shares: The shares and breakdowns to send to the store.
-        earlier: The shares from files of earlier releases; None unless they have changed.
-        unnamed_changes: Rises when a share from a file of 0.6.0 or earlier arrives or changes.
+        shares: The daily spend totals (shares) and per-key details (breakdowns) to send to the store.
+        earlier: The shared spend from usage files of 0.6.0 or earlier; None unless it has changed.
+        unnamed_changes: A counter that rises when such spend arrives or changes.
     """
 
     today: str = ""

@@ -72,8 +72,8 @@ class UsageReport:
     """The billable usage and the service tier that an API reported for one response.
 
     Attributes:
-        units: The counts that it reported.
-        tier: The tier in which it served the request; empty if it did not say.
+        units: The usage counts that the API reported, by unit.
+        tier: The service tier in which the API served the request; empty if it did not say.
     """
 
     units: Units = field(default_factory=dict)
@@ -85,7 +85,8 @@ def read_report(texts: Iterable[bytes], path: bytes, listing: Listing | None) ->
 
     Args:
         texts: The JSON body, or a stream's events that have usage. A later one updates an earlier one.
-        listing: The model's entry. Without one, the package is not loaded and no token totals are read.
+        listing: The model's entry in `genai-prices`. Without one, that package is not loaded, and only the
+            tier, the tool calls and the audio counts are read.
     """
     report = UsageReport()
     usage: dict[str, Any] = {}

@@ -132,9 +132,10 @@ def read_json(text: bytes | bytearray) -> object:
 
 
 def error_of(text: bytes) -> bytes:
-    """Return what a JSON body or event says about its failure; empty if it does not report one.
+    """Return the error that a JSON body or event reports, as JSON text; empty if it reports none.
 
-    Only its structure counts, so generated or echoed text cannot pass for an error.
+    Only the structure counts, such as an `error` member, so generated or echoed text cannot pass for an
+    error.
     """
     try:
         value = read_json(text)

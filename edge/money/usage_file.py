@@ -87,7 +87,7 @@ class UsageKey(NamedTuple):
         day: The date in UTC, such as `2026-12-31`.
         tenant: Who sent the requests; empty without authentication.
         key: The ID of the client's key; empty without one.
-        model: The name that the client used.
+        model: The model's name as clients know it. For a logical model, it is the real model that answered.
         is_paid: Whether a paid upstream answered.
     """
 
@@ -107,7 +107,7 @@ class Amounts:
         input_tokens: Their prompts, including the cached parts.
         output_tokens: The generated tokens.
         cache_read_tokens: The part of the input that was read from a cache.
-        cache_write_tokens: The part that was written to a cache.
+        cache_write_tokens: The part of the input that was written to a cache.
         estimated_tokens: The part of the input and output that no API reported.
         usd: The cost, as far as it is known.
         estimated_usd: The part of `usd` that no API reported. It is stored with the charges.

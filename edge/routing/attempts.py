@@ -16,8 +16,8 @@ _MAX_SAVED_RETRIES: Final = 100
 class AttemptBudget:
     """One request's failover budget.
 
-    tried: stable IDs, in the order they failed.
-    max_attempts: includes the first attempt.
+    tried: the stable IDs of the candidates that have failed for the request, in order.
+    max_attempts: the most attempts allowed, including the first.
     until: no attempt starts at or after this time, on the clock passed to `may_try`.
     """
 

@@ -24,13 +24,13 @@ StableIds = tuple[str, ...]
 class _Troubles:
     """A route's candidates, grouped by the kind of problem that this request knows of.
 
-    unable: The server is failing or down.
-    failing_own: The subset of `unable` that is our own, and is reachable but failing.
-    busy: The server has recently refused requests because of its load.
-    unconfirmed: This tenant met a failure there that nothing has confirmed, and the request has not tried it.
-    unproven: The server may have failed: the failure is unconfirmed, a probe is pending, or its circuit is
-        open.
-    shedding: The server has declined this request, or is busy and has not been tried for it.
+    unable: The candidates whose server is failing or down.
+    failing_own: The subset of `unable` that is self-hosted, and is reachable but failing.
+    busy: The candidates that have recently refused requests because of their load.
+    unconfirmed: The candidates, not yet tried for this request, where its tenant met an unconfirmed failure.
+    unproven: The candidates that may have failed: it is unconfirmed, a probe is pending, or a circuit is
+    open.
+    shedding: The candidates that have declined this request, or are busy and have not been tried for it.
     """
 
     unable: StableIds = ()

@@ -33,7 +33,8 @@ class Reason(StrEnum):
 class Decision:
     """The chosen candidate, or None, with the reason.
 
-    considered: the number of candidates chosen among; for a refusal, all configured ones of the capability.
+    considered: the number of candidates that the choice was made among. If none was eligible, it is the
+        number configured for the model or tool.
 
     Instances are shared between requests and must not be modified. They are not frozen because that triples
     the construction cost.

@@ -22,12 +22,13 @@ class Choices:
     """Precomputed selection results for a set of candidates.
 
     held: the decision for a bound session, by stable ID, for candidates that admit existing work.
-    equals: the candidates for new work, in Grid's order.
-    frames: their affinity hash inputs.
-    first: the decision for the top-ranked one; None if none is open.
-    weighted: their weights differ. ramping: one of them is ramping up.
-    groups: `equals`, then the groups of equal candidates to which work spills.
-    own_groups: the same, but load alone sends no work outside the grid.
+    equals: the best candidates for new work, which rank as equals, in Grid's order.
+    frames: the length-prefixed stable IDs of `equals`, as input for rendezvous hashing.
+    first: the decision for the top-ranked of `equals`; None if no candidate admits new work.
+    weighted: True if the weights of `equals` differ.
+    ramping: True if one of `equals` has recovered lately and gets only a growing share of requests.
+    groups: `equals`, then the further groups of equal candidates to which load spills.
+    own_groups: like `groups`, but without the external providers that would get work only because of load.
     """
 
     held: Mapping[str, Decision]

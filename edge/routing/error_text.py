@@ -80,7 +80,7 @@ def status_result(status: int, text: bytes, request_body: bytes | bytearray = b"
 
 
 def _bad_request_result(status: int, text: bytes, request_body: bytes | bytearray) -> Result:
-    """Classify a 400 or 404, which is the client's mistake unless the server's own words say otherwise."""
+    """Classify a 400 or 404: the client's mistake, unless it reports a missing model, key or credit."""
     if blames_a_field(text):
         return Result.REFUSED
     if status == 404:

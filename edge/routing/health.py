@@ -71,17 +71,17 @@ class Result(StrEnum):
 
 @dataclass(slots=True)
 class AttemptReport:
-    """The outcome of one attempt.
+    """The outcome of one attempt, as evidence of its server's health.
 
-    cause: a few words for the log.
-    has_other_requests: other requests are open at the server.
-    may_be_working: a request that was sent earlier is still open there, or the gateway cannot know.
-    can_probe: the gateway can test the server with a request of its own.
+    cause: a few words for the log, such as `status 503`.
+    has_other_requests: True if other requests are open at the server.
+    may_be_working: True if an earlier request is still open at the server, or the gateway cannot know.
+    can_probe: True if the gateway can test the server with a request of its own.
     retry_after_s: the wait that the server asked for; 0 if none.
-    is_only_tenant: the gateway has seen no other tenant.
-    is_priced: this server already has a price, so a paid fallback is allowed even without a probe.
-    is_external: the server is a third party's.
-    path: the route.
+    is_only_tenant: True if the gateway has seen no other tenant than this request's.
+    is_priced: True if this server already has a price, so a paid fallback is allowed even without a probe.
+    is_external: True if the server is a third party's API.
+    path: the request's URL path.
     wording: the normalized text of a refusal that blames the request; empty if it cannot be about the server.
     """
 
@@ -104,7 +104,8 @@ class AttemptReport:
 class UnconfirmedFailure:
     """A failure that one tenant has met and nothing has confirmed. That tenant prefers other servers.
 
-    is_final: No other tenant or probe can confirm or refute it, so for this tenant the server is failing.
+    is_final: True if the server counts as failing for this tenant without waiting for confirmation, for
+        example because no probe or other tenant could provide it.
     """
 
     since: float
@@ -114,18 +115,20 @@ class UnconfirmedFailure:
 
 
 class ServerHealth:
-    """The state of one model at one cluster, or of a whole cluster if `model` is empty.
+    """The health state of one model at one cluster, or of a whole cluster if `model` is empty.
 
-    suspicion: the evidence that a probe has yet to confirm or refute.
+    suspicion: the kind of failure that a probe has yet to confirm or refute; None if the server is not
+    suspect.
     unconfirmed: the failures that nothing has confirmed, by the tenant that met them.
-    is_circuit_open: an open circuit keeps requests away, so only a probe can notice that it is unreachable.
-    refuses_probes: it takes the probe for a bad request, so clients' requests have to decide.
-    passed_probes: the paths at which it has ever answered a probe.
-    good_paths, good_path: the paths at which it has ever answered a client, and the latest of them.
-    refusals: the wording in which it refuses everybody, by path. The first is the next to probe.
-    avoid_until: when it may be tried again.
-    listed_at: since when Grid had reported it as up, at its last failure.
-    progress_at: when it last began or completed an answer.
+    is_circuit_open: True while an open circuit keeps requests away, so only a probe can find the server down.
+    refuses_probes: True if the server rejects the probe as a bad request, so clients' requests have to
+    decide.
+    passed_probes: the URL paths at which the server has ever answered a probe.
+    good_paths, good_path: the URL paths at which the server has ever answered a client, and the latest one.
+    refusals: by URL path, the error text with which the server refuses everybody. The first is probed next.
+    avoid_until: when the server may be tried again.
+    listed_at: since when Grid had reported the server as up, as of its last failure.
+    progress_at: when the server last began or completed an answer.
     """
 
     def __init__(self, cluster: str, model: str) -> None:

@@ -15,10 +15,11 @@ _MAX_SERVERS: Final = 2 * MAX_ALL_CANDIDATES
 class HealthRegistry:
     """The servers' states, which outlive a reload. Call `publish` after changing one.
 
-    troubled: the servers that are suspect or not serving. While it is empty, routing ignores the registry.
+    troubled: the servers that are suspect, not serving, or have an unconfirmed failure. While it is empty,
+        routing ignores the registry.
     tenants: the first two tenants seen, which is enough to tell whether there are several.
-    open_requests: the cluster of each request, oldest first, for the spreads that do not track load.
-    on_change: called once for each change of state, with the previous state.
+    open_requests: the cluster of each open request, oldest first, unless `least_request` tracks the load.
+    on_change: called with the server and its previous state, once for each change of state.
     """
 
     def __init__(self) -> None:

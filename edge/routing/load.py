@@ -29,12 +29,12 @@ MAX_BACKENDS: Final = 2 * MAX_CANDIDATES
 class Backend:
     """One backend's load in this process.
 
-    unanswered: the streams without a first event, oldest first.
+    unanswered: the streaming attempts that still wait for their first event, oldest first.
     usual_s: the mean wait for a first event of streams that had none ahead of them; 0 before the first.
     stream_s: the mean time from a stream's first event to its end; 0 before the first.
     answered_at: when a stream last got its first event.
-    prefill: the prompt tokens that wait.
-    open: all attempts, oldest first.
+    prefill: the prompts that the backend has yet to process, with their estimated tokens.
+    open: all open attempts, oldest first.
     canary: a stream that was sent while an earlier one was late, and so shows whether there is a queue.
     """
 
@@ -157,7 +157,7 @@ class ActiveAttempt:
     """One attempt at a backend, counted from its creation until `end` or `back_off`.
 
     streams_for: the candidate's stable ID, once its stream has begun.
-    is_abandoned: its client has left, and it stays open only so that a paid answer's usage can be read.
+    is_abandoned: True if the client has left, and the attempt stays open only to read a paid answer's usage.
     """
 
     __slots__ = (

@@ -23,9 +23,9 @@ class LoadView:
     hops: the clusters that are provider gateways. Each has several backends, told apart by candidate.
     refused: the stable IDs that a provider gateway has just refused to this request.
     draw: returns a random number from 0 to 1.
-    suspects: the stable IDs that take no work until a probe has been answered.
-    estimate: the request's prompt.
-    server_ceilings: for each cluster whose models' ceilings differ, the highest.
+    suspects: the stable IDs of the candidates that take no work until a health probe has been answered.
+    estimate: the size of the request's prompt, and which backends probably have it cached.
+    server_ceilings: the highest concurrency limit of each cluster whose models have different limits.
     """
 
     load: Load

@@ -13,9 +13,10 @@ KNOWN_VERSIONS: Final = ("2024-11-05", "2025-03-26", "2025-06-18", "2025-11-25")
 class McpMessage:
     """A JSON-RPC request, or a notification if `id` is None. A client's response has no `method` either.
 
-    tool: set for `tools/call`. version: the protocol version that `initialize` asks for.
-    allowed_tools: the tenant's patterns, once `model_authorization` has run.
-    path: the endpoint's, before any filter rewrites it.
+    tool: the tool's name in a `tools/call`. version: the protocol version that `initialize` asks for.
+    allowed_tools: the patterns of the tool names that the tenant may call, once `model_authorization` has
+        run.
+    path: the URL path of the MCP endpoint, before any filter rewrites it.
     """
 
     method: str

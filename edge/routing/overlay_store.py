@@ -52,7 +52,8 @@ class OverlayView:
 class OverlayStore:
     """The last good overlay of one file, with rejection statistics. Survives configuration reloads.
 
-    scope, namespace: what a document must declare; only the 1.0.0 envelope has a namespace.
+    scope, namespace: the network, gateway, site and namespace that an overlay must declare to be accepted.
+    Only the 1.0.0 envelope has a namespace.
     accepted_at: when the overlay was accepted or refreshed, in Unix seconds.
     detail: describes the last rejection, for the log.
     listed_at: for each cluster and stable ID that is up, since when the overlays have said so.

@@ -23,8 +23,8 @@ _NO_SESSION: Final = BindingOutcome.NO_SESSION
 class PlacementRules:
     """Selection policy and affinity settings.
 
-    secrets: the current secret, then the previous one during a rotation. Bindings are looked up with both and
-        created with the first. Empty disables affinity.
+    secrets: the current affinity secret, then any others accepted during a rotation. Bindings are looked up
+        with all of them, and created with the first. Empty disables affinity.
     tags: cache of tenant tags for the current secret.
     """
 
@@ -87,9 +87,9 @@ def place(
 ) -> Placement:
     """Select a candidate and bind the session to it.
 
-    session: None disables affinity.
+    session: the request's session; None disables affinity.
     now: seconds on the binding table's clock.
-    usable: see `select`.
+    usable: False if the overlay has expired and may not route requests.
     """
     secrets = rules.secrets
     if session is None or not secrets:

@@ -18,7 +18,7 @@ class PromptEstimate:
     held: For each backend, how much of the prompt it probably has cached.
     cacheless: The backends that seem to have no prefix cache.
     popular: The length of the prefix that so many requests share that several servers need it.
-    needs_copy: Too few servers hold that prefix for its share of the requests.
+    needs_copy: True if too few servers have that prefix cached for its share of the requests.
     home_key: The key that hashes to the request's home server, or None.
     trust: From 0 to 1, how likely it is that other requests share the rest of the prompt.
     """

@@ -19,7 +19,7 @@ class FlowKey(NamedTuple):
     """The key of one flow in the request queue: one tenant's requests for one model.
 
     Attributes:
-        bound: The stable ID that its sessions wait for, or "" for any candidate.
+        bound: The stable ID of the candidate that the requests' sessions are bound to, or "" if any will do.
     """
 
     tenant: str

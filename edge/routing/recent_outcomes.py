@@ -26,8 +26,9 @@ ANY_MODEL: Final = ""  # for a request that was refused before its model was rea
 class _Latest:
     """The latest result at one candidate, from which an `Outcome` for `/status` is built.
 
-    listed_at: since when Grid had reported it as up, at its last failure.
-    path_misses: how often it has lacked the path of its last answer since then.
+    listed_at: since when Grid had reported the candidate as up, as of its last failure.
+    path_misses: how often, since its last answer, the server has returned 404 or 405 at that answer's URL
+        path.
     """
 
     def __init__(self) -> None:

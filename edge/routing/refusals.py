@@ -53,11 +53,11 @@ class RouteRecord:
     """The errors and refusals at one route of a server, since its last answer there.
 
     Attributes:
-        errors: The errors that blamed the server.
-        refusals: The refusals that blamed the request, since the last probe.
+        errors: The number of server errors, such as a 500.
+        refusals: The number of refusals that blamed the request, such as a 400, since the last probe.
         wording: The normalized text of the last such refusal.
-        tenants: Who met the errors, or the refusals in that wording.
-        probe_refused_at: When it last refused a probe in this way.
+        tenants: The tenants that got the errors, or the refusals with that text.
+        probe_refused_at: When the server last rejected a health probe at this route as a bad request.
     """
 
     def __init__(self) -> None:

@@ -56,7 +56,7 @@ class LogicalModel:
 class Restrictions:
     """The tenants' restrictions and the logical models, with the snapshots derived from the current one.
 
-    default: the restrictions of all other tenants; None if they have none.
+    default: the restrictions of the tenants that are not in `tenants`; None if they have none.
     """
 
     tenants: Mapping[str, RouteClass]
@@ -68,7 +68,8 @@ class Restrictions:
     def snapshot_for(self, snapshot: Snapshot, tenant: str | None, model: str | None) -> Snapshot:
         """Return the routing snapshot for a request, with the logical models and only the allowed candidates.
 
-        Returns *snapshot* itself if the tenant has no restrictions and *model* is not a logical model.
+        Returns *snapshot* itself if the tenant has no restrictions and *model* is a real model. With None for
+        *model*, as for a model listing, the logical models are included.
         """
         allowed = self.tenants.get(tenant or "", self.default)
         if allowed is None and model is not None and model not in self.logical_models:

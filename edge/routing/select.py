@@ -57,8 +57,9 @@ _SPREAD: Final = Reason.SPREAD
 class SelectionPolicy:
     """The gateway's own selection settings. `sites` restricts the serving sites unless it is None.
 
-    spills_outside: load alone may send work to providers outside the grid.
-    holds_outside: a session stays with such a provider, unless that is a paid API and an own server is open.
+    spills_outside: True if load alone may send work to providers outside the grid.
+    holds_outside: True if a session stays with such a provider, unless that is a paid API and a self-hosted
+        server is open to new work.
     """
 
     sites: frozenset[str] | None = None
@@ -75,10 +76,11 @@ class RouteQuery:
     tried: stable IDs that already failed for this request.
     turn, spread_key: inputs of round-robin and rendezvous spreading. A ramp uses `turn` too.
     load, prefix: inputs of least-request spreading.
-    may_rebind: this request made the session's binding, and no provider has served it yet.
+    may_rebind: True if this request made the session's binding, and no provider has served the session yet.
     declined: those of `tried` that only refused the request, which does not show that they are unable.
-    circuit_open: those of `tried` whose failure requests may have caused: an open breaker, or a trial.
-    tenant, path: whose request it is, and for which route.
+    circuit_open: those of `tried` whose failure is unproven, because clients' requests may have caused it: an
+        open circuit breaker, or a repeat of an error that the server was known for.
+    tenant, path: the request's tenant and URL path.
     """
 
     kind: str

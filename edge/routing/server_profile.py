@@ -28,8 +28,8 @@ _FILL_MEMORY_S: Final = 120.0
 class Prefill:
     """The estimated prefill work of one attempt: its uncached tokens.
 
-    size, held: the prompt's bytes, and those that the server holds if it has a cache.
-    took_s: how long the tokens took once their turn had come, or 0 if that is unknown.
+    size, held: the prompt's bytes, and those of them that the server has cached if it has a prefix cache.
+    took_s: the seconds that the prefill took once earlier prompts were done, or 0 if that is unknown.
     """
 
     __slots__ = ("held", "is_stream", "size", "tokens", "took_s")
@@ -45,8 +45,9 @@ class Prefill:
 class ServerProfile:
     """One worker's estimates of a backend: its tokens per byte, prefill speed and prefix cache.
 
-    token_s: the seconds that a prompt token takes.
-    reports_cache: the server has reported a hit, so its usage is all the evidence that is needed.
+    token_s: the seconds that the server takes to prefill one prompt token.
+    reports_cache: True once the server has reported a cache hit, so that hits need not be inferred from
+        timing.
     timed_prefills: how many long prompts have taken as long as uncached ones do.
     """
 

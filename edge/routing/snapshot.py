@@ -27,10 +27,10 @@ class Route:
     """The candidates for one model or tool.
 
     candidates: those with a configured cluster, best first; may be empty.
-    tiered: every candidate has a tier. Otherwise rank alone decides and affinity is off.
-    choices: precomputed for requests without restrictions.
+    tiered: True if every candidate has a locality tier. Otherwise rank alone decides and affinity is off.
+    choices: the precomputed selection results for a first attempt with no site restriction.
     unconfigured: the number of candidates skipped for lack of a cluster.
-    ramping: a candidate is ramping up, so the choice varies per request.
+    ramping: True if a recovered candidate is ramping up, so that the choice varies per request.
     if_empty: the reason for refusing when there is no candidate at all.
     """
 
@@ -49,7 +49,8 @@ class Snapshot:
     """An indexed overlay. `accepted_at` is Unix seconds; `unconfigured` is summed over all routes.
 
     prior_age_s: how old the process's first overlay already was when accepted; counts towards expiry.
-    is_derived: made for some requests only, by `edge.routing.restrictions`.
+    is_derived: True for a copy made for some requests only: with a tenant's restrictions and the logical
+        models, or with only the free candidates once a budget is used up.
     """
 
     overlay: Overlay

@@ -1,1 +1,1 @@
-"""The client of the Redis or Valkey server in which gateways share quotas and session bindings."""
+"""The client of the Redis or Valkey store, where gateways share quotas, sessions, keys and spend."""

@@ -61,7 +61,7 @@ class Waiter:
 class Store:
     """The process's store client, which outlives reloads.
 
-    is_usable: the store is up, or the first attempt to reach it has not failed yet.
+    is_usable: True if the store is up, or the first attempt to reach it has not failed yet.
     """
 
     def __init__(self, metrics: EdgeMetrics) -> None:

@@ -43,7 +43,8 @@ class StorePlan:
     """One configuration's store settings and the filters that use it, which register while they are built.
 
     followers: called with the key and value of each entry that any gateway appends to the change feed.
-    probes: commands that must succeed before the store is up; they use what the users' commands need.
+    probes: test commands that must succeed before the store counts as up. They need the same Redis
+        permissions as the filters' real commands.
     keys_file: the key file that is shared, if any.
     """
 

@@ -1,4 +1,4 @@
-"""Log one JSON line per request, without personal data or secrets.
+"""Log one JSON line per request, without bodies, tenant names or secrets.
 
 `on_end` only collects values; the log writer formats them in batches. Lines are built by hand, with repeated
 fields cached, because a JSON encoder costs as much as three other filters. Field names come from the log's

@@ -47,10 +47,10 @@ class ApiKeyAuth(_FilterMetadata):
     """The API key filter.
 
     tenants: tenant by key digest.
-    is_bearer: the key is sent as `Authorization: Bearer`.
+    is_bearer: True if clients send the key as `Authorization: Bearer`.
     filter_id: identifies the filter across reloads.
-    file_digests: the keys that came from the key file.
-    limits: the expiry, in Unix seconds, and the models of the keys that have either.
+    file_digests: the SHA-256 digests of the keys that came from the key file.
+    limits: (expiry in Unix seconds, allowed models) by key digest, for the keys that have either limit.
     known: bounded cache of (tenant, key, digest) by valid header value, dropped on reload.
     """
 
@@ -150,7 +150,7 @@ class ApiKeyAuth(_FilterMetadata):
         return self.failures.is_empty(client, self.failure_limit.rate, exchange.started_at)
 
     def _reject(self, exchange: Exchange) -> Response:
-        """Count a failure. Respond with 401, or 429 once the address is over its limit."""
+        """Count a wrong API key, and return a 401, or a 429 once the client address is over its limit."""
         limit = self.failure_limit
         client = address_key(exchange.address, _IPV6_HOST_BITS)
         if self.failures.take(client, limit.rate, limit.burst, _MAX_ADDRESSES, exchange.started_at) >= 0:

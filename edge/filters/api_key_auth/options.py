@@ -75,7 +75,8 @@ class ApiKey(StrictModel):
     def _has_no_key_as_name(cls, given: object) -> object:
         """Reject an entry with unknown field names, such as `{KEY: tenant}`, without quoting them.
 
-        Pydantic's own error for an unknown field would quote the name, which may be an API key.
+        Pydantic's own error for an unknown field would quote the name, which may be an API key. A name that
+        is only a misspelling of a real field is left to that error.
         """
         if isinstance(given, dict) and not all(nearest(str(name), tuple(cls.model_fields)) for name in given):
             raise ValueError("may have only sha256 and tenant, and optionally expires and models")

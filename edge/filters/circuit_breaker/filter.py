@@ -71,7 +71,7 @@ class CircuitRule:
 class CircuitBreaker(_FilterMetadata):
     """The circuit breaker filter.
 
-    rules: by cluster name.
+    rules: each cluster's breaker settings and circuit, by cluster name.
     in_flight: the rule and attempt index of each admitted request.
     probes: the admitted requests that are half-open probes.
     """
@@ -152,7 +152,7 @@ class CircuitBreaker(_FilterMetadata):
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
         """Record a half-open probe's outcome as soon as its response headers arrive.
 
-        A model's answer is recorded later instead, because its body may still be an error.
+        A model's 2xx answer is recorded later instead, because its body may still be an error.
         """
         is_probe = bool(self.probes) and not reply.local and exchange in self.probes
         if is_probe and exchange.observer is None:

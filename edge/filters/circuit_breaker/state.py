@@ -17,7 +17,7 @@ class BreakerSettings:
     """Circuit breaker thresholds.
 
     failures: consecutive failures that open the circuit.
-    window_s: how long it stays open.
+    window_s: the seconds that the circuit stays open before a probe.
     probe_s: after this long, an unfinished probe counts as lost and another may start.
     """
 
@@ -39,8 +39,8 @@ class BreakerState:
 class BreakerAdmission:
     """The breaker's decision on one request.
 
-    after: the new state.
-    probe: the request is the half-open probe; pass this on to `record`.
+    after: the breaker's state after this decision.
+    probe: True if the request is the half-open probe; pass this on to `record`.
     retry_after_s: the seconds to wait if the request is not allowed.
     """
 

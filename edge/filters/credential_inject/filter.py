@@ -37,8 +37,8 @@ class CredentialInject(_FilterMetadata):
     """The credential filter.
 
     fields: maps a credential reference to the header to set.
-    listed: the reference of the credential that lists a cluster.
-    restricted: those references, which no other cluster gets.
+    listed: by cluster name, the reference of the credential whose `clusters` option has that cluster.
+    restricted: the references in `listed`. These credentials are never sent to any other cluster.
     by_cluster: the header for topology clusters with a credential; None if its file is unusable.
     generated: all topology clusters. They never get the default credential.
     """

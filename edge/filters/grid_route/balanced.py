@@ -157,7 +157,8 @@ class BalancedFailover(RequestFailover):
     def _match_prefix(self) -> None:
         """Hash the prompt's prefix, so that routing can prefer a server that has it cached.
 
-        This is skipped if the request has a session, is too small, or has fewer than two candidates.
+        This is skipped if prefix affinity is off, or if the request has a session, is too small, or has fewer
+        than two candidates.
         """
         index = self._balancing.prefixes
         if index is None or self._session is not None:
@@ -202,7 +203,7 @@ class BalancedFailover(RequestFailover):
         return refusal(self._exchange, self._enqueue(now)) if reason is _FULL else None
 
     def _enqueue(self, now: float) -> Reason:
-        """Queue the request and return QUEUED, or return FULL if the queue does not admit it."""
+        """Queue the request and return QUEUED, or return FULL if the queue does not admit the request."""
         routing, exchange, scheduler = self._routing, self._exchange, self._balancing.scheduler
         self._target = exchange.cluster = exchange.candidate = exchange.upstream = None
         exchange.is_external = exchange.is_unjudged = False

@@ -20,7 +20,8 @@ from grid.contract.overlay import Candidate
 def within_budget(exchange: Exchange, snapshot: Snapshot, model: str) -> Snapshot | None:
     """Return the routing snapshot, reduced to free candidates if the tenant's budget is used up.
 
-    Returns None if the budget is used up and *model* has no free candidate.
+    Returns None if the budget is used up and *model* has no free candidate. The snapshot is returned
+    unchanged for a request that runs no model, such as counting tokens, and for a model that is down.
     """
     if exchange.model is None or exchange.tenant not in snapshot.overlay.exhausted_tenants:
         return snapshot

@@ -36,7 +36,7 @@ class DecisionFormatter:
     ) -> str:
         """Format one routing decision as JSON members with a leading comma.
 
-        target: None if no candidate was chosen.
+        target: the chosen candidate's route target; None if no candidate was chosen.
         age_s: the overlay's age; None for static candidates. A negative age, after a clock step, is logged as
             0.
         """
@@ -78,7 +78,10 @@ def _candidate_fields(candidate: Candidate) -> dict[str, object]:
 
 
 def _attempt_fields(attempts: Iterable[Attempt]) -> str:
-    """Format the attempts that failed over. A queued request may have repeated some many times."""
+    """Format the attempts that failed over as the access log's `attempts` field, without duplicates.
+
+    A queued request may have repeated the same attempt many times.
+    """
     tried = [
         {"candidate": attempt.candidate, "cluster": attempt.cluster, "fault": attempt.cause}
         for attempt in dict.fromkeys(attempts)

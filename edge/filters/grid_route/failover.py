@@ -1,6 +1,6 @@
 """Choose the candidate for a request's first attempt, and the next one at each failover.
 
-A request fails over only if the previous server did not run it.
+A request fails over only if the previous server did not receive it, refused it, or repeated a known error.
 """
 
 from __future__ import annotations

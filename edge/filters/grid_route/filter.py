@@ -71,8 +71,8 @@ class _FilterMetadata:
 class GridRoute(_FilterMetadata):
     """The grid_route filter.
 
-    file: None with static candidates.
-    affinity: None when disabled.
+    file: the overlay file; None with static candidates.
+    affinity: the session affinity options; None when affinity is disabled.
     header: the lower-case session header name.
     safe_names: cache of header names that need no stripping.
     """
@@ -230,7 +230,8 @@ class GridRoute(_FilterMetadata):
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
         """Record the response for server health, and adjust its route and retry headers.
 
-        If no provider was reached, the response becomes a 503 that asks the client to retry.
+        If no provider was reached, the response becomes a 503 that asks the client to retry, unless a
+        spending limit ruled out a candidate.
         """
         self.routing.outliers.on_reply(exchange, reply)
         if self.options.route_headers:

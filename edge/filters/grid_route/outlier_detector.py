@@ -44,8 +44,8 @@ _ABOUT_ONE_REQUEST: Final = ("configuration_changed", "response_unavailable")
 class ProbeMemory:
     """The state of the outlier detector that survives reloads.
 
-    probers: by stable ID.
-    streams: the stable ID of each open stream, for the spreads that do not track load.
+    probers: the Prober of each probed candidate, by stable ID.
+    streams: the stable ID of the candidate that serves each open stream, unless `least_request` tracks load.
     outcomes: the results of the latest requests, for `/status`.
     """
 
@@ -58,9 +58,9 @@ class ProbeMemory:
 class OutlierDetector:
     """Reports each attempt of one grid_route to the health registry, once, and starts probes.
 
-    load: None unless the filter routes by least-request.
-    has_other_workers: other processes of this gateway send requests too.
-    restrictions: has the logical models, if there are any.
+    load: the servers' counts of requests in flight; None unless the filter routes by least-request.
+    has_other_workers: True if other worker processes of this gateway send requests too.
+    restrictions: the tenants' routing restrictions and the logical models; None if neither is configured.
     """
 
     def __init__(
@@ -367,8 +367,8 @@ class OutlierDetector:
     def _may_probe(self, exchange: Exchange) -> bool:
         """Return whether the attempt's server may be probed.
 
-        It must be one of our own servers, the request must have an alternative to it, and the cost of a paid
-        probe must be bounded.
+        The server must be self-hosted, and the cost of a paid probe must be bounded. The model must have
+        another candidate, or have been requested through a logical model. MCP servers are never probed.
         """
         snapshot = self._view.snapshot
         if snapshot is None or exchange.mcp is not None:

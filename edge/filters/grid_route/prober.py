@@ -35,10 +35,10 @@ _FORBIDDEN: Final = 403
 class Prober:
     """Sends the probes for one model at one server while that server is suspect or failing.
 
-    load: None unless the filter routes by least-request.
-    streams: otherwise, a live view of the open streams' stable IDs.
+    load: the servers' counts of requests in flight; None unless the filter routes by least-request.
+    streams: a live view of the stable IDs of the candidates with open streams, used if `load` is None.
     evidence: the last failure of a client's request, used instead of a probe that a spending cap denies.
-    was_denied: a cap had no room for the last probe, and the server has not answered since.
+    was_denied: True if a spending cap had no room for the last probe, and the server has not answered since.
     """
 
     def __init__(
@@ -191,8 +191,9 @@ class Prober:
     def _judge_refusal(self, path: bytes, status: int, text: bytes) -> AttemptReport:
         """Classify a probe's error response for server health.
 
-        An error that blames the request counts as a server error only if the server used to accept that
-        request.
+        An error that blames the request counts as a server error only if the server has passed a probe at
+        this path before, or if it is a "no such path" error at a path that used to work. A 403 counts as not
+        ready.
         """
         if status < 300:
             result = event_result(text)
@@ -272,7 +273,7 @@ class Prober:
     def _has_work(self) -> bool:
         """Return whether requests may be running at the server.
 
-        Behind a provider gateway this is always true, because other edges share the server.
+        For a server behind a provider gateway this is always true, because other edges share the server.
         """
         if self.target.is_behind_gateway():
             return True

@@ -32,7 +32,7 @@ class QueueScheduler:
     def watch(self) -> None:
         """Start the timer that routes queued requests until the queue is empty.
 
-        Call it after queueing one.
+        Call this after queueing a request.
         """
         self._load.on_room = self._on_room
         if self._timer is None:

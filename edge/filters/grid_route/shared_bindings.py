@@ -54,9 +54,10 @@ return id
 class BindingBacklog:
     """Session binding writes and lookups that wait for the store, kept across reloads and outages.
 
-    moved: rebound sessions, kept until the store confirms; the value distinguishes a move from a later move
-        of the same session.
-    lookups: the keys to ask for, current secret first, and the waiter for the answer.
+    moved: the affinity keys of sessions that moved to another candidate, kept until the store confirms the
+        write. The value distinguishes a move from a later move of the same session.
+    lookups: for each lookup, the session's affinity keys (the current secret's first) and the waiting
+        request.
     """
 
     moved: dict[bytes, object] = field(default_factory=dict)

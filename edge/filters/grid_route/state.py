@@ -33,9 +33,9 @@ from grid.telemetry.metrics import Cell
 class Balancing:
     """The settings and state of `spread: least_request`. `draw` returns a random number from 0 to 1.
 
-    prefixes: None without `prefix_affinity`.
-    prefix_scopes: the scope of each tenant that shares one.
-    server_ceilings: for each cluster whose models' ceilings differ, the highest.
+    prefixes: the index of which server has which prompt prefix cached; None without `prefix_affinity`.
+    prefix_scopes: by tenant, the name of the group of tenants with which it may share cached prompts.
+    server_ceilings: the highest `max_concurrency` of each cluster whose models have different limits.
     """
 
     load: Load
@@ -54,18 +54,19 @@ class RoutingState:
     """Routing rules, session bindings, the servers' health and cached decisions.
 
     hops: the clusters that are provider gateways.
-    age: None for static candidates.
-    max_attempts, within_s: failover limits per request.
-    now, wall: monotonic and Unix seconds.
-    rejects: an expired overlay rejects requests.
+    age: the limits on the overlay's age; None for static candidates.
+    max_attempts, within_s: the most attempts for one request, and the seconds in which it may fail over.
+    now, wall: clocks that return monotonic seconds and Unix seconds.
+    rejects: True if requests are rejected while the overlay is expired.
     model_header: the header in which json_body_field repeats the model.
-    shared: set if bindings are shared through a store.
+    shared: syncs session bindings with other gateways through the store; None if they are not shared.
     overlays: the accepted overlays; always empty with static candidates.
     turns: the round-robin counter per model.
     retried_clusters: the clusters after whose "busy" refusal a request may go elsewhere.
-    moves_long_prompts: a prompt that is too long for one of our servers may go elsewhere.
-    filters_api_headers: provider gateways are asked to keep a client's headers from a paid API.
-    names_routes: provider gateways are asked to name the backend that answers.
+    moves_long_prompts: True if a prompt that is too long for a self-hosted server may go to another
+        candidate.
+    filters_api_headers: True if provider gateways are asked to withhold a client's headers from a paid API.
+    names_routes: True if provider gateways are asked to report which backend answers.
     """
 
     rules: PlacementRules
@@ -159,7 +160,11 @@ class RoutingState:
         return place(snapshot, widest, session, self.rules, self.bindings, now, usable=usable)
 
     def cached_targets(self, snapshot: Snapshot, model: str) -> ModelTargets | None:
-        """Return the model's cached decisions, or None if health or expiry could change them."""
+        """Return the model's cached routing decisions for *snapshot*, or None if full selection must run.
+
+        The result is None if nothing is cached, if any server is suspect or failing, or if the configuration
+        rejects requests once the overlay expires.
+        """
         cache = self._cache
         if cache.snapshot is not snapshot or self.outliers.registry.troubled or self.rejects:
             return None
@@ -174,7 +179,8 @@ class RoutingState:
     def remember(self, snapshot: Snapshot, query: RouteQuery, chosen: RouteTarget, reason: Reason) -> None:
         """Cache a first attempt's routing decision for later requests.
 
-        Nothing is cached while any server is suspect or failing, or if the choice varies per request.
+        Nothing is cached for MCP tools, for a snapshot narrowed to one tenant, or while any server is suspect
+        or failing. A choice that varies per request, as with round robin, is not reused.
         """
         if snapshot.is_derived:
             return

@@ -39,11 +39,13 @@ CLIENT_DETAILS: Final = (
 class RouteTarget:
     """The values needed to forward a request to one candidate.
 
-    is_hop: the cluster is a provider gateway, which receives `candidate_header`, `grid` and `revision`.
-    trusts_unsent: its `x-ai-provider-unsent` header is trusted.
-    credential: the credential to inject; None for a provider gateway.
-    selected: the selection counter; None until the model and site are registered as labels.
-    hop_fields: further headers for a provider gateway at which a paid API has left the site's cluster.
+    is_hop: True if the cluster is a provider gateway, which receives `candidate_header`, `grid` and
+        `revision`.
+    trusts_unsent: True for a provider gateway over TLS, whose `x-ai-provider-unsent` header is trusted.
+    credential: the reference of the credential to inject; None for a provider gateway, or if there is none.
+    selected: the metric that counts this candidate's selections; None until its model and site are labels.
+    hop_fields: further headers that let a provider gateway tell a site's paid API from its self-hosted
+        server.
     log_fields: cached access log fields per binding outcome.
     """
 
@@ -74,8 +76,8 @@ class RouteTarget:
 class ModelTargets:
     """One model's cached routing decisions. A missing entry means that full selection must run.
 
-    first: the target of requests without a session.
-    bound: the target of bound sessions, by stable ID.
+    first: the route target for requests without a session.
+    bound: the route targets for sessions that are bound to a candidate, by that candidate's stable ID.
     """
 
     first: RouteTarget | None = None

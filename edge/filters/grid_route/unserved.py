@@ -20,7 +20,8 @@ _LOST_ANSWER: Final = re.compile(rb'"code":"upstream_(?:reset|protocol|response_
 def is_unserved(exchange: Exchange, reply: Reply) -> bool:
     """Return whether the response is an error that shows that the server did not run the request.
 
-    A 500 or 502 counts too, unless a gateway in between reports that it lost the server's answer.
+    Any 4xx, 501, 503 or 529 counts. So does a 500 or 502, unless a gateway in between reports that it lost
+    the server's answer.
     """
     if reply.status in ERROR_STATUSES:
         # A gateway in front of the server reports a reset as 502. The server may have done the work then.

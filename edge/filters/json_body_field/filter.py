@@ -51,8 +51,8 @@ _BODILESS: Final = frozenset((b"GET", b"HEAD", b"DELETE", b"OPTIONS"))
 class JsonFieldReader:
     """Extract one field from a JSON body without decoding the rest.
 
-    guards_model: look out for the fields that choose another model.
-    found_other_models: the last body had such a field.
+    guards_model: True to look for fields and tools that would run another model, such as `fallbacks`.
+    found_other_models: True if the last body that was read had such a field or tool.
     """
 
     def __init__(self, name: str, header: str, *, guards_model: bool = False) -> None:

@@ -24,7 +24,8 @@ Jwk = dict[str, Any]
 Waiter = Callable[[bool | None], None]
 """The callback of a request that waits for signing keys. It is called once.
 
-Its argument is True after a fetch that began later than the wait, False if there was none, and None to retry.
+Its argument is True if the keys were fetched by a fetch that began after the request started waiting, False
+if no such fetch succeeded, and None if the request should check its token again and may wait once more.
 """
 
 
@@ -55,7 +56,7 @@ def _verifies(key: Jwk) -> bool:
 class SigningKeys:
     """The last fetched JWK Set; an empty one revokes every key. Times are monotonic seconds.
 
-    has_failed: the last fetch failed.
+    has_failed: True if the last fetch failed.
     waiters: the waiting requests' callbacks, each with the timer that ends its wait.
     wake: tells the refresh loop that a fetch is wanted.
     """

@@ -63,7 +63,10 @@ class TokenVerifier:
         self._errors = (jwt.PyJWTError, ValueError, TypeError, KeyError, OverflowError, RecursionError)
 
     def verify(self, token: bytes, now: float, wall: float) -> Accepted | Refused:
-        """Check a token against the issuer that it names. now, wall: monotonic and Unix seconds."""
+        """Verify a JWT against the issuer that it names, and return its tenant or why it is refused.
+
+        *now* is in monotonic seconds, and *wall* in Unix seconds.
+        """
         try:
             parts = self._jwt.decode_complete(token, options={"verify_signature": False})
         except self._errors:

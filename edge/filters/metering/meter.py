@@ -37,19 +37,21 @@ class TokenMeter(UsageReader):
 
     Attributes:
         path: The path that the client asked for.
-        streams: The request asks for a stream.
-        reserved: The estimated prompt plus the most output that the request asks for.
-        can_ask: The request is for a stream that reports usage only if asked to.
-        is_counted: A quota has added the result to the metrics.
+        streams: True if the request asks for a stream.
+        reserved: The tokens that a quota reserves: the estimated prompt plus the requested or default output.
+        can_ask: True for a streamed completion, which reports usage only with `include_usage`.
+        is_counted: True once a quota has added the request's tokens to the metrics.
         usd: The request's cost, once a filter has priced it. Every ledger records this amount.
-        is_in_spend: A filter has added the cost to the tenant's spend, for Grid's budgets.
+        is_in_spend: True once a filter has added the cost to the tenant's spend, for Grid's budgets.
         quota_prices: The prices of the quotas that the request has passed.
-        decoded: With *keeps_decoded*, the request for `begin_paid`. Clear it soon, since it may be large.
-        request_cost: Set by `begin_paid`. What the request may be billed for.
+        decoded: With *keeps_decoded*, the decoded JSON body for `begin_paid`. Clear it soon; it may be large.
+        request_cost: Set by `begin_paid`. The request's billable features, such as media and hosted tools.
         prompt_blocks: Set by the `usage` filter. The checksums by which `RecentPrompts` knows the prompt.
-        drops_limit: Set by `begin_paid`. The configuration removes the request's output limit.
-        is_cost_partial: Set by `settle`. A cost that the API reported does not cover the estimate.
-        is_unanswered: Set by `settle`. The API failed, or no answer began in time, so the bill is unknown.
+        drops_limit: Set by `begin_paid`. True if the configuration removes the request's output limit.
+        is_cost_partial: Set by `settle`. True if the answer was cut short, so that a cost that the API
+            reported does not cover the estimated tokens.
+        is_unanswered: Set by `settle`. True if the API failed or no answer began in time: the bill is
+            unknown.
     """
 
     def __init__(

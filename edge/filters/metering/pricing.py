@@ -168,7 +168,8 @@ def _has_details(meter: TokenMeter, units: Units, tier: Tier) -> bool:
 def _context_tokens(prices: PriceList) -> int:
     """Return the most prompt tokens to reserve for: the model's context window, or a million.
 
-    The larger figure applies if the model has a long-prompt price, which may apply beyond the listed context.
+    The million applies if the context window is unknown, or if the model has a long-prompt price, which may
+    apply beyond the listed context.
     """
     if prices.listing is None or prices.long_context_starts:
         return _LARGEST_CONTEXT

@@ -42,16 +42,17 @@ class RequestCost:
     """The features of a request body that affect its price, such as media, hosted tools and service tier.
 
     Attributes:
-        most_prompt_tokens: A generous bound on the input that can be seen or counted.
-        may_fill_context: It has input of unknown size, such as a file, a recording or stored turns.
-        has_media: Its input may have other prices than text.
-        wants_audio: It asks a chat model for a spoken answer.
+        most_prompt_tokens: A generous upper bound on the tokens of its text, images and hosted tool results.
+        may_fill_context: True if the request has input of unknown size, such as a file or stored turns.
+        has_media: True if the request has input, such as images, that may be priced differently from text.
+        wants_audio: True if the request asks a chat model for a spoken answer.
         hosted_calls: How often the API may run a tool of its own, such as a web search.
-        tier: The service tier that it asks for.
+        tier: The service tier that the request asks for.
         choices: The answers or images that are generated for each prompt.
         characters: The length of the text to be spoken.
-        upload_bytes: The size of its form.
-        audio_seconds: The length of its recording: exact for a WAV file, and otherwise going by its size.
+        upload_bytes: The size of the request's multipart form.
+        audio_seconds: The length of the uploaded recording: exact for WAV, and otherwise estimated from its
+            size.
     """
 
     most_prompt_tokens: int = 0
@@ -120,7 +121,11 @@ def read_form_cost(content_type: bytes, body: bytes | bytearray) -> RequestCost:
 
 
 def _hosted_calls(request: Mapping[str, object]) -> int:
-    """Return the calls of hosted tools to reserve for: the request's own limits, or else an allowance."""
+    """Return how many calls of hosted tools, such as web search, to reserve money for.
+
+    Each hosted tool counts as ten calls, or as its `max_uses` if that is higher. A higher `max_tool_calls`
+    raises the total, which is capped at 1,000.
+    """
     calls = 0
     if any(request.get(name) not in (None, []) for name in SEARCH_PARAMS):
         calls = _HOSTED_CALLS

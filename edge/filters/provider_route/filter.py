@@ -1,11 +1,12 @@
 """Route an edge's request to a provider gateway's backend, by network, candidate, model and path.
 
 All four must match exactly. An unknown candidate gets 403, as does a site that the provider's access policy
-does not select. An unknown
-model or path gets 404. Routing headers and the caller's credential are stripped. The backend sees the
-provider's attribution headers and the token from `credential_inject`.
-A paid API gets only the headers that `edge.filters.hop_headers` allows.
-A request may state a ceiling, and is refused if the backend already has that many from all edges together.
+does not select. An unknown model or path gets 404. Routing headers and the caller's credential are stripped.
+The backend sees the provider's attribution headers and the token from `credential_inject`. A paid API gets
+only the headers that `edge.filters.hop_headers` allows.
+
+A request may state a concurrency limit in `x-ai-routing-ceiling`. It gets 429 if the backend already has that
+many requests in flight from all edges together.
 """
 
 from __future__ import annotations

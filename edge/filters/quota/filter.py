@@ -2,8 +2,9 @@
 
 A request is admitted while the tenant is under both limits. It reserves its likely tokens at once and settles
 when it ends, so parallel streams cannot all spend the same remainder. With a store, a process admits a
-bounded amount on its own; a request beyond that waits until the store has counted it. A request
-that is refused gets back all that it was charged, and a free one is neither checked nor counted.
+bounded amount on its own; a request beyond that waits until the store has counted it. A request that is
+refused gets back all that it was charged. One that costs nothing, such as a model listing, is neither checked
+nor counted.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ _UPSTREAM_HEADERS: Final = HeaderPrefixCache(b"x-ratelimit-")
 class Charge:
     """One request's entry in a quota.
 
-    usage: None for a tenant without limits.
+    usage: the tenant's counts in the window that admitted the request; None for a tenant without limits.
     requests_before, tokens_before: this process's counts just before the request.
     requests, reserved: what the request has added to `usage` and may get back.
     """

@@ -27,11 +27,11 @@ def _batch(limit: int | None, percent: float) -> int:
 class Usage:
     """The requests and tokens that one tenant has used in one quota window.
 
-    requests, tokens: through this process, including the reservations of running requests.
-    held: those reservations alone, which end with this process.
-    other_*: through all other processes, as of the store's last answer.
-    unsynced_*: charged here since the counts that the store last confirmed.
-    is_synced: the store has answered at least once.
+    requests, tokens: the amounts used through this process, including the reservations of running requests.
+    held: the reserved tokens of this process's running requests, which are released if the process dies.
+    other_*: the same three amounts for all other gateway processes, as of the store's last answer.
+    unsynced_*: the amounts charged in this process that the store has not confirmed yet.
+    is_synced: True once the store has reported this tenant's counts for the window.
     stored: the store's last settled requests and tokens, in total and then of this process.
     """
 
@@ -83,7 +83,7 @@ class Usage:
 class WindowCounts:
     """The usage of each tenant in the current window. Kept across reloads.
 
-    writer: names these counts in a store; chosen on first use, so that each worker has its own.
+    writer: the ID under which the store keeps these counts; chosen on first use, so each worker has its own.
     """
 
     __slots__ = ("rows", "window", "window_s", "writer")

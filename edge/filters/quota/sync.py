@@ -113,7 +113,7 @@ class QuotaSync:
     def wait(self, usage: Usage, then: Callable[[bool], None]) -> None:
         """Call *then* once the store has recorded the tenant's current quota counts, or has timed out.
 
-        Its argument says whether the store answered.
+        The argument of *then* is True if the store answered.
         """
         self._waiting.setdefault(usage, []).append(self.store.wait(then))
 

@@ -41,7 +41,8 @@ class _FilterMetadata:
 class RateLimit(_FilterMetadata):
     """The rate limit filter.
 
-    per_tenant, per_ip: the bucket key; with neither, all requests share one bucket.
+    per_tenant, per_ip: True if each tenant, or each client address, has its own bucket. With neither, all
+    requests share one bucket.
     host_bits: the IPv6 bits ignored when identifying a client.
     limit: the preformatted limit header.
     reset, reset_at: the cached reset header and its Unix second.

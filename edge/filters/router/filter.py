@@ -44,7 +44,7 @@ class RouteMatcher:
 
     @property
     def rank(self) -> tuple[bool, int, int]:
-        """The sort key; larger is more specific."""
+        """The route's sort key: (is exact, path length, other constraints). Larger is more specific."""
         return self.exact, len(self.path), len(self.headers) + bool(self.host) + bool(self.methods)
 
 
@@ -62,7 +62,8 @@ class Router(_FilterMetadata):
     """The router filter.
 
     routes: most specific first, then in file order.
-    chosen: cache by (method, path, host); unused if a route matches on headers, which filters can change.
+    chosen: cache of the chosen cluster by (method, path, host). It is unused if any route matches on headers,
+        which filters can change.
     """
 
     routes: tuple[RouteMatcher, ...]
@@ -98,7 +99,11 @@ class Router(_FilterMetadata):
         return None
 
     def _remember(self, request: Request, cluster: str) -> None:
-        """Cache the route without the query string, which rarely repeats and may be sensitive."""
+        """Cache the chosen *cluster* under the request's method, path and host.
+
+        The query string is left out, because it rarely repeats and may be sensitive. Nothing is cached for a
+        very long path, or if any route matches on headers.
+        """
         path = request.path
         if len(path) > _MAX_PATH or any(route.headers for route in self.routes):
             return

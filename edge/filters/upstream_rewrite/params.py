@@ -62,7 +62,8 @@ def asks_for_background(request: Request) -> bool:
 def _fit_thinking_budget(members: Members, limit: int) -> None:
     """Lower `thinking.budget_tokens` if it is not below the output *limit*, which Anthropic refuses.
 
-    The new budget is half the limit, to leave room for the answer, but at least 1024.
+    The new budget is half the limit, to leave room for the answer, but at least 1024. With a limit of 1024 or
+    less no valid budget exists, and the request is left unchanged.
     """
     if not bytes(members.get("thinking", b"")).startswith(b"{"):
         return

@@ -65,7 +65,8 @@ def _final(refusal: LocalFault, request: Request) -> LocalFault:
     """Return *refusal* in the form that makes the client stop retrying and show the reason.
 
     SDKs and Claude Code obey `x-should-retry`. Codex, which uses the Responses API, does not. It tries a 503
-    thirty times, which takes 25 s unless it is told not to pause. Of a 429 it shows only one header.
+    thirty times, which takes 25 s unless it is told not to pause. For a 429, Codex shows only the text of the
+    `x-codex-promo-message` header.
     """
     refusal = replace(refusal, may_retry=False)
     if refusal.status == 503:

@@ -1,13 +1,13 @@
-"""Count the tokens of every request, and stop using a paid API at a spending cap or a tenant's budget.
+"""Count the tokens of every model request, and stop using a paid API at a spending cap or tenant's budget.
 
-It runs for each attempt, because upstreams differ in whether they accept `stream_options` and in what they
-cost. `edge.server.usage_saver` writes the file.
+The filter runs for each attempt, because upstreams differ in whether they accept `stream_options` and in what
+they cost. `edge.server.usage_saver` writes the usage file.
 
-A request under a cap leaves once its reservation and an estimate of its cost are in the file. Each save
-renews the estimate, and the request's end replaces it. So a gateway that is killed forgets no money.
+A request under a cap is sent upstream once its reservation and an estimate of its cost are in the usage file.
+Each save updates the estimate, and the final cost replaces it. So a gateway that is killed forgets no money.
 
 An ended request is priced once: by its upstream's tariff, or else by a quota's prices for its model. That
-amount goes to the file, and so to `spend_path`, and to the counter that Grid's budgets read.
+amount goes to the usage file, and so to `spend_path`, and to the counter that Grid's budgets read.
 """
 
 from __future__ import annotations
@@ -157,10 +157,11 @@ class Usage(_FilterMetadata):
         return self.tariff_at(exchange.cluster or "", exchange.model or "", exchange.is_external)
 
     def tariff_of(self, candidate: Candidate, model: str) -> Tariff | None:
-        """Return the tariff of *model* at *candidate*.
+        """Return the prices and caps of *model* at *candidate*, or None if it has none.
 
-        Up to 0.9.0, a paid API shared its site's cluster, so a price or cap under that name was meant for the
-        API. It follows the API and keeps its spend, unless the API has an entry under its new name.
+        Up to 0.9.0, a paid API shared its site's cluster, so a price or cap under the site's cluster name was
+        meant for the API. Such an entry still applies to the API, with its spend, and not to the site's own
+        server. That ends once the API has an entry under its own cluster name.
         """
         if any((api, model) not in self.tariffs for api in candidate.api_clusters):
             return self.tariff_at("", model, candidate.external is True)
@@ -191,7 +192,7 @@ class Usage(_FilterMetadata):
     def _may_bill(self, tariff: Tariff) -> bool:
         """Return whether the upstream is known to bill, has reported a cost, or has a cap or an account.
 
-        Any other server may be the operator's own.
+        Any other upstream may be a self-hosted server that costs nothing.
         """
         reports_cost = tariff.payee in self.journal.cost_reporters
         return tariff.is_known_to_bill or reports_cost or tariff.spending.has_cap or bool(tariff.account)

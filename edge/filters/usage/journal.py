@@ -31,8 +31,8 @@ class _Waiter(NamedTuple):
 class _Running:
     """A paid request that was admitted, and may be running at its upstream.
 
-    charged: the estimate that is booked for it on `day`; None if nothing is yet.
-    estimate: returns what it has cost so far.
+    charged: the estimated cost that is booked for the request on `day`; None if nothing is booked yet.
+    estimate: returns the request's estimated cost so far.
     """
 
     claim: Claim
@@ -45,12 +45,12 @@ class Journal:
     """One process's unsaved usage and waiting paid requests, kept across reloads. It does no I/O.
 
     tariffs: the tariffs of the current configuration.
-    statement: the result of the last transaction.
-    capped: the scopes whose cap has been reported as reached.
+    statement: the result of the last save to the usage file, with the spend under each cap.
+    capped: the upstreams for which "spending cap reached" has been logged, so that it is not repeated.
     cost_reporters: the upstreams that have reported a cost above 0.
-    recent_prompts: what the upstreams probably have in their caches.
+    recent_prompts: checksums of the prompts that the upstreams probably have in their prompt caches.
     usage_requests: which upstreams refuse to report usage.
-    save_soon: asks for a transaction; None until the gateway runs.
+    save_soon: asks for a save to the usage file; None until the gateway runs.
     """
 
     def __init__(self, file: Path | None) -> None:
@@ -110,7 +110,7 @@ class Journal:
     def run(self, exchange: Exchange, claim: Claim, estimate: Callable[[], Charge]) -> None:
         """Track a running paid request, so that each transaction books its current cost *estimate*.
 
-        This lasts until `release`.
+        The tracking ends with `release`.
         """
         running = self._running.setdefault(exchange, _Running(claim, claim.usage_key.day, None))
         running.estimate = estimate

@@ -28,7 +28,8 @@ _MAX_REMEMBERED: Final = 4096
 class AttemptsRemover:
     """A BodyRewriter that removes a stream's usage event, for a single attempt.
 
-    Its type tells it from a quota's UsageEventRemover, which lasts for all attempts.
+    It is a separate type so that it can be told apart from a quota's UsageEventRemover, which lasts for all
+    attempts.
 
     It is not a subclass, because a compiled class cannot be extended here.
     """
@@ -43,8 +44,8 @@ class _Refusal(NamedTuple):
     """An upstream's refusal of a request with `stream_options`.
 
     Attributes:
-        kind: Identifies the upstream and the request's fields.
-        names_field: The error names `stream_options`, so it was no coincidence.
+        kind: A hash of the upstream cluster, the model and the request's top-level field names.
+        names_field: True if the error text mentions `stream_options`, so the refusal was no coincidence.
     """
 
     kind: int
