@@ -10,7 +10,7 @@ from itertools import product
 from forge.app.faults import workloads
 from forge.app.faults.kind import FaultRequest, Injection, RestoreContext
 from forge.app.faults.network import refused
-from forge.app.faults.targets import FaultContext, find_workload, not_running, parse_target
+from forge.app.faults.targets import FaultContext, find_workload, not_running, parse_target, refusal
 from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.errors import ForgeError
@@ -127,19 +127,20 @@ def _network_of(context: FaultContext, target: FaultTarget, how: FaultMode) -> P
     with IMPORT_LOCK:
         import yaml
 
+    what = f"cannot inject `fault {how}` into {target}"
     clusters = context.adapters.clusters
     if clusters.driver(target.cluster) is Driver.EMBEDDED:
         why = f"{target.cluster} is an embedded cluster, whose pods have no network of their own"
-        raise refused(how, why, f"use --runtime docker, or name the whole cluster {target.cluster}")
+        raise refusal(what, why, f"use --runtime docker, or name the whole cluster {target.cluster}")
     try:
         network = clusters.pod_network(target.cluster)
     except ForgeError as error:
         why = f"Forge cannot reach the nodes of the cluster {target.cluster}: {error.why or error.what}"
-        raise refused(how, why) from None
+        raise refusal(what, why) from None
     stored = context.adapters.kube(target.cluster).get("v1", "ConfigMap", "kube-system", "kube-proxy")
     text = ((stored or {}).get("data") or {}).get("config.conf")
     if reason := why_unsupported_proxy(yaml.safe_load(text) if text else None):
-        raise refused(how, f"in the cluster {target.cluster}, {reason}")
+        raise refusal(what, f"in the cluster {target.cluster}, {reason}")
     return network
 
 

@@ -128,7 +128,7 @@ def refuse_other_fault(context: FaultContext, name: str, how: FaultMode, pod: st
             raise refusal(f"cannot {how} {name}", why, f"run `praxis-forge fault restore {name}` first")
 
 
-def refusal(what: str, why: str, hint: str) -> UsageError:
+def refusal(what: str, why: str, hint: str = "") -> UsageError:
     return UsageError("FG0783", what, why=why, hint=hint, changed=False)
 
 
