@@ -12,7 +12,9 @@ NAME, *BACKENDS = sys.argv[1:]
 
 def answer() -> tuple[int, bytes]:
     for backend in BACKENDS:
-        with suppress(OSError, HTTPException), closing(HTTPConnection(backend, 8080, timeout=0.5)) as http:
+        # The last backend gets more time, because there is no other to try and a busy machine may delay it.
+        seconds = 3 if backend == BACKENDS[-1] else 0.5
+        with suppress(OSError, HTTPException), closing(HTTPConnection(backend, 8080, seconds)) as http:
             http.request("GET", "/")
             return 200, http.getresponse().read()
     return (503, b"no backend responds") if BACKENDS else (200, NAME.encode())
