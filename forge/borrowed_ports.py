@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 _GIVE_BACK_S = 5.0
 _own_claims: dict[str, Callable[[], None]] = {}
-"""The `give_back` functions of this process's own claims, by socket name.
+"""The `give_back` function for each localhost port that this process has borrowed, by socket name.
 
 `reclaim` calls them directly, because an event loop cannot wait for itself.
 """

@@ -25,12 +25,14 @@ class Place:
 class ForgeError(Exception):
     """A failure that the user can act on.
 
-    what: the operation that failed.
-    why: the cause, quoting the tool if there is one.
-    hint: a suggested fix.
-    changed: whether anything was modified before the failure; None if not worth reporting.
-    place: the file position of the cause.
-    detail: extra lines, such as tool output or logs, already redacted.
+    Attributes:
+        what: The operation that failed.
+        why: The cause, quoting the tool if there is one.
+        hint: A suggested fix.
+        changed: True if something was modified before the failure, False if nothing was, or None if that is
+            not worth reporting.
+        place: The file position of the cause.
+        detail: Extra lines, such as tool output or logs, already redacted.
     """
 
     exit_code: ClassVar[int] = 1
@@ -77,7 +79,7 @@ class OperationFailed(ForgeError):
 
 
 class UsageError(ForgeError):
-    """The command line is invalid; nothing was changed."""
+    """Forge refuses the command, because its arguments or the lab's settings are invalid or unsafe."""
 
     exit_code = 2
 
@@ -107,7 +109,7 @@ class ToolMissing(ForgeError):
 
 
 class NotOurs(ForgeError):
-    """A resource with the required name exists but is not owned by this lab; it was not modified."""
+    """A resource that the command needs exists but is not owned by this lab, so it was not modified."""
 
     exit_code = 8
 

@@ -32,7 +32,7 @@ class InvalidJsonPath(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class JsonPath:
-    """A parsed template: a sequence of literal text and paths."""
+    """A parsed kubectl JSONPath template: a sequence of literal text and paths."""
 
     pieces: tuple[str | JSONPath | CompoundJSONPath, ...]
 
@@ -70,7 +70,7 @@ _ENVIRONMENT = _KubectlEnvironment(strict=True, well_typed=False)
 
 @lru_cache(maxsize=1024)
 def parse(text: str) -> JsonPath:
-    """Parse a template, or a single path without braces. Raises InvalidJsonPath."""
+    """Parse a kubectl JSONPath template, or a single path without braces. Raises InvalidJsonPath."""
     if len(text) > MAX_LENGTH:
         raise InvalidJsonPath(f"a path has at most {MAX_LENGTH} characters")
     return JsonPath(tuple(_split(text)) if "{" in text else (_compile(text.strip()),))

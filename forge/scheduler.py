@@ -1,6 +1,7 @@
 """Schedule a plan's actions in dependency order with bounded parallelism.
 
-A failed action skips its dependents while the others continue. After cancellation no new action starts.
+A failed action skips its dependents while the others continue. A failed removal does not hold up the removals
+that come after it. After cancellation no new action starts.
 Waiting for readiness does not count against the parallelism limit. Workers report to a single scheduler
 thread, so the scheduler needs no lock.
 """
@@ -24,11 +25,13 @@ _EVERY_CONDITION = frozenset(Condition)
 
 @dataclass(frozen=True, slots=True)
 class SchedulerCallbacks:
-    """Callbacks of the scheduler.
+    """The functions through which the scheduler executes a plan's actions and reports on them.
 
-    act: executes an action; raises ForgeError.
-    await_gate: blocks until a condition holds; raises ForgeError if it never can, Interrupted if cancelled.
-    now: a monotonic clock, in seconds.
+    Attributes:
+        act: Executes an action. Raises ForgeError if it fails.
+        await_gate: Blocks until a resource meets a condition, such as `healthy`. Raises ForgeError if it
+            never can, and Interrupted if the run is cancelled.
+        now: A monotonic clock, in seconds.
     """
 
     act: Callable[[Action, Progress], None]

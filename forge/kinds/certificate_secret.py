@@ -137,7 +137,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 
 def _secrets(refs: Iterable[ObjectRef]) -> tuple[ObjectRef, ...]:
-    """Keep only the Secrets. Steps may also apply and change the namespace, so it is not tracked."""
+    """Return only the Secrets among *refs*. A Namespace is not tracked, because steps may also change it."""
     return tuple(ref for ref in refs if ref.kind == "Secret")
 
 

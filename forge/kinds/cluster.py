@@ -149,5 +149,5 @@ def stop(observed: Observed, context: ApplyContext) -> None:
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    """Delete the cluster. The adapter reads its full name from the cluster's state directory."""
+    """Delete a cluster. For an `existing` cluster, only Forge's files for access to it are deleted."""
     delete.cluster(observed, "", context)

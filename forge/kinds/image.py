@@ -87,7 +87,7 @@ def _desired(reference: str, image: Image | None, keys: dict[str, Key], context:
     """Return the desired resource for one image.
 
     Args:
-        keys: The lab's images, by qualified reference.
+        keys: The resource keys of the lab's images, by fully qualified image reference.
     """
     build = None if image is None or image.build is None else _recipe(reference, image.build, context)
     pull = PullPolicy.MISSING if image is None else PullPolicy(image.pull)

@@ -22,7 +22,10 @@ KIND: Final = "load"
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """Return one load per image and cluster. Raises UsageError FG0719 if one cannot reach its cluster."""
+    """Return a resource for each image that must be loaded into a cluster, or pushed for an existing one.
+
+    Raises UsageError FG0719 if an image without `push` is to be loaded into an `existing` cluster.
+    """
     if not context.traits.runs_images:
         return ()
     _refuse_existing(spec)

@@ -38,8 +38,8 @@ class Clock:
 
     Attributes:
         quiet_at: When the last resource came up whose absence may have made the program crash.
-        installed_at: The time from which no command of the run can still supply a missing image or
-            executable.
+        installed_at: The time by which the last `exec` step's effects should show. Until then, that step may
+            still supply a missing image or executable.
         other_started_at: When the newest of the lab's other ready programs started.
     """
 

@@ -180,11 +180,11 @@ def _track(task: StepTask, ref: ObjectRef, manifest: Object) -> ObjectRef:
 
 
 def _prepare_existing(task: StepTask, manifest: Object, live: Object) -> Object | None:
-    """Prepare an existing object for an apply, and return it, or None if it had to be deleted.
+    """Prepare an existing Kubernetes object for a step's apply. Return it, or None if it was deleted.
 
-    It is taken over from a chart that no longer has it, or deleted if it must be recreated.
-
-    Raises FG0765 for another lab's object, and FG0776 for a foreign Secret.
+    The object is taken over from a Helm chart that has dropped it, or deleted if it must be recreated. Raises
+    FG0765 for another lab's object. Raises FG0776 if the step refuses to overwrite objects that the lab did
+    not create, as a Secret's step does.
     """
     meta = live["metadata"]
     ref = replace(ObjectRef.of(manifest), namespace=meta.get("namespace", ""), uid=meta["uid"])

@@ -72,8 +72,9 @@ def awaiting_edits(
     """Return the UIDs of objects that an `exec` step edited earlier, and may yet edit again in this run.
 
     Args:
-        planned: The records of the run's steps, as the run found them.
-        steps: The steps in forge.yaml. A command that has moved is done once another has edited its object.
+        planned: The state records of the run's steps, as they were when the run began.
+        steps: The keys of the steps in forge.yaml. A command that has moved to another key counts as done
+            once a later record has an edit of the same object.
     """
     edited_at: dict[str, float] = {}
     for record in sorted(now.values(), key=lambda record: record.at):
@@ -103,9 +104,9 @@ class EditWatch:
     An object that had drifted before the command still counts as drifted.
 
     Args:
-        step: The command's step.
-        earlier: The steps before it in the cluster of *kube*, in order.
-        key: The lab's key for hashes.
+        step: The key of the step that runs the command.
+        earlier: The steps that ran before it in the cluster of *kube*, in order. Their objects are watched.
+        key: The lab's random HMAC key, for hashing field values.
     """
 
     def __init__(

@@ -6,7 +6,7 @@
 
 As in kubectl, a condition counts only once the controller has observed the current generation. A workload
 is available when its rollout is complete (rollout.py); a ReplicaSet, when its replicas are ready. FAILED
-means that waiting cannot help: an image pull error, a crash loop or a failed Job.
+means that waiting cannot help, as with an image pull error, a missing Secret, a crash loop or a failed Job.
 """
 
 from __future__ import annotations
@@ -55,10 +55,11 @@ class WaitResult:
 
 @dataclass(frozen=True, slots=True)
 class WaitCondition:
-    """A parsed wait condition.
+    """A parsed condition of a `wait` step.
 
-    type: `exists`, `deleted`, `jsonpath` or a lowercase status condition type. value: the expected value
-    (lowercase for a status condition), or None for any.
+    Attributes:
+        type: `exists`, `deleted`, `jsonpath`, or the type of a status condition in lowercase.
+        value: The expected value, in lowercase for a status condition, or None for any value.
     """
 
     type: str

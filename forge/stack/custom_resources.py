@@ -54,8 +54,9 @@ class AwaitedState:
     """The condition that the last `wait` step on a custom resource waited for, used to judge readiness.
 
     Attributes:
-        is_lasting: The condition must still hold, because no later step is known to end it.
-        has_later_steps: Other steps follow, and a slow operator may still end the condition because of them.
+        is_lasting: True if the condition must still hold, because no later step is known to end it.
+        has_later_steps: True if other steps follow the `wait`. A slow operator may still end the condition in
+            response to them.
     """
 
     condition: WaitCondition

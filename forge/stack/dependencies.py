@@ -49,7 +49,7 @@ def reruns(step: Step) -> bool:
 
 
 def _self_contained(steps: Sequence[tuple[Key, StepResource]], files: Files | None) -> set[Key]:
-    """Return the steps that an earlier step's run does not make run again, unless it runs a command."""
+    """Return the self-contained steps: those that rerun after an earlier step only if that ran a command."""
     found = set()
     for key, resource in steps:
         if not isinstance(resource.step, ForEachStep) and resource.step.is_self_contained(files):
@@ -259,7 +259,7 @@ def _add_template_edges(
 
 
 def reads_runtime_values(service: Service, spec: Environment) -> bool:
-    """Whether the service's templates read values that exist only during a run."""
+    """Whether a service's templates read values that exist only during `up`, such as captures or secrets."""
     late = ("captures", "certificates", "secrets", "clusters", "authorities")
     return any(words[0] in late for words in _service_paths(service, spec))
 
@@ -349,5 +349,5 @@ def _normal(path: str) -> str:
 
 
 def _overlaps(path: str, mounted: str) -> bool:
-    """Whether the paths are equal or one contains the other."""
+    """Whether two normalized paths are equal or one contains the other. `.` matches only itself."""
     return path == mounted or path.startswith(f"{mounted}/") or mounted.startswith(f"{path}/")

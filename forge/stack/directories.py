@@ -36,7 +36,11 @@ def list_manifests(path: str, files: Files) -> tuple[str, ...]:
 
 
 def list_files(path: str, files: Files, skip: Callable[[str], bool] = lambda _: False) -> tuple[str, ...]:
-    """Return the file itself or all files in a directory. Raises OperationFailed FG0732 if too many."""
+    """Return *path* itself if it is a file, and otherwise the sorted files below that directory.
+
+    Hidden editor files and the paths that *skip* accepts are left out. Raises OperationFailed FG0732 if there
+    are too many files, or they are nested too deeply.
+    """
     found = tuple(sorted(_walk(path, files, skip, 0)))
     if len(found) > MAX_FILES:
         raise _too_large(path, f"it has more than {MAX_FILES:,} files")

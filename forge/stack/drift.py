@@ -20,7 +20,10 @@ from forge.stack.ignored_fields import placeholders, watched_fields
 _HELM = "helm:"
 """Prefix of `ObjectRef.fields` for an object of a Helm release."""
 _FOREIGN = "helm:foreign"
-"""The value of `ObjectRef.fields` in a release that the lab did not install. Only deletion is drift there."""
+"""The value of `ObjectRef.fields` for an object of a Helm release that the lab did not install.
+
+For such an object, only its deletion counts as drift.
+"""
 _WORKERS = 8
 
 T = TypeVar("T")

@@ -30,7 +30,10 @@ _BUILT_IN_GROUPS = frozenset(
         "storage",
     )
 )
-"""Kubernetes' own API groups with a dot. Others under k8s.io, such as the Gateway API, come from CRDs."""
+"""The built-in API groups with a dot in their name, in which the embedded runtime may lack a kind.
+
+Other groups under k8s.io, such as the Gateway API's, may come from CRDs.
+"""
 
 
 def embedded_limit(resource: StepResource, lab: LabAdapters, cancel: Cancel) -> str:

@@ -12,7 +12,7 @@ from forge.plan.values import Key, Recorded
 
 
 def is_foreign(path: str, records: Mapping[Key, Recorded], files: Files) -> bool:
-    """Whether the file exists, and no step has recorded that it wrote it."""
+    """Return True if a file exists, and no step of the lab has a record of having written it."""
     if not files.exists(path):
         return False
     for record in records.values():

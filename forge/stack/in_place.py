@@ -170,7 +170,7 @@ def crashes(pod: Object, status: Object) -> int:
 
 
 def was_restarted(pod: Object) -> bool:
-    """Whether Forge restarted the pod's containers, or made the pod by a rollout."""
+    """Whether Forge restarted the pod's containers in place, or a rollout that Forge started made the pod."""
     annotations = (pod.get("metadata") or {}).get("annotations") or {}
     return RESTARTS_BEFORE in annotations or RESTARTED_AT in annotations
 

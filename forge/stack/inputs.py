@@ -68,7 +68,7 @@ class Manifests(StepInput):
 
 
 class GeneratedSecret(StepInput):
-    """The file of a generated secret. Only its hash counts, which the fingerprint hashes again."""
+    """A step's input that is a generated secret. The step's fingerprint covers only the secret's hash."""
 
     @classmethod
     def named(cls, name: str) -> GeneratedSecret:

@@ -48,7 +48,7 @@ class StepInventory:
 
 
 def identities(refs: Iterable[ObjectRef]) -> frozenset[Identity]:
-    """Return the identity of each object twice: with and without its namespace.
+    """Return the (group, kind, namespace, name) of each object twice: with and without its namespace.
 
     Only the cluster knows whether a kind is namespaced, so a lookup must find either form.
     """

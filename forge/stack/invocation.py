@@ -19,7 +19,8 @@ NodeChoice = Literal["all", "control-planes", "first-control-plane", "workers"]
 _WITH_VARIABLES = ("sh", "-c", 'IFS= read -r line && eval "$line" && shift && exec "$@"', "sh", "\n")
 """A shell wrapper that reads variables from the first line of stdin, in which "$1" stands for a newline.
 
-An engine's own flags would put them in argv, or in the environment of its client, or allow only one line.
+The options of `docker exec` would put the variables in argv, or in the client's environment, or allow only
+one line for each value.
 """
 
 

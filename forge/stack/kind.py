@@ -50,7 +50,7 @@ _MARGIN_S = 60.0
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     """Return the desired state of every step.
 
-    Raises UsageError FG0790 if one needs nodes that are missing.
+    Raises UsageError FG0790 if a step must run on nodes, and its cluster is not a KIND cluster.
     """
     steps, clusters = flatten(spec, context.files), {c.name: c for c in spec.spec.clusters}
     for key, step in steps:
@@ -140,7 +140,7 @@ def _is_embedded(cluster: Cluster, context: PlanContext) -> bool:
 
 
 def _target(resource: StepResource) -> str:
-    """The file that the step writes; empty for none, and for a for-each, which may write several."""
+    """Return the first file that a step writes, or "" if it writes none or is a for-each."""
     if isinstance(resource.step, ForEachStep):
         return ""
     files = (path for rendered in expand_resource(resource) for path in rendered.step.output_files().values())
@@ -227,8 +227,10 @@ def _view(resource: StepResource, context: ApplyContext) -> ClusterView:
 def has_drifted(
     record: Recorded, desired: Mapping[Key, Desired], lab: LabAdapters, held: Collection[str]
 ) -> bool:
+    # This check sees one record at a time. The objects that this step's command changed therefore count as
+    # drifted in their own steps, which were applied again. So the command must run again too.
     if record.edits:
-        return True  # checked singly, the objects that it changed count as drifted, and were applied again
+        return True
     records = {record.key: record}
     return dict(check_drift(str(record.key.cluster), records, desired, lab, held)) != records
 
@@ -272,7 +274,10 @@ def missing_tool(
 
 
 def tools(spec: Environment, among: Collection[Key] | None = None) -> Mapping[str, str]:
-    """Map each command that the steps need to the key of the first step that runs it."""
+    """Map each program that the steps need on PATH to the key of the first step that runs it.
+
+    Steps whose `when` is already known to be false are left out.
+    """
     found: dict[str, str] = {}
     clusters = {c.name: c for c in spec.spec.clusters}
     for key, resource in flatten(spec):

@@ -25,7 +25,11 @@ def build_kustomized(
     patches: Iterable[Patch],
     sources: StepSources,
 ) -> bytes:
-    """Return the changed objects of *base*, which may be a kustomization's folder. Raises FG0740."""
+    """Run `kubectl kustomize` to apply image overrides and patches to *base*, and return all its objects.
+
+    *base* is a list of objects or a kustomization's folder, and the result is YAML. Raises OperationFailed
+    FG0740 if kustomize fails.
+    """
     entries: dict[str, bytes | Path] = {}
     entries["base"] = base if isinstance(base, Path) else yaml.dump_all(base, Dumper=_Dumper).encode()
     listed = []

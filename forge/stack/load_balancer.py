@@ -12,7 +12,11 @@ def needs_load_balancer(step: Step, files: Files | None) -> bool:
 
 
 def may_install_cni(step: Step, files: Files | None) -> bool:
-    """Whether the step can be part of a CNI's installation: nothing shows that it needs MetalLB."""
+    """Whether a step may be part of installing a CNI, and so may run before MetalLB is ready.
+
+    That is so for a step type such as `helm` or `exec` outside MetalLB's namespace, and for any step that
+    needs no load balancer.
+    """
     if not isinstance(step, ForEachStep) and step.may_install_cni():
         return not _in_metallb_namespace(step)
     return not needs_load_balancer(step, files)

@@ -61,7 +61,7 @@ def recorded_objects(record: Recorded) -> Iterator[Loss]:
 
 
 def recreated_objects(record: Recorded, kube: Kube) -> Iterator[Loss]:
-    """Yield the objects that `up --replace` deletes together with their volume claims."""
+    """Yield a loss for each of a step's objects that `up --replace` deletes with its volume claims."""
     for ref in delete.with_data(_deletable(record), kube):
         if is_recreatable(ref):
             yield losses.object_loss(ref)
@@ -95,7 +95,7 @@ def declared_outputs(steps: Iterable[StepResource]) -> frozenset[StepOutput]:
 
 
 def deleted_objects(step: StepResource, view: ClusterView) -> Iterator[Loss]:
-    """Yield the existing objects with data that a `delete` step names."""
+    """Yield a loss for each existing object with data that a `delete` step would delete."""
     for ref in delete.with_data(view.deleted_by(step), view.kube):
         if not ref.name:
             yield Loss(str(ref), f"may delete the data in every {ref.kind}")
@@ -106,7 +106,10 @@ def deleted_objects(step: StepResource, view: ClusterView) -> Iterator[Loss]:
 def overwritten_files(
     step: StepResource, records: Mapping[Key, Recorded], lab: LabAdapters, cancel: Cancel
 ) -> Iterator[Loss]:
-    """Yield the files that the step writes over, though the lab did not write them."""
+    """Yield a loss for each of the user's files that a step would overwrite with different content.
+
+    The files of an `exec` step are not checked.
+    """
     for rendered in rendered_so_far(step):
         sources = rendered.sources(step, lab, cancel)
         paths = () if rendered.step.RUNS_COMMAND else rendered.step.output_files().values()

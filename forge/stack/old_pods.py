@@ -24,7 +24,9 @@ def why_pods_stay(workload: Object) -> str:
 def blocking_pods(stateful_set: Object, pods: Iterable[Object], *, has_failed: bool) -> list[Object]:
     """Return the broken pods of older revisions, for which a StatefulSet's rollout would wait for ever.
 
-    has_failed: Its last restart failed, so a pod that has crashed counts even while it looks ready.
+    Args:
+        has_failed: True if the StatefulSet's last restart failed. A pod that has crashed then counts as
+            broken even while it looks ready.
     """
     if why_pods_stay(stateful_set):
         return []

@@ -1,4 +1,4 @@
-"""Find the unchanged steps that must run because a changing step touches what they write, delete or read."""
+"""Find the unchanged steps that must run again because another step changes their objects or files."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ class StepOverlaps:
     """Indexes the steps of one running cluster by the objects, outputs and capture keys they touch.
 
     Args:
-        declared: The resources of all clusters, because a command may change the objects of another one.
+        declared: The keys of the resources of all clusters, because a command may change the objects of
+            another cluster.
     """
 
     def __init__(

@@ -37,8 +37,8 @@ def judge_run(run: Object, verdict: Verdict, owners: Sequence[Object], last_succ
     A failure does not count if an owner is ready or has a schedule, or if a later run has succeeded.
 
     Args:
-        owners: The custom resources that own it, the nearest first.
-        last_success: When the newest successful run of the last owner was created.
+        owners: The custom resources that own the Job or pod, starting with its direct owner.
+        last_success: The creation timestamp of the newest successful run of the topmost owner.
     """
     if verdict.cause is Cause.NONE or not owners:
         return verdict

@@ -21,7 +21,7 @@ class ContainerExit:
     """One exit of a pod's container.
 
     Attributes:
-        at: Unix seconds.
+        at: When the container exited, in Unix seconds.
         run: The container's restart count at that time.
     """
 
@@ -44,7 +44,7 @@ class PodContainer:
 
     @property
     def label(self) -> str:
-        """The container's name in logs, such as `east/web-0`.
+        """The container's name in logs, such as `east/web-0`: its cluster and pod.
 
         For any container but the pod's first, the container's own name is appended.
         """

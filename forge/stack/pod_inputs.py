@@ -22,7 +22,7 @@ class PodInput:
 
     Attributes:
         kind: `image`, `ConfigMap` or `Secret`.
-        key: The one entry that is read; empty for all.
+        key: The one entry of the ConfigMap or Secret that the pod reads, or empty if it reads all.
     """
 
     kind: str

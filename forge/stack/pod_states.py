@@ -24,14 +24,17 @@ _TRANSIENT = re.compile(
 )
 """Matches the errors that a busy node reports, and that the kubelet's next attempt usually clears."""
 _MAX_RESTARTS = 2
-"""How often a pod's container may crash. It is low, as each restart adds ten seconds or more of back-off."""
+"""The number of restarts after which a pod's container that is down again counts as a crash loop.
+
+It is low, because each restart adds ten seconds or more of back-off.
+"""
 
 
 def pod_states(pod: Object, builds: Mapping[str, Collection[str]] | None = None) -> list[ContainerState]:
     """Convert the status of each of a pod's containers into input for `readiness.judge`.
 
     Args:
-        builds: By a container's name, the image ids that it may run.
+        builds: For each container whose image the lab builds, by name, the image ids that count as current.
     """
     name, spec, status = pod["metadata"]["name"], pod.get("spec") or {}, pod.get("status") or {}
     if reason := in_place.pending(pod):

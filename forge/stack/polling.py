@@ -14,7 +14,7 @@ _FIRST_INTERVAL_S = 0.05
 
 
 class WaitingStep(RunnableStep):
-    """A step that only waits, and so makes nothing."""
+    """The base class of steps that only wait, and so create no objects or files."""
 
     RERUNS = True
     ONLY_WAITS = True

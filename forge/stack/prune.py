@@ -1,4 +1,4 @@
-"""Delete what a step no longer declares, unless it is moving to another step."""
+"""Delete the objects, Helm releases and files that a step has dropped, unless another step takes them."""
 
 from __future__ import annotations
 

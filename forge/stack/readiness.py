@@ -61,7 +61,10 @@ def has_pods(ref: ObjectRef) -> bool:
 
 
 def has_own_status(ref: ObjectRef) -> bool:
-    """Whether an object runs no containers, but has a status that can keep the lab from being ready."""
+    """Whether an object that manages no pods has a status that can keep the lab from being ready.
+
+    That is true of a custom resource, a CRD, an APIService and a Namespace.
+    """
     return is_custom(ref.api_version) or (ref.kind in (*_READY_CONDITIONS, "Namespace") and not has_pods(ref))
 
 

@@ -1,6 +1,6 @@
-"""The one exception to readiness that the labs of earlier releases need.
+"""Exempt GridSite's `Ready` condition from readiness checks, for labs made from older templates.
 
-Their templates set `spec.wait`, and build the operator of their own release. That operator leaves `Ready`
+Those templates set `spec.wait`, and build the operator of their own release. That operator leaves `Ready`
 false on a working site that has nothing to probe, so such a lab would never come up.
 """
 

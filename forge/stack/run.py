@@ -112,7 +112,11 @@ def _run_with_retries(
 
 
 def _is_failure(error: ForgeError) -> bool:
-    """Whether an error is a failure of the step that may be retried, and not a refusal, cancel or timeout."""
+    """Whether an error is a step's own failure, which may be retried.
+
+    A usage error, a cancellation and FG0758 (stopped at the step's timeout) are not. A `wait` step that runs
+    out of time is.
+    """
     return isinstance(error, OperationFailed | Unhealthy) and error.code != _TIMED_OUT
 
 

@@ -248,7 +248,7 @@ class StepType(BaseStep):
         return []
 
     def may_be_edited(self) -> bool:
-        """Whether `is_edited` could return True for this step.
+        """Whether this step has something that `is_edited` can check: an output, or an `unless` command.
 
         This check is cheap, and needs no rendering.
         """

@@ -58,15 +58,17 @@ def check_drift(
     all_records: Iterable[Recorded] = (),
     on_change: Callable[[Key, Collection[ObjectRef]], None] = lambda *_: None,
 ) -> Iterator[tuple[Key, Recorded]]:
-    """Check a cluster's recorded resources for drift, and yield each record that has anything left.
+    """Check a cluster's recorded resources for drift, and yield each key with its updated record.
 
-    The fingerprint of a record that has drifted is cleared, so that the plan applies it again. What a later
-    step or its command did is not drift, nor is a change to a workload whose UID is in `held`.
+    The fingerprint of a record that has drifted is cleared, so that the plan applies it again. A record is
+    left out if all of its objects are gone, and it has no release or output. What a later step or its command
+    did is not drift, nor is a change to a workload whose UID is in `held`.
 
     Args:
-        partial: Leave manual edits to files and zones alone, as `service start` does.
-        all_records: Those of the whole lab, because a command may change the objects of another cluster.
-        on_change: Gets each step whose objects have drifted, with those objects.
+        partial: If True, manual edits to files and DNS zones do not count as drift, as for `service start`.
+        all_records: The records of the whole lab, because a command may change the objects of another
+            cluster.
+        on_change: Called with each step whose objects have drifted, and with those objects.
     """
     refs = {ref for record in records.values() for ref in record.objects}
     now = observe_objects(lab.kube(cluster), refs) if refs else {}

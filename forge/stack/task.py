@@ -35,8 +35,8 @@ class StepTask:
     Attributes:
         key: The step's resource key.
         identity: The cluster's id.
-        deadline: Is set when the run is cancelled or the step's timeout has passed.
-        recreate: The step deletes its objects before it applies them.
+        deadline: A signal that is set when the run is cancelled or the step's timeout has passed.
+        recreate: True for `up --replace`, when the step deletes its objects before it applies them.
     """
 
     rendered: RenderedStep
@@ -115,7 +115,7 @@ class StepResult:
 
     Attributes:
         expires_at: The Unix time at which the step must run again, if any.
-        detached: The objects that have left the step's chart for another step.
+        detached: The objects that have moved from the step's Helm chart to another step.
     """
 
     objects: tuple[ObjectRef, ...] = ()

@@ -35,10 +35,11 @@ class Undo:
     """A saved command that reverses an `exec` step.
 
     Attributes:
-        step: The step's name, for errors.
-        cluster_id, at: Where and when the step ran.
-        is_done: The step's own command succeeded. If false, a failing undo is only a warning.
-        root, state_dir: Where forge.yaml and the state were then. Earlier releases did not save them.
+        step: The step's name, for error messages.
+        cluster_id, at: The id of the cluster for which the step ran, and the Unix time at which it ran.
+        is_done: True if the `exec` step's main command succeeded. Otherwise a failing undo is only a warning.
+        root, state_dir: The folder of forge.yaml and the state directory when the step ran. They are empty if
+            an earlier release saved the undo.
     """
 
     step: str
@@ -96,7 +97,10 @@ def effect_of(resource: StepResource, fields: object) -> StepOutput:
 
 
 def undo_replaced(resource: StepResource, view: ClusterView, context: ApplyContext) -> None:
-    """Run the undos of the commands that were removed from the step's stack, before a new command runs."""
+    """Before a step runs, run the undo commands of the `exec` steps that were changed or removed.
+
+    This covers the step's own stack, and stacks that its cluster has stopped using.
+    """
     recorded = [
         (key.name.split("/")[1].partition("~")[0], output)
         for key, record in context.records().items()

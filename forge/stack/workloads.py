@@ -9,7 +9,7 @@ from forge.plan.objects import FIELD_MANAGER, Object
 
 
 def pod_selector(workload: Object) -> str:
-    """The workload's label selector in query syntax."""
+    """Return a workload's label selector as a string for the API, such as `app=web,tier in (a,b)`."""
     selector = (workload.get("spec") or {}).get("selector") or {}
     terms = [f"{key}={value}" for key, value in (selector.get("matchLabels") or {}).items()]
     return ",".join([*terms, *map(_term, selector.get("matchExpressions") or ())])

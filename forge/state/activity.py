@@ -48,7 +48,10 @@ class Activity:
 
 
 class ActivityLog:
-    """Appends to and reads the activity log of a state directory. It never creates the directory."""
+    """Appends to and reads the activity log of a state directory, which records commands and faults.
+
+    It never creates the directory.
+    """
 
     def __init__(self, directory: Path) -> None:
         self.path = directory / FILE

@@ -37,9 +37,10 @@ def former_home(state: State, state_dir: Path) -> Path | None:
 
 
 def require_home(state: State, state_dir: Path, *, for_down: bool) -> None:
-    """Raise UsageError FG0877 if the lab's folder was moved, or FG0878 if it is a copy.
+    """Check that a lab's state is used from the directory in which it was made.
 
-    With *for_down*, a moved lab is accepted if its old path is free or leads to the new one.
+    Raises UsageError FG0877 if the lab's folder was moved, or FG0878 if it is a copy. With *for_down*, a
+    moved lab is accepted if its old path is free or leads to the new one.
     """
     home = former_home(state, state_dir)
     if home is None:
@@ -125,7 +126,7 @@ def _candidates(old: Path) -> Iterator[Path]:
 
 
 def has_moved(entry: RegistryEntry) -> bool:
-    """Whether the lab's state directory is known to exist under another path."""
+    """Whether a registered lab's state directory is known to exist under another path than its entry's."""
     is_linked = registry.is_linked_elsewhere(entry.environment_id, Path(entry.state_dir))
     return is_linked or new_home(entry) is not None
 

@@ -50,9 +50,11 @@ def locked(
     on_wait: Callable[[str], None],
     is_cancelled: Callable[[], bool] = lambda: False,
 ) -> Iterator[None]:
-    """Hold the state directory lock and the name lock, which excludes other checkouts of the lab.
+    """Lock a lab's state directory and its name for the block, so that no other command changes the lab.
 
-    Calls *on_wait* once per competing holder. Raises LockHeld FG0204 on timeout or cancellation.
+    The lock on the name also excludes other checkouts of the lab on this host. Calls *on_wait* once per
+    competing holder. Raises LockHeld FG0204 on timeout or cancellation, and OperationFailed FG0205 if a lock
+    file cannot be opened.
     """
     holder = LockHolder(os.getpid(), command, time.time(), str(directory))
     deadline = time.monotonic() + timeout_s

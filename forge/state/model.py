@@ -49,14 +49,16 @@ class Suspension:
 class State:
     """The recorded state of one lab.
 
-    generation: the number of writes so far.
-    runtime: empty until the first run.
-    kept: entries of `.forge/runtime` that predate the first `up`, which `down` leaves.
-    faults: active faults, until `fault restore` or `up`.
-    key: for fingerprints; stored in a file of its own.
-    home, root: the state directory and that of forge.yaml at the last `up`; empty from earlier releases.
-    file: the name of the lab file in `root`; empty from earlier releases.
-    suspension: set from the start of a `suspend` until the lab runs again.
+    Attributes:
+        generation: The number of times that the state has been written.
+        runtime: The runtime's name, or empty until the first run.
+        kept: The entries of `.forge/runtime` that predate the first `up`, which `down` leaves.
+        faults: The active faults, which last until `fault restore`, `up` or the end of their duration.
+        key: The lab's random HMAC key for fingerprints, which is stored in a file of its own.
+        home, root: The state directory and the folder of forge.yaml at the last `up`; empty from earlier
+            releases.
+        file: The name of the lab file in `root`; empty from earlier releases.
+        suspension: Set from the start of a `suspend` until the lab runs again.
     """
 
     owner: Owner
@@ -95,7 +97,11 @@ class State:
         return replace(self, resources={**self.resources, record.key: keyed(record, self.key)})
 
     def without(self, key: Key) -> State:
-        """Drop a resource's record and faults; for a cluster, also those of its contents."""
+        """Return the state without a resource's record, and without the fault that stopped or paused it.
+
+        For a cluster, the records of its contents and the faults on its workloads are dropped too. Network
+        and disk faults on the service or cluster itself stay.
+        """
         gone = key.name if key.kind == "cluster" else None
         left = (
             {k: r for k, r in self.resources.items() if k.cluster != gone} if gone else dict(self.resources)
@@ -125,7 +131,7 @@ class State:
 
     @property
     def secret_captures(self) -> set[str]:
-        """The values captured from Secrets, also decoded if they are base64."""
+        """The captured values that are secret, and the decoded form of those that are base64."""
         values = {value for record in self.resources.values() for value in record.secret_captures.values()}
         for value in tuple(values):
             with suppress(ValueError):
@@ -134,7 +140,7 @@ class State:
 
 
 def to_json(state: State) -> dict[str, Any]:
-    """Encode a state. It holds names, ids, hashes and times, and never `env` values."""
+    """Encode a lab's state for the state file. It includes no `env` value and no secret capture."""
     operation = state.last_operation
     return {
         "apiVersion": API_VERSION,

@@ -1,6 +1,7 @@
-"""Remember `--name`, `--set` and Compose's flags until `down`, so that later commands see the same lab.
+"""Save `--name`, `--set` and Compose's flags until `down`, so that later commands see the same lab.
 
-Inputs may be confidential, so they are stored with the lab's secrets and not in state.json.
+The values of `--set` may be confidential, so all of these are stored with the lab's secrets and not in
+state.json.
 """
 
 from __future__ import annotations
@@ -28,7 +29,8 @@ class Overrides(BaseModel, defer_build=True):
         compose: `--compose-file`, `--profile` and `--env-file`.
         on_demand: The services of inactive profiles that a command has started.
         project: The name of the Compose project as which the lab came up.
-        is_project_chosen: Flags chose that project, so a command without them switches to the usual one.
+        is_project_chosen: True if flags chose that project, so that a command without them means the default
+            project.
         volume_names: By the lab's name of a volume, the volumes of Compose whose data it holds.
     """
 

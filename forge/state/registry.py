@@ -17,7 +17,7 @@ from forge.state.lock import host_directory
 _WITNESSED = ".gitignore"
 """The file of a state directory that the registry hard-links, to detect a moved lab.
 
-It is the only one that is never rewritten and has no secret.
+It is the only file there that is never rewritten and has no secret.
 """
 
 

@@ -28,7 +28,7 @@ BACKUP = "state.json.1"
 LOG = "state.log"
 KEY = "fingerprint.key"
 CAPTURES = "secrets/_captures.json"
-"""The file that holds the values captured from Secrets, by step. The state has only their names."""
+"""The file that holds the secret values that steps have captured. The state file has only their names."""
 _IGNORE_ALL = "*\n"
 _RECORDS_PER_LOG_ENTRY = 8
 """The state file is rewritten once state.log has one entry for every this many resources.

@@ -213,7 +213,7 @@ class Rounds:
         return unfinished
 
     def reset(self) -> None:
-        """Reset the lab by recreating or restarting its services, if the survey allows that."""
+        """Recreate or restart the lab's services between rounds, if the sweep may reset this lab."""
         self._look_at_mounts()
         if self.survey.reset_method is ResetMethod.RESTART:
             self.note_late_jobs()

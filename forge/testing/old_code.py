@@ -18,7 +18,8 @@ def old_code_warning(lab: LocatedLab, tests_began: float, say: Callable[[str], N
 
     Args:
         tests_began: The Unix time before the lab was brought up to date.
-        say: Receives the uptimes of the services whose edits cannot be seen.
+        say: Called with a note that gives the uptimes of the services whose source files Forge cannot check
+            for edits.
     """
     edited = find_edited_code(lab, observe_services(lab, is_quick=True).live, tests_began)
     if edited.unchecked:

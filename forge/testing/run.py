@@ -211,7 +211,10 @@ class Run:
             add_section("lab", text)
 
     def finish(self) -> bool:
-        """Stop using every lab, which may remove it. Returns whether each was cleaned up."""
+        """Stop using every lab, which removes those that only tests used.
+
+        Return False if a cleanup failed.
+        """
         is_clean = True
         while self._shared:
             try:

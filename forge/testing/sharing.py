@@ -124,9 +124,10 @@ class SharedLab:
         Call it inside `turn`. An attachment is only checked, and a lab with active faults is used as it is.
 
         Args:
-            keep: Leave the lab up afterwards, even if this call starts it.
-            up: Takes the place of `Lab.up`.
-            with_volumes: If this call starts the lab, its removal deletes all new volumes, even kept ones.
+            keep: If True, leave the lab up after the tests, even if this call starts it.
+            up: The function to call instead of `Lab.up`.
+            with_volumes: If True and this call starts the lab, the lab's later removal deletes all new
+                volumes, even those that `down` would keep.
         """
         lab = self._lab
         up = up or lab.up

@@ -47,7 +47,8 @@ def command_environ(lab: LocatedLab, private: Path) -> dict[str, str]:
     """Return the environment variables for the command that `praxis-forge test` runs.
 
     They are this process's own, plus the lab's addresses and a KUBECONFIG with only the lab's clusters, which
-    is written into the folder *private*. Variables that point at other clusters are removed.
+    is written into the folder *private*. The variables with which Kubernetes clients, helm or Terraform would
+    reach another cluster are removed.
     """
     spec = lab.load().environment.spec
     kubeconfig = str(_kubeconfig(lab, spec, private))

@@ -28,8 +28,8 @@ class Unready:
 
     Attributes:
         live: The object, or None if it does not exist.
-        pods: The pods of its current revision. A bare pod lists itself.
-        has_failed: It is a hook that can no longer succeed.
+        pods: The pods of the object's current revision. A bare pod lists itself.
+        has_failed: True if the object is a hook that has failed for good.
     """
 
     ref: ObjectRef

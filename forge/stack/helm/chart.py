@@ -43,8 +43,8 @@ class ChartArguments:
     Values go in a private file, never in argv.
 
     Attributes:
-        in_scratch: Run helm in an empty folder, because a local file has the name of the repository's chart,
-            and helm 3 would prefer it.
+        in_scratch: True if helm must run in an empty folder. A local file or folder then has the same name as
+            the repository's chart, and helm 3 would prefer the local one.
     """
 
     argv: list[str]
@@ -60,7 +60,7 @@ def local_chart(chart: str, files: Files) -> LocalChart | None:
 def chart_arguments(options: ChartOptions, release: HelmRelease, sources: StepSources) -> ChartArguments:
     """Build helm's arguments for a chart and its values.
 
-    Raises FG0766 if its dependencies cannot be built.
+    Raises FG0766 if the chart's dependencies cannot be built.
     """
     files = {_VALUES: yaml.dump(_plain(options.values), Dumper=_ValuesDumper).encode()}
     transport = ["--plain-http"] if options.plain_http else []

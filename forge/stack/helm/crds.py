@@ -30,9 +30,10 @@ class ChartCrd:
     """A CustomResourceDefinition from a chart's `crds` folder.
 
     Attributes:
-        manifest: As in the chart.
-        body: What to apply.
-        is_ours: The release may write it.
+        manifest: The CRD as the chart has it.
+        body: The manifest to apply: with the release's annotation, and without fields left to other writers.
+        live: The CRD in the cluster, or an empty dict if it does not exist.
+        is_ours: True if this Helm release may create or update the CRD.
     """
 
     manifest: Object

@@ -40,9 +40,9 @@ class ReleaseObjects:
     def offer(
         self, view: ClusterView, step: StepResource, key: str, context: ApplyContext
     ) -> list[ObjectRef]:
-        """Transfer the objects that move from this chart to another step to Forge, and return them.
+        """Make Forge the owner of the objects that move from this release's chart to another step.
 
-        Helm would otherwise delete them.
+        Helm's upgrade would otherwise delete them. Returns references to those objects.
         """
         later, offered = view.releases_after(step), []
         for stored, live in self.live.items():
@@ -81,9 +81,9 @@ class ReleaseObjects:
                 self._kube.patch(*ref.address, claim)
 
     def strays(self, current: Collection[ObjectRef]) -> list[ObjectRef]:
-        """Return the release's live objects that are not in *current*, unless they ask to be kept.
+        """Return the release's live objects that are not in *current*, except `resource-policy: keep` ones.
 
-        Helm itself overlooks the objects of a failed revision.
+        Helm itself overlooks the objects of a failed revision, and would leave them behind.
         """
         kept = identities(current)
         return [

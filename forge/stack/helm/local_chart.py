@@ -38,7 +38,8 @@ class Dependency:
 class LocalChart:
     """A chart in a folder of the lab, which Forge reads to notice edits and to build its dependencies.
 
-    paths: the path of each file, by its name within the chart.
+    Attributes:
+        paths: The path of each of the chart's files, keyed by its name within the chart.
     """
 
     name: str

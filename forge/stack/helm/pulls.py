@@ -39,7 +39,7 @@ class PullHistory:
 
         Args:
             run_began: The API server's timestamp of the release's new revision.
-            now: Unix seconds.
+            now: The current time, in Unix seconds.
         """
         earlier, self._since = self._since, {}
         lasting = None

@@ -1,10 +1,10 @@
-"""Install one of the lab's releases again if it has never been deployed.
+"""Run `helm install` again for a Helm release of the lab that has never been deployed successfully.
 
 `helm upgrade --install` takes a failed installation for a release to upgrade. It then skips the chart's
 install hooks and succeeds, although a `post-install` Job has only ever failed. `helm uninstall` would start
 over, but it deletes the chart's volume claims. So Forge runs `helm install --replace`, which adopts the
-objects that the failed attempt has left. Unlike `upgrade --install`, it also works after
-`helm uninstall --keep-history` with every version of helm and any number of revisions.
+objects that the failed attempt has left. Unlike `upgrade --install`, it also works after `helm uninstall
+--keep-history` with every version of helm and any number of revisions.
 """
 
 from __future__ import annotations
@@ -49,7 +49,11 @@ def needs_install(secrets: Sequence[Object]) -> bool:
 
 
 def refuse_loss_of_hook_data(task: StepTask, release: HelmRelease) -> None:
-    """Raise OperationFailed FG0768 if helm would delete a volume claim in order to run a hook again."""
+    """Raise OperationFailed FG0768 if reinstalling a Helm release would delete a hook object with data.
+
+    helm deletes and recreates a hook's objects, such as a PersistentVolumeClaim, each time that it runs the
+    hook.
+    """
     hooks: list[ObjectRef] = []
     for secret in revisions(release, task.kube)[:1]:
         hooks += map(ObjectRef.of, _live_hooks(secret, task.kube, "install"))
@@ -75,7 +79,8 @@ def delete_leftover_hooks(task: StepTask, release: HelmRelease, action: str) -> 
     """Delete the hook objects of failed attempts that helm would not replace by itself.
 
     With the common policy `hook-succeeded`, a failed Job stays, and the next attempt fails with "already
-    exists". An object that is older than the attempt belongs to someone else, and stays.
+    exists". An object that is older than the attempt belongs to someone else, and stays. So does one that
+    holds data or has `helm.sh/resource-policy: keep`.
 
     Args:
         action: What helm does next, `install` or `upgrade`.

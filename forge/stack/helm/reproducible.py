@@ -20,10 +20,11 @@ _READS_THE_CLUSTER = re.compile(rb"\blookup\s+[\"`\\$.(]|\.Capabilities\.APIVers
 
 
 def is_reproducible(options: ChartOptions, files: Files) -> bool:
-    """Return False if helm may find a newer chart, or if a local chart or the values read the cluster.
+    """Return True if a helm step with unchanged inputs would render the same release, so it can be skipped.
 
-    Such a release may see what an earlier step has just changed. A remote chart's templates are not read,
-    because planning must work without a network.
+    Returns False if helm may find a newer chart, or if a local chart or the values read the cluster, as with
+    `lookup`. Such a release may see what an earlier step has just changed. A remote chart's templates are not
+    read, because planning must work without a network.
     """
     if "{{" in options.chart or _value_reads_the_cluster(options.values):
         return False

@@ -42,7 +42,7 @@ class ReleaseWatch:
     The object is also the cancellation signal of the helm process.
 
     Args:
-        waits: helm runs with `--wait`.
+        waits: True if helm runs with `--wait`.
         last_revision: The number of the release's newest revision before this step, or 0.
     """
 
@@ -76,7 +76,8 @@ class ReleaseWatch:
         Raises Unhealthy FG0980 or FG0981 if the watch has stopped helm.
 
         Args:
-            owned: The lab installed the release, so it may delete a pod that blocks a rollout.
+            owned: True if the lab installed the release. The watch may then delete a pod that blocks a
+                rollout.
         """
         self._report([])
         try:
@@ -236,7 +237,7 @@ def timeout_advice(unready: list[Unready], cluster: str, *, has_own: bool) -> st
     More time cannot help if nothing will provide a Service's address or a claim's volume.
 
     Args:
-        has_own: The step has its own `timeout`.
+        has_own: True if the step sets its own `timeout`.
     """
     kinds = {one.ref.kind for one in unready if one.live}
     advice = []

@@ -97,7 +97,11 @@ class CaptureStep(WaitingStep):
         return self.key
 
     def captures_secret(self) -> bool:
-        """Whether the value is secret: it is marked so, comes from a Secret, or its kind is a template."""
+        """Whether the captured value must be kept secret.
+
+        That is so if the step has `secret: true` or reads a Secret, or if the resource's kind is a template
+        and so may be a Secret.
+        """
         kind = self.resource.partition("/")[0].lower()
         return self.secret or "{{" in kind or kind.partition(".")[0] in ("secret", "secrets")
 

@@ -52,7 +52,10 @@ class DeleteStep(RunnableStep):
         return ()
 
     def run(self, task: StepTask) -> StepResult:
-        """Delete the named objects. Missing objects and kinds are not errors; another lab's are."""
+        """Delete the objects that the step names. Raises NotOurs FG0765 if one belongs to another lab.
+
+        A missing object or kind is no error.
+        """
         if self.resource is None:
             refs = self.deleted_objects(task.view)
         else:

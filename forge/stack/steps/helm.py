@@ -262,7 +262,7 @@ def _check_dropped_data(task: StepTask, step: HelmStep, objects: ReleaseObjects)
 
 
 def _rendered_objects(task: StepTask, step: HelmStep, release: HelmRelease) -> list[Object]:
-    """Return the chart's objects, or none if it cannot be rendered. helm will then say why."""
+    """Return the objects of a step's chart, or [] if `helm template` fails. The upgrade then says why."""
     try:
         return step.render_chart(release, task.sources).objects
     except OperationFailed as error:
