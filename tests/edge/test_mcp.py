@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from contextlib import closing
 
 import httpx2
 import pytest
@@ -12,6 +13,7 @@ from mcp.client.streamable_http import streamable_http_client
 
 from edge.filters.grid_route import mcp_catalog
 from edge.routing.mcp_response import MAX_BYTES, ResponseReader
+from tests.edge.kit import raw_http
 from tests.edge.kit.mcp_servers import JSON, calculator, scripted, tool
 from tests.edge.kit.two_hops import TwoHops, response
 from tests.grid.kit.gossiped_providers import announce
@@ -186,6 +188,24 @@ async def test_a_list_is_fetched_once_with_the_credential_and_survives_bad_serve
             (b"Bearer secret", False)
         ] * 6
         assert any("needs sessions" in getattr(record, "reason", "") for record in caplog.records)
+
+
+async def test_tools_are_fetched_for_a_request_whose_body_arrives_after_a_reload(tmp_path):
+    body = b'{"jsonrpc":"2.0","id":1,"method":"tools/list"}'
+    headers = b"Authorization: Bearer key-of-acme", b"Expect: 100-continue", b"Connection: close"
+    async with TwoHops(tmp_path) as hops:
+        await hops.add_backend(scripted(tool("a", description="from the server")))
+        await hops.start_edge(first=MCP, candidates=[offer("a", 0)])
+        reader, writer = await asyncio.open_connection("127.0.0.1", hops.edge.port())
+        with closing(writer):
+            writer.write(raw_http.post(body, b"/mcp", *headers).removesuffix(body))
+            assert b" 100 " in await reader.readuntil(b"\r\n\r\n")
+            config = json.loads(hops.edge.file.read_text())
+            config["filter_chains"][0]["filters"].insert(0, {"filter": "timeout", "timeout_ms": 60_000})
+            hops.edge.file.write_text(json.dumps(config))
+            await hops.edge.reloader.reload()
+            writer.write(body)
+            assert b"from the server" in await reader.read()
 
 
 async def test_definitions_follow_their_server_and_outlast_its_hang(tmp_path, monkeypatch):

@@ -153,7 +153,7 @@ class McpEndpoint:
         """
         routing, request = self.routing, Request(client.mcp.path if client.mcp else b"/")
         request.method, target = b"POST", routing.target(snapshot, candidate)
-        steps = client.chain.steps if isinstance(client.chain, Chain) else ()
+        steps = client.configuration.steps if isinstance(client.configuration, Chain) else ()
         chain = Chain(step for step in steps if step.name in _FORWARDING)
         own = Exchange(chain, request, Peer(""), routing.now)
         own.cluster, own.credential = target.cluster, target.credential
