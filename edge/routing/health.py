@@ -355,6 +355,8 @@ class ServerHealth:
     def mark_down(self, cause: str, now: float) -> None:
         """Avoid a cluster whose health checks fail, until `restore`."""
         self._avoid(State.DOWN, AttemptReport(Result.UNREACHABLE, cause, now), now, math.inf)
+        # Grid checks the server from elsewhere, so its listing does not overrule this gateway's own check.
+        self.listed_at = math.inf
 
     def restore(self, cause: str) -> None:
         self.state = State.SERVING

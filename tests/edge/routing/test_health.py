@@ -80,6 +80,15 @@ def test_refusals_and_answers_in_turn_are_one_busy_spell():
     assert not registry.troubled
 
 
+def test_only_a_passed_health_check_ends_a_failed_one_although_grid_lists_the_cluster():
+    registry = HealthRegistry()
+    registry.mark_down("own", "failed its health checks", 10.0)
+    registry.expire({"own": 1.8e9}, 11.0)
+    assert registry.avoided_as("own", 11.0) is State.DOWN
+    registry.restore("own", "passed a health check")
+    assert registry.avoided_as("own", 12.0) is State.SERVING
+
+
 def test_one_request_at_a_time_tries_a_server_that_was_down():
     registry = HealthRegistry()
     server = registry.server("own", "own")
