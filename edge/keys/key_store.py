@@ -124,7 +124,7 @@ def configured_models(config: Path, environ: Mapping[str, str]) -> set[str] | No
         for entry in chain.filters:
             if entry.filter == "router":
                 return None
-            if entry.filter != "grid_route":
+            if entry.filter not in ("grid_route", "intelligent_route"):
                 continue
             try:
                 options = RouteOptions.model_validate(

@@ -38,6 +38,9 @@ def write(tmp_path_factory):
     return write_config
 
 
+OWN = {"name": "m", "site": "here", "cluster": "here"}
+
+
 @pytest.mark.parametrize(
     ("config", "shared", "has_others", "models"),
     [
@@ -46,6 +49,12 @@ def write(tmp_path_factory):
         (SHORT | {"store": SHARING}, ["keys.json"], True, {"m"}),
         (full_form(KEYS, {"filter": "grid_route", "overlay_file": "overlay.json"}), [], True, None),
         (full_form(KEYS, {"filter": "grid_route", "typo": 1}), [], False, None),
+        (
+            full_form(KEYS, {"filter": "intelligent_route", "local_site": "here", "candidates": [OWN]}),
+            [],
+            False,
+            {"m"},
+        ),
         (full_form(KEYS), [], False, None),
         ("{", [], False, None),
     ],
