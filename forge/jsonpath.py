@@ -84,7 +84,7 @@ def _split(text: str) -> Iterator[str | JSONPath | CompoundJSONPath]:
             raise InvalidJsonPath(f"the {{ at character {start + 1}, or a quote inside it, is never closed")
         yield text[position:start]
         inner = braces[1].strip()
-        yield _unescape(inner[1:-1]) if re.fullmatch(_QUOTED, inner) else _compile(inner)
+        yield _literal_text(inner[1:-1]) if re.fullmatch(_QUOTED, inner) else _compile(inner)
         position = braces.end()
     yield text[position:]
 
@@ -111,6 +111,12 @@ def _to_rfc9535(token: re.Match[str]) -> str:
         descent = ".." if token["dots"] == ".." else ""
         return descent + (json.dumps([_unescape(token["name"])]) if token["name"] else "")
     return token[0]
+
+
+def _literal_text(quoted: str) -> str:
+    """Return the text that a template prints for the content of `{"..."}`, with Go's common escapes."""
+    controls = {"n": "\n", "r": "\r", "t": "\t"}
+    return re.sub(r"\\(.)", lambda escape: controls.get(escape[1], escape[1]), quoted)
 
 
 def _unescape(text: str) -> str:

@@ -58,6 +58,7 @@ ROWS = [
     pytest.param("{[?(@.ports[*].port==443)].clusterIP}", "10.96.0.7", id="any of several values"),
     pytest.param('{.spec.ports[?(@.name!="}")].port}', "80 443", id="quoted brace"),
     pytest.param("{.spec.ports.[0].port}", "80", id="dot before a bracket"),
+    pytest.param(r'{.spec.clusterIP}{"\t"}x{"\n"}', "10.96.0.7\tx\n", id="escapes in quoted text"),
     pytest.param("{.status.zero}", "0", id="zero is a value"),
     pytest.param("{.status.ratio}", "0.5", id="fraction"),
     pytest.param("{.status.empty}", "", id="null is none"),
