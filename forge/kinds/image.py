@@ -44,6 +44,7 @@ if TYPE_CHECKING:
 KIND: Final = "image"
 _OLDER_IMAGE_HINT = "to use the older image, pass --no-build to `up` or `run`"
 _SAVED_LOGS = "lab-logs"
+_TYPICAL_PRIVATE_FILES = ("secrets/_captures.json", "runtime/certs/server/tls.key")
 _DEFAULT_FILES = ("Containerfile", "Dockerfile")
 _BUILD_FILES = (*_DEFAULT_FILES, ".dockerignore")
 
@@ -201,8 +202,7 @@ def _hash_files(
     # changes with every run, so the image would never be up to date. The logs that a failed `test` saves
     # would make the next run rebuild the image and replace its services.
     logs = _in_context(build, files, [files.unwatched().path(".") / _SAVED_LOGS])
-    state = DockerIgnore.parse("\n".join([*_state_paths(build, files), *logs]))
-    ignored = DockerIgnore(_ignored(build, files).rules + state.rules)
+    ignored = _also_excluding([*_state_paths(build, files), *logs], _ignored(build, files))
     found = hashlib.sha256()
     mapped = {}
     others = {}
@@ -217,6 +217,18 @@ def _hash_files(
         others[posixpath.relpath(files.path(build.file), files.path(build.context))] = digest
         found.update(digest.encode())
     return found.hexdigest()[:LENGTH], mapped, others
+
+
+def _also_excluding(folders: Sequence[str], given: DockerIgnore) -> DockerIgnore:
+    """Return the .dockerignore rules *given*, with Forge's own *folders* excluded too.
+
+    A rule that names a path in such a folder still counts, as for a CA certificate that the build copies. A
+    general rule, such as `!**/*.json`, does not bring the folder's files back.
+    """
+    named = tuple(
+        rule for rule in given.rules if f"{rule[0]}/".startswith(tuple(f"{one}/" for one in folders))
+    )
+    return DockerIgnore(named + DockerIgnore.parse("\n".join(folders)).rules + given.rules)
 
 
 def _short_hash(digest: str, key: bytes) -> str:
@@ -248,8 +260,12 @@ def sends_state(build: Build, files: Files) -> bool:
     then copy the keys into the image.
     """
     for one in (build, *(Build(context=folder) for folder in build.context_folders.values())):
-        if not all(map(_ignored(one, files).excludes, _state_paths(one, files)[:1])):
-            return True
+        ignored = _ignored(one, files)
+        for folder in _state_paths(one, files)[:1]:
+            # An allow-list such as `*` and `!**/*.json` excludes the directory, but not all its files.
+            paths = (folder, *(f"{folder}/{name}" for name in _TYPICAL_PRIVATE_FILES))
+            if not all(map(ignored.excludes, paths)):
+                return True
     return False
 
 

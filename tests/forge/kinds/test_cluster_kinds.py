@@ -228,6 +228,27 @@ class TestImage:
         assert (self.desired(root, spec).fingerprint == before) is same
 
     @pytest.mark.parametrize(
+        ("rules", "path", "is_input", "warns"),
+        [
+            pytest.param("*\n!**/*.json", "state.json", False, True, id="an allow-list that meets the state"),
+            pytest.param("*\n!**/*.py", "state.json", False, False, id="one that does not"),
+            pytest.param(
+                ".forge\n!.forge/runtime/ca.crt", "runtime/ca.crt", True, False, id="a file by name"
+            ),
+        ],
+    )
+    def test_only_a_rule_that_names_the_state_makes_it_a_build_input(
+        self, root, rules, path, is_input, warns
+    ):
+        spec = self.SPEC.replace("context: src", "context: ., file: src/Dockerfile")
+        (root / ".dockerignore").write_text(rules)
+        (root / ".forge/runtime").mkdir(parents=True)
+        before = self.desired(root, spec).fingerprint
+        (root / ".forge" / path).write_text("{}")
+        assert (self.desired(root, spec).fingerprint != before) is is_input
+        assert image.sends_state(read(spec).spec.images[0].build, LabFiles(root, root / ".forge")) is warns
+
+    @pytest.mark.parametrize(
         ("path", "same"),
         [
             pytest.param("src/inner/main.py", False, id="a file below"),
