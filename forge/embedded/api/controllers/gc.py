@@ -53,7 +53,10 @@ class GarbageCollector:
         return min(waits) if waits else None
 
     def _finalize_owner(self, graph: _OwnerGraph, record: Record) -> None:
-        """Process an owner's orphan or foreground finalizer."""
+        """Process an owner's orphan or foreground finalizer.
+
+        The dependents of a foreground deletion are left to `_collect`, because they may have other owners.
+        """
         finalizers = record.object["metadata"].get("finalizers") or []
         dependents = graph.dependents(record)
         if ORPHAN in finalizers:
@@ -62,16 +65,14 @@ class GarbageCollector:
             self._release(graph, record, ORPHAN)
         elif FOREGROUND in finalizers:
             blocking = [d for d in dependents if _blocks(d.object, _uid(record.object))]
-            for dependent in dependents:
-                self._delete(graph, dependent, "Foreground")
             if not blocking:
                 self._release(graph, record, FOREGROUND)
 
     def _collect(self, graph: _OwnerGraph, record: Record) -> float | None:
         """Delete a dependent whose owners are all gone or waiting for its deletion.
 
-        A dependent that still has an owner only loses its dangling references. Returns the seconds to wait if
-        a missing owner may yet be created, and otherwise None.
+        A dependent that still has a live owner only loses its references to the others. Returns the seconds
+        to wait if a missing owner may yet be created, and otherwise None.
         """
         if dig(record.object, "metadata", "deletionTimestamp"):
             return None
@@ -101,11 +102,10 @@ class GarbageCollector:
     def _drop_dangling(
         self, graph: _OwnerGraph, record: Record, references: list[Json], states: list[str]
     ) -> None:
-        """Remove dangling owner references from an object that still has an owner."""
-        if "absent" not in states or "present" not in states:
-            return
-        kept = [r for r, state in zip(references, states, strict=True) if state != "absent"]
-        self._patch(graph, record, {"ownerReferences": kept})
+        """Remove the references to absent and waiting owners from an object that still has a live owner."""
+        kept = [r for r, state in zip(references, states, strict=True) if state not in ("absent", "waiting")]
+        if "present" in states and kept != references:
+            self._patch(graph, record, {"ownerReferences": kept})
 
     def _orphan(self, graph: _OwnerGraph, dependent: Record, owner: Record) -> None:
         uid = _uid(owner.object)

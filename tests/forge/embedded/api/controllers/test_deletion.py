@@ -72,6 +72,24 @@ def test_foreground_deletion_waits_for_blocking_dependents(machine: InProcessApi
     assert not machine.there(f"{MAPS}/owner")
 
 
+@pytest.mark.parametrize("blocks", [True, False], ids=["a blocking dependent", "one that does not block"])
+def test_foreground_deletion_spares_a_dependent_until_its_last_owner(
+    machine: InProcessApi, blocks: bool
+) -> None:
+    child = owned("child", machine.made(MAPS, config_map("a")), blocks=blocks)
+    to_b = owned("child", machine.made(MAPS, config_map("b")), blocks=blocks)["metadata"]["ownerReferences"]
+    child["metadata"]["ownerReferences"] += to_b
+    machine.made(MAPS, child)
+    machine.call("DELETE", f"{MAPS}/a", {"propagationPolicy": "Foreground"})
+    machine.settle()
+    assert not machine.there(f"{MAPS}/a")
+    assert machine.objects()[0]["child"]["metadata"]["ownerReferences"] == to_b
+    machine.call("DELETE", f"{MAPS}/b", {"propagationPolicy": "Foreground"})
+    machine.settle()
+    assert not machine.there(f"{MAPS}/b")
+    assert not machine.there(f"{MAPS}/child")
+
+
 def test_an_owner_reference_must_match_the_uid(machine: InProcessApi) -> None:
     owner = machine.made(MAPS, config_map("owner"))
     owner["metadata"]["uid"] = "00000000-0000-4000-8000-000000000000"
