@@ -163,7 +163,7 @@ def _mark(cluster: Cluster, resource: Resource, document: Json, opts: DeleteOpti
 def _grace(rules: strategy.Strategy, document: Json, opts: DeleteOptions) -> int:
     """Return the seconds that an object gets to terminate, or 0 if its kind has no graceful deletion.
 
-    A repeated delete can only shorten a grace period that is still running.
+    A repeated delete can only shorten the grace period, so a period of 0 stays 0.
     """
     if rules.graceful is None:
         return 0
@@ -171,8 +171,8 @@ def _grace(rules: strategy.Strategy, document: Json, opts: DeleteOptions) -> int
     if own is None:
         return 0
     grace_s = own if opts.grace_s is None else max(0, opts.grace_s)
-    current = document["metadata"].get("deletionGracePeriodSeconds")
-    if document["metadata"].get("deletionTimestamp") and current is not None and current:
+    if document["metadata"].get("deletionTimestamp"):
+        current = document["metadata"].get("deletionGracePeriodSeconds") or 0
         grace_s = current if opts.grace_s is None else min(current, grace_s)
     return grace_s
 

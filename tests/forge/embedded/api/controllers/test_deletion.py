@@ -12,6 +12,7 @@ from forge.embedded.api.handlers.messages import StreamingResponse
 from tests.forge.embedded.in_process_api import MAPS, InProcessApi
 from tests.forge.kit.embedded_cluster import config_map, definition
 
+PODS = "/api/v1/namespaces/default/pods"
 HOLD = ["lab.test/hold"]
 OBJECT = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 
@@ -39,6 +40,27 @@ def test_a_finalizer_blocks_deletion_until_removed(machine: InProcessApi) -> Non
     assert machine.call("POST", MAPS, config_map("held"))[0] == 409
     machine.call("PATCH", f"{MAPS}/held", {"metadata": {"finalizers": None}})
     assert not machine.there(f"{MAPS}/held")
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "expected"),
+    [
+        pytest.param(0, None, 0, id="a plain delete does not undo a forced one"),
+        pytest.param(0, 10, 0, id="a grace period does not undo a forced delete"),
+        pytest.param(10, None, 10, id="a plain delete keeps a running grace period"),
+        pytest.param(10, 20, 10, id="a longer grace period is ignored"),
+        pytest.param(None, 10, 10, id="a shorter grace period applies"),
+        pytest.param(None, 0, 0, id="a forced delete ends the grace period"),
+    ],
+)
+def test_a_second_delete_can_only_shorten_the_grace_period(
+    machine: InProcessApi, first: int | None, second: int | None, expected: int
+) -> None:
+    spec = {"nodeName": "lab", "containers": [{"name": "web", "image": "web"}]}
+    machine.made(PODS, {"metadata": {"name": "held", "finalizers": HOLD}, "spec": spec})
+    machine.call("DELETE", f"{PODS}/held", {"gracePeriodSeconds": first})
+    _, pod = machine.call("DELETE", f"{PODS}/held", {"gracePeriodSeconds": second})
+    assert pod["metadata"]["deletionGracePeriodSeconds"] == expected
 
 
 @pytest.mark.parametrize(
