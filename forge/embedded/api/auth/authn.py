@@ -13,6 +13,7 @@ from forge.embedded.api import status
 from forge.embedded.api.auth.rbac import AccessRequest, Authorizer, forbidden_error
 from forge.embedded.api.auth.tokens import ISSUER, TokenClaims, TokenSigner
 from forge.embedded.api.cluster import ANONYMOUS, Cluster, User
+from forge.embedded.api.machinery import names
 from forge.embedded.api.machinery.values import ObjectKey, dig
 
 CREDENTIAL = "authentication.kubernetes.io/credential-id"
@@ -114,18 +115,37 @@ def impersonate(
             )
             raise status.ApiError(500, "", message, text=True)
         return user
-    _authorize_impersonation(authorizer, user, "users", name)
+    given = list(groups)
+    account = _service_account(name)
+    if account is None:
+        _authorize_impersonation(authorizer, user, "users", name)
+    else:
+        namespace, account_name = account
+        _authorize_impersonation(authorizer, user, "serviceaccounts", account_name, namespace)
+        given = given or ["system:serviceaccounts", f"system:serviceaccounts:{namespace}"]
     for group in groups:
         _authorize_impersonation(authorizer, user, "groups", group)
-    given = list(groups)
-    if name.startswith("system:serviceaccount:") and not groups:
-        given = ["system:serviceaccounts", f"system:serviceaccounts:{name.split(':')[2]}"]
     if name != ANONYMOUS.name and "system:authenticated" not in given:
         given.append("system:authenticated")
     return User(name, tuple(given))
 
 
-def _authorize_impersonation(authorizer: Authorizer, user: User, resource: str, name: str) -> None:
-    opts = AccessRequest("impersonate", "", resource, name=name)
+def _service_account(username: str) -> tuple[str, str] | None:
+    """Return the namespace and name in a service account's user name, or None for any other user.
+
+    As in Kubernetes, a name with an invalid namespace or account name belongs to an ordinary user.
+    """
+    match username.split(":"):
+        case ["system", "serviceaccount", namespace, name]:
+            errors = names.label(namespace) + names.subdomain(name)
+            return None if errors else (namespace, name)
+        case _:
+            return None
+
+
+def _authorize_impersonation(
+    authorizer: Authorizer, user: User, resource: str, name: str, namespace: str = ""
+) -> None:
+    opts = AccessRequest("impersonate", "", resource, namespace=namespace, name=name)
     if not authorizer.decide(user, opts).allowed:
         raise forbidden_error(user, opts)

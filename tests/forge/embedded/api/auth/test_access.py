@@ -159,6 +159,54 @@ def test_a_forged_token_is_refused(machine: InProcessApi, change: Any) -> None:
     assert bearer(machine, change(token(machine))) == "401 Unauthorized"
 
 
+WEB = "system:serviceaccount:default:web"
+
+
+def impersonated(machine: InProcessApi, name: str, *groups: str) -> User | str:
+    """Return the user that the bot becomes, or the message of the refusal."""
+    try:
+        return machine.service.user(BOT, {"Impersonate-User": name}, list(groups), "/")
+    except status.ApiError as error:
+        return f"{error.code} {error.message}"
+
+
+def test_impersonating_an_account_is_authorized_by_its_name_and_namespace(machine: InProcessApi) -> None:
+    grant(machine, rule("impersonate", "serviceaccounts", resourceNames=["web"]))
+    groups = ("system:serviceaccounts", "system:serviceaccounts:default", "system:authenticated")
+    assert impersonated(machine, WEB) == User(WEB, groups)
+    assert str(impersonated(machine, "system:serviceaccount:default:db")).startswith("403")
+    assert impersonated(machine, "system:serviceaccount:kube-system:web") == (
+        f'403 serviceaccounts "web" is forbidden: User "{BOT.name}" cannot impersonate resource '
+        '"serviceaccounts" in API group "" in the namespace "kube-system"'
+    )
+
+
+def test_a_role_in_a_namespace_cannot_allow_impersonating_users_or_groups(machine: InProcessApi) -> None:
+    grant(machine, rule("impersonate", "serviceaccounts users groups"))
+    assert str(impersonated(machine, "web")).startswith('403 users "web"')
+    assert str(impersonated(machine, WEB, "system:masters")).startswith('403 groups "system:masters"')
+
+
+def test_impersonated_groups_replace_those_of_the_account(machine: InProcessApi) -> None:
+    grant(machine, rule("impersonate", "serviceaccounts groups"), cluster=True)
+    assert impersonated(machine, WEB, "team") == User(WEB, ("team", "system:authenticated"))
+
+
+def test_the_right_to_impersonate_users_does_not_cover_accounts(machine: InProcessApi) -> None:
+    grant(machine, rule("impersonate", "users"), cluster=True)
+    assert impersonated(machine, "alice") == User("alice", ("system:authenticated",))
+    assert str(impersonated(machine, WEB)).startswith('403 serviceaccounts "web"')
+
+
+@pytest.mark.parametrize("rest", ["default", "default:", ":web", "default:web:x", "default:Web", "a.b:web"])
+def test_a_malformed_account_name_is_a_user_without_the_groups_of_accounts(
+    machine: InProcessApi, rest: str
+) -> None:
+    grant(machine, rule("impersonate", "users"), cluster=True)
+    name = f"system:serviceaccount:{rest}"
+    assert impersonated(machine, name) == User(name, ("system:authenticated",))
+
+
 def test_a_review_includes_the_reason(machine: InProcessApi) -> None:
     grant(machine, rule("get", "configmaps"))
     machine.made(MAPS, config_map("a"))
