@@ -5,6 +5,8 @@ from __future__ import annotations
 from forge.embedded.api.machinery import selectors
 from forge.embedded.api.machinery.values import Json, dig
 
+_NODE_OPERATORS: dict[str, selectors.Operator] = {**selectors.EXPRESSIONS, "Gt": "gt", "Lt": "lt"}
+
 
 def unschedulable_reason(pod: Json, node: Json) -> str:
     """Return why the pod cannot run on the node, or ""."""
@@ -52,9 +54,22 @@ def _has_affinity(pod: Json, labels: Json) -> bool:
     terms = dig(pod["spec"], *path)
     if not terms:
         return True
-    chosen = [
-        selectors.label_selector({"matchExpressions": term.get("matchExpressions") or []})
-        for term in terms
-        if term.get("matchExpressions")
-    ]
-    return any(selector.matches(labels) for selector in chosen)
+    for term in terms:
+        expressions = term.get("matchExpressions")
+        if expressions and all(_holds(expression, labels) for expression in expressions):
+            return True
+    return False
+
+
+def _holds(expression: Json, labels: Json) -> bool:
+    """Return whether a node's labels meet one expression of a node selector term.
+
+    As in kube-scheduler, an unknown operator matches no node, and neither does Gt or Lt without exactly one
+    integer.
+    """
+    operator = _NODE_OPERATORS.get(expression.get("operator", ""))
+    values = tuple(sorted(expression.get("values") or ()))
+    is_one_integer = len(values) == 1 and selectors.INTEGER.match(values[0])
+    if operator is None or (operator in ("gt", "lt") and not is_one_integer):
+        return False
+    return selectors.Requirement(expression.get("key", ""), operator, values).holds(labels)

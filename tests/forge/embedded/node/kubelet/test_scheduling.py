@@ -12,11 +12,11 @@ TAINT = {"key": "k", "value": "v", "effect": "NoSchedule"}
 
 
 def node(*taints: dict[str, Any], **spec: Any) -> dict[str, Any]:
-    return {"metadata": {"labels": {"zone": "a"}}, "spec": {"taints": list(taints), **spec}}
+    return {"metadata": {"labels": {"zone": "a", "cores": "8"}}, "spec": {"taints": list(taints), **spec}}
 
 
-def affinity(operator: str, *values: str) -> dict[str, Any]:
-    terms = [{"matchExpressions": [{"key": "zone", "operator": operator, "values": list(values)}]}]
+def affinity(operator: str, *values: str, key: str = "zone") -> dict[str, Any]:
+    terms = [{"matchExpressions": [{"key": key, "operator": operator, "values": list(values)}]}]
     required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}
     return {"affinity": {"nodeAffinity": required}}
 
@@ -54,3 +54,22 @@ def test_scheduling_predicates(spec: dict[str, Any], where: dict[str, Any], why:
     found = unschedulable_reason({"spec": spec}, where)
     assert bool(found) == bool(why)
     assert why in found
+
+
+@pytest.mark.parametrize(
+    ("spec", "fits"),
+    [
+        pytest.param(affinity("Gt", "7", key="cores"), True, id="above the bound"),
+        pytest.param(affinity("Gt", "8", key="cores"), False, id="not above the bound"),
+        pytest.param(affinity("Lt", "10", key="cores"), True, id="below the bound as a number"),
+        pytest.param(affinity("Lt", "8", key="cores"), False, id="not below the bound"),
+        pytest.param(affinity("Lt", "8", key="disks"), False, id="a missing label"),
+        pytest.param(affinity("Gt", "1"), False, id="a label that is no number"),
+        pytest.param(affinity("Gt", "few", key="cores"), False, id="a bound that is no number"),
+        pytest.param(affinity("Gt", key="cores"), False, id="no bound"),
+        pytest.param(affinity("Gt", "1", "2", key="cores"), False, id="two bounds"),
+        pytest.param(affinity("gt", "1", key="cores"), False, id="an unknown operator"),
+    ],
+)
+def test_node_affinity_compares_numbers(spec: dict[str, Any], fits: bool) -> None:
+    assert (unschedulable_reason({"spec": spec}, node()) == "") == fits
