@@ -128,13 +128,15 @@ def _bytes(value: Any, state: _DecodeState, _path: str) -> Any:
         return None
     if not isinstance(value, str):
         raise state.type_error(value, "[]uint8")
+    # Go ignores line breaks when it decodes base64, and writes none when it encodes the bytes again.
+    unwrapped = value.replace("\r", "").replace("\n", "")
     try:
-        base64.b64decode(value, validate=True)
+        base64.b64decode(unwrapped, validate=True)
     except (binascii.Error, ValueError):
         bad = re.search(r"[^A-Za-z0-9+/=\r\n]", value)
         location = bad.start() if bad else len(value)
         raise GoTypeError(f"illegal base64 data at input byte {location}") from None
-    return value
+    return unwrapped
 
 
 def _list(go_type: str) -> Decoder:
