@@ -11,17 +11,22 @@ _TOKEN_S = 3607
 _ACCESS_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 
 
-def require_service_account(cluster: Cluster, document: Json) -> None:
-    """Raise 403 if the pod's service account does not exist."""
+def require_service_account(cluster: Cluster, document: Json) -> Json:
+    """Return the pod's service account. Raises 403 if it does not exist."""
     namespace, name = document["metadata"].get("namespace", ""), document["spec"]["serviceAccountName"]
-    if cluster.store.get(ObjectKey("serviceaccounts", namespace, name)) is None:
+    account = cluster.store.get(ObjectKey("serviceaccounts", namespace, name))
+    if account is None:
         why = f'error looking up service account {namespace}/{name}: serviceaccount "{name}" not found'
         raise status.forbidden("", "pods", document["metadata"].get("name", ""), why)
+    return account.object
 
 
-def mount_api_token(cluster: Cluster, spec: Json) -> None:
-    """Mount the service account token volume unless the pod opts out."""
-    if spec.get("automountServiceAccountToken") is False:
+def mount_api_token(cluster: Cluster, spec: Json, account: Json) -> None:
+    """Mount the token volume unless the pod or its service account opts out. The pod's own setting wins."""
+    automount = spec.get("automountServiceAccountToken")
+    if automount is None:
+        automount = account.get("automountServiceAccountToken")
+    if automount is False:
         return
     containers = [*(spec.get("initContainers") or []), *(spec.get("containers") or [])]
     bare = [

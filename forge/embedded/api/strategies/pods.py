@@ -158,8 +158,8 @@ def _create(cluster: Cluster, document: Json) -> None:
     document["status"] = {"phase": "Pending", "qosClass": admission.qos_class(spec)}
     _set(spec, "serviceAccountName", "default")
     spec["serviceAccount"] = spec["serviceAccountName"]
-    admission.require_service_account(cluster, document)
-    admission.mount_api_token(cluster, spec)
+    account = admission.require_service_account(cluster, document)
+    admission.mount_api_token(cluster, spec, account)
     admission.add_default_tolerations(spec)
     _set(spec, "priority", 0)
     _set(spec, "preemptionPolicy", "PreemptLowerPriority")
