@@ -84,13 +84,27 @@ def _causes(document: Json) -> list[Cause]:
             status.field_invalid("spec.selector", selector, "empty selector is invalid for deployment")
         )
     labels = dig(spec, "template", "metadata", "labels") or {}
-    if not selector or not selectors.label_selector(selector).matches(labels):
+    bad_operators = _operator_causes(selector or {})
+    if bad_operators:
+        found += bad_operators
+    elif not selector or not selectors.label_selector(selector).matches(labels):
         why = "`selector` does not match template `labels`"
         message = f"Invalid value: {_go_labels(labels)}: {why}"
         found.append(Cause("spec.template.metadata.labels", "FieldValueInvalid", message))
     pod = dig(spec, "template", "spec") or {}
     found += spec_causes(pod, "spec.template.spec")
     return found + restart_causes(pod, "spec.template.spec", ("Always",))
+
+
+def _operator_causes(selector: Json) -> list[Cause]:
+    """Return an error for each of a selector's expressions that has an unknown operator."""
+    found = []
+    for index, expression in enumerate(selector.get("matchExpressions") or []):
+        operator = expression.get("operator", "")
+        if operator not in selectors.EXPRESSIONS:
+            field = f"spec.selector.matchExpressions[{index}].operator"
+            found.append(status.field_invalid(field, operator, "not a valid selector operator"))
+    return found
 
 
 def _go_labels(labels: Json) -> str:
