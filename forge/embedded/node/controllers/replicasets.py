@@ -5,6 +5,7 @@ Each step reconciles every ReplicaSet without awaiting, so it never acts on a st
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -27,6 +28,8 @@ from forge.embedded.node.objects import (
 
 _BURST = 500
 """The most pods that one ReplicaSet creates or deletes per step, as in Kubernetes."""
+_RETRY_CREATE_S = 2.0
+_POD_IN_ERROR = re.compile(r'^(pods|Pod) "[^"]*"')
 
 
 def desired_replicas(replica_set: Json) -> int:
@@ -127,7 +130,10 @@ class ReplicaSetController(BaseController):
         return min(due) if due else None
 
     def _reconcile(self, replica_set: Json, found: list[Json]) -> float | None:
-        """Reconcile one ReplicaSet. Returns the seconds until its next pod meets minReadySeconds, if any."""
+        """Reconcile one ReplicaSet.
+
+        Returns the seconds until a pod meets minReadySeconds or a failed creation is retried, if any.
+        """
         active = active_pods(replica_set, found)
         if not is_terminating(replica_set):
             active += self._adopt(replica_set, found)
@@ -136,6 +142,9 @@ class ReplicaSetController(BaseController):
         self.objects.put_status(REPLICA_SETS, replica_set, status(replica_set, active, now))
         minimum_s = int(replica_set["spec"].get("minReadySeconds") or 0)
         waits = [pods.available_in_s(pod, minimum_s, now) for pod in active]
+        # No pod event announces that a creation can now succeed, as when its ServiceAccount appears.
+        if len(active) < desired_replicas(replica_set) and not is_terminating(replica_set):
+            waits.append(_RETRY_CREATE_S)
         due = [wait for wait in waits if wait]
         return min(due) if due else None
 
@@ -173,7 +182,9 @@ class ReplicaSetController(BaseController):
                     PODS, pods.deep_copy(new_pod(replica_set)), namespace_of(replica_set)
                 )
             except ApiError as error:
-                self.recorder.warn(replica_set, "FailedCreate", f"Error creating: {error.message}")
+                # Each attempt generates another pod name, which would make every retry a new Event.
+                message = _POD_IN_ERROR.sub(rf'\1 "{name_of(replica_set)}-"', error.message)
+                self.recorder.warn(replica_set, "FailedCreate", f"Error creating: {message}")
                 break
             result.append(pod)
             self.recorder.note(replica_set, "SuccessfulCreate", f"Created pod: {name_of(pod)}")
