@@ -111,7 +111,7 @@ def status(replica_set: Json, active: Sequence[Json], now: datetime) -> Json:
 
 @dataclass(slots=True)
 class ReplicaSetController(BaseController):
-    """Create, adopt and delete pods to match each ReplicaSet's replica count."""
+    """Create, adopt, release and delete pods to match each ReplicaSet's replica count."""
 
     name: str = "replicaset-controller"
 
@@ -136,6 +136,7 @@ class ReplicaSetController(BaseController):
         """
         active = active_pods(replica_set, found)
         if not is_terminating(replica_set):
+            active = self._release_mismatched(replica_set, active)
             active += self._adopt(replica_set, found)
             active = self._scale(replica_set, active)
         now = self.cluster.clock()
@@ -147,6 +148,18 @@ class ReplicaSetController(BaseController):
             waits.append(_RETRY_CREATE_S)
         due = [wait for wait in waits if wait]
         return min(due) if due else None
+
+    def _release_mismatched(self, replica_set: Json, active: list[Json]) -> list[Json]:
+        """Give up the pods whose labels no longer match the selector, and return the other pods."""
+        selector = selectors.label_selector(replica_set["spec"].get("selector"))
+        matching = []
+        for pod in active:
+            if selector.matches(pod["metadata"].get("labels")):
+                matching.append(pod)
+            else:
+                others = [r for r in pod["metadata"]["ownerReferences"] if r["uid"] != uid_of(replica_set)]
+                self.objects.patch(PODS, pod, {"metadata": {"ownerReferences": others or None}})
+        return matching
 
     def _adopt(self, replica_set: Json, found: list[Json]) -> list[Json]:
         reference = owner_reference(replica_set)

@@ -62,3 +62,57 @@ def test_a_terminating_replica_set_does_not_retry(machine: InProcessApi) -> None
     machine.made(SETS, web(serviceAccountName="late"))
     machine.call("DELETE", f"{SETS}/web", {"propagationPolicy": "Foreground"})
     assert ReplicaSetController(machine.cluster).step() is None
+
+
+def relabel_the_pod(machine: InProcessApi, labels: dict[str, str]) -> str:
+    """Patch the labels of the only pod, and return its path."""
+    (pod,) = items(machine, PODS)
+    path = f"{PODS}/{pod['metadata']['name']}"
+    assert machine.call("PATCH", path, {"metadata": {"labels": labels}})[0] == 200
+    return path
+
+
+def owners(machine: InProcessApi, path: str) -> list[str]:
+    return [r["kind"] for r in machine.call("GET", path)[1]["metadata"].get("ownerReferences", [])]
+
+
+@pytest.mark.parametrize(
+    ("labels", "expected_owners", "expected_pods"),
+    [
+        pytest.param({"app": "debug"}, [], 2, id="a pod that stops matching is released and replaced"),
+        pytest.param({"tier": "debug"}, ["ReplicaSet"], 1, id="a pod that still matches is kept"),
+    ],
+)
+def test_a_replica_set_owns_only_matching_pods(
+    machine: InProcessApi, labels: dict[str, str], expected_owners: list[str], expected_pods: int
+) -> None:
+    controller = ReplicaSetController(machine.cluster)
+    machine.made(SETS, web())
+    controller.step()
+    pod = relabel_the_pod(machine, labels)
+    controller.step()
+    assert owners(machine, pod) == expected_owners
+    assert len(items(machine, PODS)) == expected_pods
+    assert items(machine, SETS)[0]["status"]["replicas"] == 1
+
+
+def test_a_released_pod_keeps_its_other_owners(machine: InProcessApi) -> None:
+    controller = ReplicaSetController(machine.cluster)
+    machine.made(SETS, web())
+    controller.step()
+    pod = relabel_the_pod(machine, {"app": "debug"})
+    references = items(machine, PODS)[0]["metadata"]["ownerReferences"]
+    references.append({"apiVersion": "v1", "kind": "ConfigMap", "name": "other", "uid": "other"})
+    machine.call("PATCH", pod, {"metadata": {"ownerReferences": references}})
+    controller.step()
+    assert owners(machine, pod) == ["ConfigMap"]
+
+
+def test_a_terminating_replica_set_releases_no_pod(machine: InProcessApi) -> None:
+    controller = ReplicaSetController(machine.cluster)
+    machine.made(SETS, web())
+    controller.step()
+    machine.call("DELETE", f"{SETS}/web", {"propagationPolicy": "Foreground"})
+    pod = relabel_the_pod(machine, {"app": "debug"})
+    controller.step()
+    assert owners(machine, pod) == ["ReplicaSet"]
