@@ -49,7 +49,7 @@ class DeploymentController(BaseController):
             if new is None:
                 return 0.1
             sets.append(new)
-        elif new is not None and not paused:
+        elif new is not None:
             new = self._sync_revision(deployment, new, sets)
         old = [s for s in sets if new is None or uid_of(s) != uid_of(new)]
         is_waiting = self._awaits_old_pods(deployment, old)
@@ -120,7 +120,7 @@ class DeploymentController(BaseController):
         return result
 
     def _sync_revision(self, deployment: Json, new: Json, sets: Sequence[Json]) -> Json:
-        """Annotate the current ReplicaSet as the newest revision."""
+        """Annotate the current ReplicaSet as the newest revision, and give it the current minReadySeconds."""
         current = new["metadata"].get("annotations") or {}
         newest = max((rollout.revision(s) for s in sets if uid_of(s) != uid_of(new)), default=0)
         wanted = dict(rollout.copied_annotations(deployment)) | _limits(deployment)
@@ -131,12 +131,11 @@ class DeploymentController(BaseController):
             if rollout.revision(new):
                 before = [h for h in current.get(rollout.HISTORY, "").split(",") if h]
                 wanted[rollout.HISTORY] = ",".join([*before, str(rollout.revision(new))])
-        if all(current.get(k) == v for k, v in wanted.items()):
-            return new
         minimum = deployment["spec"].get("minReadySeconds")
-        patch: Json = {"metadata": {"annotations": wanted}}
-        if new["spec"].get("minReadySeconds") != minimum:
-            patch["spec"] = {"minReadySeconds": minimum}
+        is_annotated = all(current.get(k) == v for k, v in wanted.items())
+        if is_annotated and new["spec"].get("minReadySeconds") == minimum:
+            return new
+        patch = {"metadata": {"annotations": wanted}, "spec": {"minReadySeconds": minimum}}
         return self.objects.patch(REPLICA_SETS, new, patch)
 
     def _resize(self, deployment: Json, new: Json | None, old: Sequence[Json]) -> None:

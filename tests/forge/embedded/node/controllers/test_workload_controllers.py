@@ -8,11 +8,13 @@ from typing import Any
 
 import pytest
 
+from forge.embedded.node.controllers.deployments import DeploymentController
 from forge.embedded.node.controllers.replicasets import ReplicaSetController
 from tests.forge.embedded.in_process_api import InProcessApi
 
 CORE = "/api/v1/namespaces/default"
 PODS = f"{CORE}/pods"
+DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
 SETS = "/apis/apps/v1/namespaces/default/replicasets"
 
 
@@ -116,3 +118,21 @@ def test_a_terminating_replica_set_releases_no_pod(machine: InProcessApi) -> Non
     pod = relabel_the_pod(machine, {"app": "debug"})
     controller.step()
     assert owners(machine, pod) == ["ReplicaSet"]
+
+
+@pytest.mark.parametrize("paused", [False, True], ids=["a running Deployment", "a paused Deployment"])
+def test_min_ready_seconds_reaches_the_replica_set_without_a_rollout(
+    machine: InProcessApi, paused: bool
+) -> None:
+    controller = DeploymentController(machine.cluster)
+    machine.made(DEPLOYMENTS, web())
+    controller.step()
+    for seconds in (30, 5, 0):
+        machine.call("PATCH", f"{DEPLOYMENTS}/web", {"spec": {"minReadySeconds": seconds, "paused": paused}})
+        controller.step()
+        (replica_set,) = items(machine, SETS)
+        assert replica_set["spec"].get("minReadySeconds", 0) == seconds
+        assert replica_set["metadata"]["annotations"]["deployment.kubernetes.io/revision"] == "1"
+        version = machine.cluster.store.version
+        controller.step()
+        assert machine.cluster.store.version == version
