@@ -28,7 +28,11 @@ def _go_message(error: Exception) -> str:
     if isinstance(error, RecursionError) or re.search("levels deep|maximum nesting depth", str(error)):
         return depth.MESSAGE
     if isinstance(error, yaml.MarkedYAMLError):
-        return f"line {error.problem_mark.line + 1 if error.problem_mark else 1}: {error.problem}"
+        line = error.problem_mark.line if error.problem_mark else 0
+        # go-yaml counts lines from 1 in a scanner's error, but from 0 in a parser's.
+        if not isinstance(error, yaml.parser.ParserError):
+            line += 1
+        return f"line {max(line, 1)}: {error.problem}"
     return str(error).partition("\n")[0]
 
 
