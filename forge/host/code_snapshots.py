@@ -38,7 +38,8 @@ class CodeSnapshots:
     The snapshots are kept in the lab's cache.
 
     Args:
-        key: The lab's key for hashes. The plain digest of a file with a short secret could be guessed.
+        key: The lab's secret key, with which each digest is hashed again. A short secret in a file could be
+            guessed from the file's plain digest.
     """
 
     def __init__(self, state_dir: Path, repository: Path, key: bytes) -> None:
@@ -60,7 +61,7 @@ class CodeSnapshots:
         Args:
             started_at: The services that the run has started, with the Unix times of their starts.
             run_began: The Unix time at which the run began to change the lab.
-            is_restore: The run ended a fault.
+            is_restore: True if the run restored the lab after a fault, and was not an `up`.
         """
         known = self._record.generated
         generated = {name: digest for name, digest in known.items() if self._digests.get(name) == digest}

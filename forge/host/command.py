@@ -191,7 +191,7 @@ def start(
 def _leave_terminal(stack: ExitStack) -> Callable[[], object] | None:
     """Return a function that detaches a child from the terminal, or None without a terminal.
 
-    A prompt in the child then fails instead of hanging.
+    A password prompt in the child then fails instead of hanging.
     """
     try:
         terminal = stack.enter_context(Path("/dev/tty").open("rb", buffering=0))  # noqa: SIM115 - the stack closes it

@@ -123,7 +123,8 @@ class _Inputs:
     """The files and variables that Compose will read for a project.
 
     Attributes:
-        is_complete: Every input file is known, because all were parsed and no path depends on a variable.
+        is_complete: True if every input file is known, because all were parsed and no path depends on a
+            variable.
             Only then may Compose's output be cached.
     """
 
@@ -244,7 +245,10 @@ def _unescaped(value: Any) -> Any:
 
 
 def _reason(log: str, inputs: _Inputs, environ: Mapping[str, str]) -> str:
-    """Return Compose's error on one line, without the values of variables."""
+    """Return Compose's error on one line, with the values of the project's variables masked.
+
+    PWD and HOME are not masked. The names of unset variables are appended.
+    """
     known = KnownValues()
     for name, value in (*environ.items(), *inputs.assignments):
         if value and name in inputs.variables and name not in ("PWD", "HOME"):

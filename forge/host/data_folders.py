@@ -21,8 +21,8 @@ _DEPTH = 4
 def holds_data(path: Path, target: str) -> bool:
     """Return whether a mounted *path* seems to hold a server's data.
 
-    It does if it has a database's files, or if it is mounted at a *target* such as /data and has anything
-    other than source code.
+    It does if it has a database's files or an unreadable folder, or if it is mounted at a *target* such as
+    /data and has a file other than source code and caches.
     """
     is_data_path = bool(_DATA_PATH.search(target)) and not _SETTINGS_PATH.search(target)
     return _has_data(path, _DEPTH, is_any_file_data=is_data_path)

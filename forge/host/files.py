@@ -32,7 +32,7 @@ class LabFiles:
 
     Args:
         folder: The directory of forge.yaml.
-        boundary: The directory that paths must stay in, if it is wider.
+        boundary: The directory that paths must stay in (spec.root). The default is *folder*.
         on_read: Called with each path before it is read.
     """
 
@@ -114,11 +114,13 @@ class LabFiles:
     def tree(self, path: str, ignored: DockerIgnore) -> Iterator[tuple[str, str]]:
         """Yield (relative name, digest) for each file below *path* that *ignored* does not exclude.
 
-        A symbolic link yields its target instead of a digest. Only directories are checked against spec.root,
+        A symbolic link yields its target instead of a digest, and an executable's digest gets a suffix. Only
+        directories are checked against spec.root,
         because any file that is not a link lies inside its directory.
 
-        Sockets, pipes and files that this user may not read are left out, and a build that needs one reports
-        that. Reading is simply attempted, because `os.access` ignores capabilities and errs on network
+        Editors' temporary files are left out. So are sockets, pipes and files that this user may not read,
+        and a build that needs one reports that. Reading is simply attempted, because `os.access` ignores
+        capabilities and errs on network
         shares.
         """
 

@@ -66,9 +66,11 @@ def run_to_end(
     """Run a command, and return its exit code with the signal that interrupted it. Raises OSError.
 
     Args:
-        is_interactive: The command may be a shell or a REPL, in which Ctrl-C only cancels the current line.
+        is_interactive: True if the command may be a shell or a REPL, in which Ctrl-C only cancels the current
+            line.
             Signals from the keyboard then do not count as an interruption.
-        deliver: Called with each signal in place of passing it on to the command. A signal handler calls it.
+        deliver: Called, from a signal handler, with each signal that would otherwise be passed on to the
+            command. Signals from the keyboard reach the command directly.
     """
     child: subprocess.Popen[bytes] | None = None
     group: int | None = None

@@ -26,7 +26,7 @@ def repository_of(folder: Path) -> Path | None:
 
 
 def tracked_files(repository: Path) -> dict[Path, str]:
-    """Return a digest of the present content of each tracked file, including those of submodules.
+    """Return a digest of the current content of each file that git tracks, also in submodules.
 
     The digests come from git's index, so only the files that differ from the index are read.
     """

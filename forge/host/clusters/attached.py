@@ -25,9 +25,11 @@ _NODES = "kind.nodes"
 
 
 def connect(state_dir: Path, engine: Engine, attachment: Attachment) -> bool:
-    """Store the credentials of the kind cluster with the attachment's name, and return whether it runs.
+    """Store the credentials of the kind cluster with the attachment's name, and return whether it is usable.
 
-    The user may have deleted the cluster and created it again, so new nodes get new credentials.
+    The result is False if the cluster has no published API port, or if new credentials cannot be read or do
+    not work yet. Credentials that were stored for the same node containers are not tested again. The user may
+    have deleted the cluster and created it again, so new nodes get new credentials.
     """
     name = attachment.name
     present = nodes.find(engine, name).get(name, ())

@@ -62,9 +62,9 @@ def _identify(access: ClusterAccess) -> str:
 
 
 def _node_addresses(access: ClusterAccess) -> tuple[str, ...]:
-    """Return each node's internal IP address from the API, or nothing if the nodes cannot be listed.
+    """Return each node's internal IP address from the API, or an empty tuple if the nodes cannot be listed.
 
-    A user who may not list nodes can then still read the cluster's other values.
+    A user who may not list nodes can then still use the cluster's API server address and CA.
     """
     kube = open_kube(access)
     try:

@@ -55,7 +55,7 @@ This can be short, because its SQLite store tolerates a kill at any time.
 
 _START_S = 60.0
 _MAX_RESTARTS = 3
-"""Consecutive crashes after which a start counts as failed."""
+"""The number of restarts of a crashing cluster daemon after which the cluster's start counts as failed."""
 
 
 class EmbeddedClusters:
@@ -63,7 +63,8 @@ class EmbeddedClusters:
 
     Args:
         state_dir: The lab's state directory, as an absolute path.
-        owns_supervisor: Stop the idle supervisor after a removal. On the embedded runtime, the host adapter
+        owns_supervisor: If true, removing a cluster also stops the process supervisor if that is idle. On the
+            embedded runtime, the host adapter
             does that instead.
     """
 

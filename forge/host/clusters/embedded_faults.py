@@ -22,7 +22,7 @@ _POLL_S = 0.02
 
 
 def suspend_pods(state_dir: Path, cluster: str, uids: Collection[str], *, suspended: bool) -> None:
-    """Send SIGSTOP or SIGCONT to the containers of pods."""
+    """Send SIGSTOP to the containers of the pods with these uids, or SIGCONT if *suspended* is false."""
     for status in partition.pod_processes(data_folder(state_dir, cluster)):
         if status.name.partition(".")[0] in uids:
             (sessions.pause if suspended else sessions.resume)(status)

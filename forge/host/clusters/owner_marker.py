@@ -40,7 +40,10 @@ def read(api: ClusterApi, timeout_s: float = 5.0) -> OwnerMarker | None:
 
 
 def write(api: ClusterApi, owner: Owner, fingerprint: str) -> str:
-    """Write the marker and return the cluster's ID. Raises ApiUnreachable, WrongCluster, OperationFailed."""
+    """Write the ConfigMap kube-system/forge-owner, with retries, and return the cluster's ID.
+
+    Raises ApiUnreachable, WrongCluster or OperationFailed.
+    """
     for attempt in range(1, MIN_ATTEMPTS):
         try:
             return _write_once(api, owner, fingerprint)

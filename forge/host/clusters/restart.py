@@ -18,9 +18,10 @@ LEASES: Final = "/apis/coordination.k8s.io/v1"
 def release_stale_leases(api: ClusterApi, started: Mapping[str, float]) -> bool:
     """Release the Leases held by processes that ended when their node restarted.
 
-    Their successors would otherwise wait 15 s or more.
+    Their successors would otherwise wait 15 s or more. *started* maps each node's name to the Unix time of
+    its start. A Lease that was renewed meanwhile stays as it is, because the API rejects the update with a
+    conflict.
 
-    started: node name -> Unix time of its start. A lease that was renewed meanwhile fails to update.
     Returns whether the API answered.
     """
     try:

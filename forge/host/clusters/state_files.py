@@ -31,12 +31,12 @@ class ClusterMetadata:
     """A cluster's stored metadata, from about.json. The field names are the stored keys.
 
     Attributes:
-        made: Its creation has finished.
-        id: The uid of kube-system, once known.
+        made: True once the cluster's creation has finished.
+        id: The cluster's ID, which is the uid of its kube-system namespace, or "" until it is known.
         context: An existing cluster's context in the kubeconfig.
         port: An embedded API server's port.
         source: The kubeconfig file of an existing cluster, or "" for the user's own.
-        is_late: A step writes that kubeconfig during the run.
+        is_late: True if a stack step writes the *source* file during `up`, so that it may not exist before.
     """
 
     driver: Driver

@@ -15,7 +15,10 @@ from forge.plan.values import Key, Observed, Owner, Phase, Recorded
 
 @dataclass(frozen=True, slots=True)
 class ClusterTarget:
-    """A cluster to observe or change. is_recorded: it is in the state file or has stored metadata."""
+    """A cluster for a driver to observe or change: its name, its driver and its files in the state directory.
+
+    `is_recorded` is true if the cluster is in the lab's state file or has stored metadata.
+    """
 
     key: Key
     full_name: str
@@ -61,7 +64,10 @@ def collect(
     recorded: Mapping[Key, Recorded],
     default: Driver,
 ) -> list[ClusterTarget]:
-    """List the clusters that are desired, recorded or have a directory. default: the fallback driver."""
+    """List the clusters that forge.yaml declares, that the state records, or that have stored metadata.
+
+    *default* is the driver of a cluster that only the state records.
+    """
     records = {key: record for key, record in recorded.items() if key.kind == "cluster"}
     keys = {*wanted, *records, *(Key("cluster", name) for name in state_files.cluster_names(state_dir))}
     targets = []

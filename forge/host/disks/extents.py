@@ -50,7 +50,10 @@ class Extent(NamedTuple):
 
 
 def why_unsupported(folder: Path) -> str:
-    """Return why `discard_unsynced` would be unsafe or useless in a folder, or ""."""
+    """Return why a power loss cannot be simulated on a folder's file system, or "" if it can.
+
+    `discard_unsynced` needs ext4 with delayed allocation, and would be unsafe or useless elsewhere.
+    """
     if folder.is_symlink():
         return f"{folder} is a symbolic link"
     file_system = _file_system(folder)
@@ -70,7 +73,10 @@ def why_unsupported(folder: Path) -> str:
 
 
 def discard_unsynced(folder: Path) -> bool:
-    """Zero the unsynced blocks of each file that exists only below *folder*. Return whether any had data."""
+    """Simulate a power loss by zeroing the blocks of files below *folder* that never reached the disk.
+
+    A file that also has a hard link outside *folder* is left alone. Returns whether any data was discarded.
+    """
     has_lost_data = False
     links: Counter[int] = Counter()
     with _opened(folder) as root:

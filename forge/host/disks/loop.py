@@ -1,6 +1,7 @@
-"""An ext4 file system in an image file, on a loop device. Needs root. Every function raises OSError.
+"""Create, mount, fill and shut down an ext4 file system in an image file, on a loop device.
 
-This file also runs as a script in a privileged container, so it imports only the standard library.
+Most functions need root, and they report a failure with OSError. This file also runs as a script in a
+privileged container, so it imports only the standard library.
 """
 
 from __future__ import annotations
@@ -43,9 +44,10 @@ class WrongDiskError(OSError):
 
 @contextmanager
 def open_verified(folder: Path, image: Path) -> Iterator[int]:
-    """Open a folder, and prove on the descriptor that its file system is *image*. Raises WrongDiskError.
+    """Open a folder, check that it is a mount of the disk *image*, and yield its file descriptor.
 
-    The descriptor pins the mount and its loop device, so the proof holds until the block ends.
+    Raises WrongDiskError if the folder is on another file system. The descriptor pins the mount and its loop
+    device, so the result of the check holds until the block ends.
     """
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
     try:
@@ -127,7 +129,10 @@ def _require_usable(folder: Path) -> None:
 
 
 def unmount(folder: Path, image: Path) -> None:
-    """Unmount the image if it is mounted, and remove the mount point unless it has files of its own."""
+    """Unmount the disk image if it is mounted, and remove the mount point.
+
+    Raises OSError if another file system is mounted there, or if the mount point has files of its own.
+    """
     if folder.is_mount():
         verify(folder, image)
         _run("umount", str(folder))
@@ -164,7 +169,10 @@ def require_mountable(folder: Path, device: Path) -> None:
 
 
 def detach(image: Path, link: Path) -> None:
-    """Free the image's loop device. Fails while it is mounted."""
+    """Free the disk image's loop device, and delete the symlink *link* to that device.
+
+    Raises OSError if the device is still mounted after a few seconds.
+    """
     devices = _devices(image)
     for device in devices:
         _await_unused(device)

@@ -42,9 +42,9 @@ def joining(
 
 
 def placeholder(one_off: ServiceResource, subnet: str, taken: Collection[str | None]) -> ServiceResource:
-    """Return an idle service that stands in for a one-off `run`, so that its command can run in it.
+    """Return an idle service in which the command of a one-off `praxis-forge run` can be executed.
 
-    It has the one-off's mounts, variables and ports, and a free address of its own.
+    The service has the one-off's mounts, variables and ports, and a free address of its own.
     """
     base = ip_network(subnet).network_address
     free = [str(base + offset) for offset in _ONE_OFF_OFFSETS if str(base + offset) not in taken]

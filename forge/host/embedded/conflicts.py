@@ -97,7 +97,7 @@ def reject_foreign_answer(result: ProbeResult, service: Observed, address: str, 
     """Turn a passed health check into a failure if another program, and not the service, answered it.
 
     The false pass would hide that the service cannot listen. A service on the host network is exempt: it may
-    check any port of this machine, as it may on an engine.
+    check any port of this machine, as it may on Docker.
     """
     if not result.ok or service.pid is None or address == processes.HOST_ADDRESS:
         return result

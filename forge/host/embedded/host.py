@@ -66,8 +66,8 @@ class EmbeddedHost:
     """Runs a lab's services as supervised processes of this machine.
 
     Args:
-        state_dir: The environment's `.forge`.
-        registry: The directory of subnet claims.
+        state_dir: The lab's state directory, usually `.forge`.
+        registry: The directory in which this user's labs record the loopback subnets that they use.
     """
 
     def __init__(self, state_dir: Path, registry: Path | None = None) -> None:
@@ -436,7 +436,7 @@ class EmbeddedHost:
         return conflicts.with_port_holder(error, wanted, self._state_dirs())
 
     def _state_dirs(self) -> set[str]:
-        """Return the state directories of all of this user's environments."""
+        """Return the state directories of this lab and of the user's labs that have claimed a subnet."""
         return {str(self._state_dir), *(c.state_dir for c in subnet_claims.list_claims(self._registry))}
 
     def _networks(self, owner: Owner, names: Collection[str]) -> Iterator[Observed]:

@@ -15,10 +15,10 @@ _POLL_S = 0.1
 
 
 def prepare(supervisor: SupervisorClient, service: Key, *, is_cut: bool) -> list[str]:
-    """Check that a fault can cover this machine's traffic to a service, and return warnings about gaps.
+    """Check that a network fault can affect this machine's traffic to a service, and return warnings.
 
-    Raises ToolMissing FG0991 if the fault would miss the service, or UsageError FG0992 if an open connection
-    cannot be slowed.
+    The warnings describe traffic that the fault will miss. Raises ToolMissing FG0991 if the fault would miss
+    the service altogether, or UsageError FG0992 if an open connection cannot be slowed.
     """
     survey = _survey(supervisor, service, is_cut=is_cut)
     lasting = _direct_connections(survey)

@@ -26,10 +26,13 @@ GRACE_S = 10.0
 
 @dataclass(frozen=True, slots=True)
 class HostSettings:
-    """Host inputs to a process spec.
+    """The facts about this machine and the lab that are needed to build a service's process spec.
 
-    environ: the base environment. runtime: the runtime directory. group: the gid of the state directory.
-    expand: resolves a wildcard bind to concrete addresses.
+    Attributes:
+        environ: The environment variables that every service inherits.
+        runtime: The lab's `runtime` directory, which holds each service's own directory.
+        group: The gid of the state directory.
+        expand: Returns the concrete addresses for a bind address such as 0.0.0.0.
     """
 
     environ: Mapping[str, str] = field(repr=False)
@@ -41,7 +44,11 @@ class HostSettings:
 def process_spec(
     key: Key, service: ServiceResource, owner: Owner, fingerprint: str, settings: HostSettings
 ) -> ProcessSpec:
-    """Build a service's process spec. Raises OperationFailed FG0501 if its image has no process mapping."""
+    """Build the spec from which the supervisor starts a service as a process.
+
+    Raises OperationFailed FG0501 if spec.images maps no process to its image, and UsageError FG0501 for an
+    unknown `stopSignal`.
+    """
     if service.process is None:
         raise no_process_mapping(service.image)
     env = {name: value.reveal() for name, value in service.env.items()}

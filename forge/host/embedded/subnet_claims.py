@@ -81,7 +81,11 @@ def list_claims(folder: Path) -> list[SubnetClaim]:
 
 
 def acquire(folder: Path, claim: SubnetClaim) -> None:
-    """Claim a subnet. Raises NotOurs if the name is taken, and OperationFailed if the subnet overlaps."""
+    """Record a lab's claim to a loopback subnet in the registry *folder*.
+
+    Raises NotOurs if another environment has a network of that name, and OperationFailed if the subnet
+    overlaps another network's.
+    """
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     with _lock_registry(folder):
         for other in list_claims(folder):

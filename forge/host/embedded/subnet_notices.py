@@ -50,9 +50,10 @@ def _notices(folder: Path) -> dict[Path, str]:
 
 
 def _is_stale(notice: Path) -> bool:
-    """Return whether the marker that a notice links to is gone. Raises OSError if the notice is no link.
+    """Return whether a subnet notice is a symlink to a claim's marker file that no longer exists.
 
-    The link is read explicitly, because the kernel would not follow another user's link in a shared folder.
+    Raises OSError if the notice is no link. The link is read explicitly, because the kernel would not follow
+    another user's link in a shared folder.
     """
     marker = notice.readlink()
     try:

@@ -30,7 +30,7 @@ class AttachedHost(ContainerHost):
     It finds each service by Compose's labels, so a container that Compose has replaced is found too.
 
     Args:
-        attachment: Returns the present record, which another command may have updated.
+        attachment: Returns Forge's current record of the project, which another command may have updated.
     """
 
     def __init__(self, state_dir: Path, engine: Engine, attachment: Callable[[], Attachment]) -> None:
@@ -70,7 +70,10 @@ class AttachedHost(ContainerHost):
         return replace(observed, owner=owner, fingerprint=container_fingerprint(container.id))
 
     def survey(self, ports: Collection[tuple[str, int]]) -> NetworkUsage:
-        """Report the listeners on these ports. A container of the project counts as the attachment's own."""
+        """Return the subnets in use and the holders of these host ports.
+
+        A port that a container of the attached project publishes is reported as owned by the attachment.
+        """
         attachment = self._attachment()
         usage = super().survey(ports)
         own_ports: set[int] = set()

@@ -110,7 +110,10 @@ class Engine:
 
     @cached_property
     def remote_host(self) -> str | None:
-        """The engine's host name, or None if it shares this machine's loopback interface."""
+        """The host on which the engine publishes ports, or None if that is this machine's loopback.
+
+        It is the host name of a remote engine, or the network's gateway if Forge itself runs in a container.
+        """
         try:
             url = urlsplit(self.endpoint)
         except ValueError as error:
@@ -211,9 +214,10 @@ class Engine:
             raise errors.needs_local_engine("Forge", self.endpoint, why, hint)
 
     def query(self, what: str, *args: str, skip_missing: bool = False) -> str:
-        """Run a subcommand that is safe to repeat, and retry it once if the connection drops.
+        """Run a docker or podman subcommand that is safe to repeat, and return its stdout.
 
-        Returns its stdout, and raises only Forge errors. *what* completes "cannot ..." in their message.
+        It is retried once if the connection drops or the command times out. Only Forge errors are raised, and
+        *what* completes "cannot ..." in their message.
         """
         try:
             with suppress(OperationFailed):

@@ -128,7 +128,7 @@ def volumes_in_memory(engine: Engine, containers: Iterable[ContainerInfo]) -> se
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Variable:
-    """An environment variable of a container. `is_from_image`: the project did not set or change it."""
+    """An environment variable of a container. `is_from_image` is true if it has the image's own value."""
 
     name: str
     value: str

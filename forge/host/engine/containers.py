@@ -189,7 +189,8 @@ def stopped_policy(policy: str) -> str:
     """Return the restart policy that marks a Docker container as stopped by Forge.
 
     Docker does not report why a container exited, and labels are immutable. So the mark is a policy that
-    differs from the labelled one, and under which not even an engine restart starts the container.
+    differs from the original *policy*, which a label records, and under which not even an engine restart
+    starts the container.
     """
     return "unless-stopped" if policy == RestartPolicy.NO else "no"
 
@@ -224,7 +225,7 @@ def force_remove(engine: Engine, container_id: str, *, with_volumes: bool = True
 
 
 def graceful_stop(engine: Engine, container_id: str, grace_s: float) -> None:
-    """Send SIGTERM, then SIGKILL after *grace_s*, rounded up to whole seconds."""
+    """Stop a container with its stop signal, and with SIGKILL after *grace_s* (rounded up to seconds)."""
     engine.run("container", "stop", "-t", str(math.ceil(grace_s)), container_id, timeout_s=grace_s + 60.0)
 
 
@@ -256,7 +257,10 @@ def _set_policy(engine: Engine, container_id: str, policy: str) -> None:
 
 
 def _retry(engine: Engine, args: Sequence[str], within_s: float) -> None:
-    """Repeat a subcommand until it succeeds or its container is gone."""
+    """Repeat a docker or podman subcommand until it succeeds or its container is gone.
+
+    After *within_s* seconds, the last EngineError is raised.
+    """
     deadline = time.monotonic() + within_s
     while True:
         try:
@@ -274,8 +278,9 @@ def _retry(engine: Engine, args: Sequence[str], within_s: float) -> None:
 def _prepare_mount(mount: Mount, service: ServiceResource, host_user: HostUser) -> None:
     """Create a mount's missing source directory, writable by this user and the state directory's group.
 
-    If the engine created it, root would own it. Raises OperationFailed FG0311 if the source cannot or may not
-    be created.
+    If the engine created it, root would own it. Named volumes, foreign paths and mounts marked
+    `engine_creates` are left to the engine. Raises OperationFailed FG0311 if the source cannot or may not be
+    created.
     """
     source = Path(mount.source)
     if mount.volume or mount.is_foreign or source.exists():  # a foreign path may be in the engine's VM

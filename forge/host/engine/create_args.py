@@ -33,11 +33,13 @@ _CLIENT_SETTING = re.compile(r"PATH|HOME|DOCKER_(HOST|CONTEXT|CONFIG)|CONTAINER_
 
 @dataclass(frozen=True, slots=True)
 class HostUser:
-    """The user who runs Forge.
+    """The user who runs Forge, as a container must be configured to run as that user.
 
-    user: its `uid:gid` as containers see it, None for root. group: the gid of the state directory.
-    keep_id: map the user to the same uid inside the container, which rootless Podman needs.
-    gids: host gid -> container gid, for an engine that maps only these.
+    Attributes:
+        user: The user's `uid:gid` as containers see it, or None if Forge runs as root.
+        group: The gid of the lab's state directory on this machine.
+        keep_id: True if the user must be mapped to the same uid inside the container, as on rootless Podman.
+        gids: The container's gid for each host gid, on rootless Docker. None if gids are not translated.
     """
 
     user: str | None
@@ -147,7 +149,10 @@ def split_env(service: ServiceResource) -> tuple[bytes, Mapping[str, str]]:
 
 
 def unset_variables(service: ServiceResource, client_environ: Mapping[str, str]) -> list[str]:
-    """Return the image's variables to remove. The client's own settings, such as PATH, cannot be removed."""
+    """Return the names of the image's environment variables that are to be unset in a service's container.
+
+    Settings that the docker client itself reads, such as PATH, cannot be unset and are left out.
+    """
     names = []
     for name in service.unset_env:
         is_client_setting = name in client_environ and _CLIENT_SETTING.fullmatch(name)

@@ -63,7 +63,8 @@ class EngineDisks:
     def attach(self, names: Collection[str]) -> list[Mount]:
         """Attach a loop device for each of these volumes that has a size, before a container mounts it.
 
-        Returns mounts of their images. `volume prune` would delete an image that no container mounts.
+        Returns read-only mounts of the volumes that hold their disk image files, for the container to add.
+        `volume prune` would delete an image that no container mounts.
         """
         images = []
         for name in dict.fromkeys(names):

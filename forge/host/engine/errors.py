@@ -114,6 +114,6 @@ def needs_local_engine(feature: str, endpoint: str, why: str, hint: str) -> Tool
 
 
 def redact(text: str, secrets: Iterable[Secret]) -> str:
-    """Mask the values in *text*. Very short ones (`1`, `yes`) are skipped to keep it readable."""
+    """Mask the values of *secrets* in *text*. Very short ones (`1`, `yes`) are kept, for readability."""
     values = (secret.reveal().encode(errors="replace") for secret in secrets)
     return LogRedactor(values).text(text, patterns=False)

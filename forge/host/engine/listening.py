@@ -25,7 +25,8 @@ Its socket is not one of the service's.
 def listening_ports(engine: Engine, container: Observed) -> set[int] | None:
     """Return the container's listening TCP ports, or None if they cannot be read.
 
-    That happens if a running container is on another machine and has no `cat`.
+    They cannot be read if a running container is on another machine and has no `cat`. A container that has
+    exited or restarted meanwhile gives an empty set.
     """
     if container.pid and is_in_container(container.pid, container.id):
         ports: set[int] = set()

@@ -34,9 +34,9 @@ class LogParser:
     """Parses the output of one `docker logs --timestamps` command into log entries.
 
     Attributes:
-        started_ns: When the container's present run began.
-        now_ns: The engine's present time. A later timestamp is the program's own.
-        client_errors: The lines without a timestamp, which are the client's own.
+        started_ns: The Unix time in nanoseconds at which the container last started.
+        now_ns: The engine's current time. A later timestamp inside a line is text that the program printed.
+        client_errors: The lines without a timestamp, which are error messages of the docker command itself.
     """
 
     podman: bool = False

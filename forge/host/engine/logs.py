@@ -185,11 +185,18 @@ class _ContainerLog:
             raise errors.operation_failed(f"cannot read the log of {self._observed.key}", error)
 
     def _with_runs(self, entries: Iterable[LogEntry]) -> Iterator[LogLine]:
-        """Tag each entry with its run like `_batches_with_runs`, but yield each line as it arrives."""
+        """Convert log entries to LogLines one at a time, each tagged with the run that printed it.
+
+        A run lasts from one start of the container to its next exit.
+        """
         return chain.from_iterable(self._batches_with_runs([entry] for entry in entries))
 
     def _batches_with_runs(self, batches: Iterable[list[LogEntry]]) -> Iterator[list[LogLine]]:
-        """Tag each line with its run, identified by the container and its last exit before the line."""
+        """Convert batches of log entries to LogLines, each tagged with the container run that printed it.
+
+        A run lasts from one start to the next exit. Its tag is the container's id and the time of its last
+        exit before the line.
+        """
         name = self._observed.key.name
         container = self._observed.id[:12]
         exits = [one.at_ns for one in self._engine.exits(self._observed.id)]

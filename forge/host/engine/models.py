@@ -41,14 +41,14 @@ class ContainerInfo:
 
     Attributes:
         status: The container's status, in Docker's terms.
-        stopped_by_user: The container was stopped on request. Only Podman reports this.
+        stopped_by_user: True if the container was stopped on request. Only Podman reports this.
         networks: The attached networks, by name.
         ports: The TCP ports that are published at present.
         volumes: The volume name for each mount path.
         image: The reference that the container was created from.
         manifest: The (platform, digest) of the manifest that it runs, in the containerd store only.
         mounts: The path of each volume and bind mount.
-        health_check: The image's health check, as the engine reports it.
+        health_check: The container's `Config.Healthcheck`, which it usually inherits from its image.
         mount_sources: The path on the engine's machine for each mount path.
         writable_sources: The mount sources that the container can write.
         image_volumes: The paths that its image declares with VOLUME.

@@ -33,9 +33,11 @@ _POLL_S = 0.1
 
 
 def create(engine: Engine, key: Key, network: NetworkResource, owner: Owner, fingerprint: str) -> str:
-    """Create the network, or adopt one left by an interrupted run; return its id.
+    """Create a lab's container network and return its id.
 
-    Raises NotOurs if the name is taken, and OperationFailed FG0305 if the subnet is.
+    A network that this lab already has under that name is reused if its fingerprint matches, and is otherwise
+    replaced. Raises NotOurs if another network has the name, and OperationFailed FG0305 if the subnet is
+    taken.
     """
     before = engine.networks()
     others = [one for one in before if one.name != network.name]
@@ -66,7 +68,11 @@ def create(engine: Engine, key: Key, network: NetworkResource, owner: Owner, fin
 
 
 def remove(engine: Engine, observed: Observed) -> None:
-    """Remove the network and any duplicate with the same labels."""
+    """Remove a lab's container network, and any duplicate that has the same ownership labels.
+
+    The lab's own containers are disconnected if necessary. Raises OperationFailed FG0306 if the network stays
+    in use, as by someone else's container.
+    """
     key, owner = observed.key, observed.owner
     for network in engine.networks():
         if network.id == observed.id or (owner and belongs_to(network.labels, key, owner)):

@@ -98,7 +98,8 @@ def is_marked_stopped(container: ContainerInfo) -> bool:
 def match_keys(kind: str, objects: Iterable[T], owner: Owner, names: Mapping[Key, str]) -> dict[Key, T]:
     """Match containers or networks to resource keys: by the owner's labels first, then by name.
 
-    Objects of another environment with the same name come last. They reveal a second checkout of the lab.
+    The last choice is an object of another environment that has this environment's name but another id. Such
+    an object reveals a second checkout of the lab.
     """
     keys = {name: key for key, name in names.items() if key.kind == kind}
     best: dict[Key, tuple[int, T]] = {}

@@ -27,7 +27,7 @@ def find_holders(engine: Engine, addresses: Collection[tuple[str, int]]) -> tupl
 
 
 def conflicting_holder(engine: Engine, service: ServiceResource, message: str) -> PortHolder | None:
-    """Return the holder of the port named in an engine error; None for other errors."""
+    """Return who holds the host port if an engine's error *message* reports a port conflict, else None."""
     conflict = parse_port_conflict(message)
     if conflict is None:
         return None

@@ -22,14 +22,19 @@ def changed_user(service: ServiceResource) -> str | None:
 
 
 def mounts_state(service: ServiceResource) -> bool:
-    """Whether the service mounts state files that only their owner can read."""
+    """Whether the service mounts files from the lab's state directory, which only their owner can read.
+
+    The result is False for a service with `inheritHostGroup`, which gets access through the group.
+    """
     return any(mount.create for mount in service.mounts) and not service.inherit_host_group
 
 
 def needs_host_user(service: ServiceResource) -> bool:
     """Whether the service must run as Forge's user instead of its image's, because of its mounts.
 
-    That is so if the image's user could not read the mounted files, or would write files there.
+    That is so if the image's user could not read the mounted files or could write files there, or if the
+    service sets `inheritHostGroup`. A service with Compose's defaults keeps the image's user, as in Compose,
+    unless it mounts files from the lab's state directory.
     """
     if service.compose_defaults:
         return mounts_state(service)

@@ -45,7 +45,11 @@ _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 def observe(
     found: Mapping[str, Labels], containers: Iterable[ContainerInfo], owner: Owner, wanted: Mapping[Key, str]
 ) -> Iterator[Observed]:
-    """Yield the observed volumes: the owner's labelled and anonymous ones, and any with a wanted name."""
+    """Yield the lab's volumes as observed resources, and any foreign volume with a wanted name.
+
+    The lab's volumes are those in *found* with its labels, and the anonymous volumes of its containers.
+    Volumes that are only a part of a named volume are left out.
+    """
     keys = {name: key for key, name in wanted.items() if key.kind == "volume"}
     containers = [container for container in containers if owner_of(container.labels) == owner]
     parts = inside_named(found, containers)
@@ -93,7 +97,11 @@ def ensure(
     tmpfs: str | None = None,
     compose_name: str = "",
 ) -> str:
-    """Create a labelled volume unless it exists, and return the name of the volume that has its data."""
+    """Create a labelled volume unless it exists, and return the name of the volume that has its data.
+
+    That is *name* itself, unless the volume only points to an anonymous one. *data_in* names that anonymous
+    volume when the pointer is created.
+    """
     flags = ("--opt=type=tmpfs", "--opt=device=tmpfs", f"--opt=o={tmpfs}") if tmpfs else ()
     labels = resource_labels(key, owner, "")
     if compose_name:
@@ -168,9 +176,9 @@ def for_image(engine: Engine, service: ServiceResource, owner: Owner) -> Iterato
 
 
 def keep_data(engine: Engine, container: ContainerInfo) -> None:
-    """Create labelled volumes that point to a container's unlabelled ones, before it is removed.
+    """Create labelled volumes that point to a container's anonymous volumes, before it is removed.
 
-    Only the container's mounts identify those volumes, so their data could not be found afterwards.
+    Only the container's mounts identify an anonymous volume, so its data could not be found afterwards.
     """
     owner = owner_of(container.labels)
     if owner is None:

@@ -75,9 +75,10 @@ def ready_endpoints(slices: Sequence[Object], name: str) -> list[Endpoint]:
 
 
 def is_embedded(endpoint: Endpoint, server: str) -> bool:
-    """Whether the pod is a process of this machine. Real Kubernetes gives no pod a loopback address.
+    """Whether a pod is a process of this machine, judged by its loopback address.
 
-    The API *server* must be on loopback too, so that a remote one cannot lead a forward to a local port.
+    Real Kubernetes gives no pod such an address. The API *server* must be on loopback too, so that a remote
+    cluster cannot lead a forward to a local port.
     """
     hosts = (endpoint.address, urlsplit(server).hostname or "")
     try:

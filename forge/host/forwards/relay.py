@@ -86,7 +86,10 @@ class ServiceRelay:
         return bool(find_endpoints(self._session, self._target))
 
     def try_connection(self) -> None:
-        """Open and close one connection. Raises OperationFailed or OSError."""
+        """Open and close one connection to a ready pod of the Service, as a test.
+
+        Raises OperationFailed or OSError.
+        """
         found = find_endpoints(self._session, self._target)
 
         async def connect() -> None:
@@ -213,7 +216,10 @@ def _close(connection: socket.socket, _: object) -> None:
 
 
 async def _exchange(client: Stream, pod: Stream) -> None:
-    """Copy both ways until the pod has finished sending or the client fails. Raises OSError."""
+    """Copy bytes between a client and a pod, until the pod has finished sending or a side fails.
+
+    Raises OSError for a failure.
+    """
 
     async def upload() -> None:
         while data := await client.read():

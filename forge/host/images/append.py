@@ -45,8 +45,8 @@ class AppendedImage:
 
     Attributes:
         archive: The input for `docker load` and `ctr images import`.
-        node_id: The id that nodes will list.
-        diff_id, layer: The digest of the new layer's content, and its blob.
+        node_id: The image id under which KIND nodes will list the image.
+        diff_id, layer: The digest of the new layer's uncompressed content, and the descriptor of its blob.
         needs: The digests of the base image's blobs, which the archive omits and its receiver must have.
     """
 
@@ -67,8 +67,8 @@ def append_layer(
     """Return a new image that consists of an existing one plus a layer with *entries*.
 
     Args:
-        inspected: The image as `docker image inspect` prints it.
-        base: The blobs of its layers.
+        inspected: The existing image, as `docker image inspect` prints it.
+        base: The OCI descriptors of the existing image's layers.
     """
     types = _OCI if base[0]["mediaType"].startswith("application/vnd.oci.") else _DOCKER
     content = layer_archive(entries, now)

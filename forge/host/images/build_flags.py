@@ -20,7 +20,8 @@ class BuildFlags:
     """The extra arguments and variables of `docker build` for contexts, secrets and SSH keys.
 
     Attributes:
-        env: The secrets that have no file. They must stay out of argv, which every local user can read.
+        env: The environment variables that carry the secrets which have no file. These must stay out of argv,
+            which every local user can read.
         masked: The texts to hide in the output, in case the build prints a secret.
     """
 

@@ -38,7 +38,10 @@ class ImageBuilder:
         self.appended: dict[str, AppendedImage] = {}
 
     def build(self, wanted: ImageResource, owner: Owner, progress: Progress, cancel: Cancel) -> str:
-        """Build an image by a live update or in full, record it in its history, and return its new id."""
+        """Build an image, by appending the changed files as a layer or in full, and return its id.
+
+        For an image with live-update rules, the new version is also recorded in the image's history.
+        """
         reference = wanted.reference
         recipe = wanted.build
         if recipe is None or recipe.live is None:

@@ -32,9 +32,9 @@ class StoredNodeImage:
     """A cached KIND node image with other images preloaded.
 
     Attributes:
-        name: Its tag, or its id once a newer one has the tag.
+        name: The image's tag, or its id if a newer cached image has taken the tag.
         images: The references of the preloaded images.
-        containers: The nodes that run from it.
+        containers: The names of the node containers that were created from the image.
     """
 
     name: str
@@ -82,8 +82,8 @@ def clear(
 ) -> tuple[list[StoredCache], list[StoredNodeImage]]:
     """Remove the caches of *hosts*, or without *hosts* all caches and cached node images.
 
-    Returns what was removed, or with *dry_run* what would be. Raises FG0854, removing nothing, if one is in
-    use.
+    Returns what was removed, or with *dry_run* what would be. Raises FG0854, removing nothing, if a container
+    uses one of them.
     """
     caches = stored_caches(engine, hosts)
     images = [] if hosts else stored_node_images(engine)

@@ -54,7 +54,10 @@ def settled(
 
 
 def _stored_ids(engine: Engine, node: Node, name: str) -> set[str]:
-    """Return a name's image id for each platform, from containerd's own store, which never lags."""
+    """Return the image id of each platform of the image *name* in a node's containerd store.
+
+    Unlike crictl's list, that store is up to date right after an import.
+    """
     for line in engine.exec(node.id, (*_CTR, "images", "ls")).out.splitlines():
         columns = line.split()
         if columns[:1] == [name] and len(columns) > 2:

@@ -314,7 +314,10 @@ class EngineImages:
         return _on_each(tuple(targets), locked)
 
     def _is_current(self, node_id: str, image_id: str | None) -> bool:
-        """Whether the nodes have the engine's version of the image, or the engine has none."""
+        """Whether the image that nodes list as *node_id* is the engine's *image_id*.
+
+        The result is also True if the engine does not have the image, which *image_id* None stands for.
+        """
         return image_id is None or node_id in (image_id, self._records.node_id(image_id))
 
     def _nodes(self, clusters: Sequence[ClusterResource]) -> list[Node]:
@@ -359,7 +362,11 @@ class EngineImages:
         )
 
     def _verify(self, reference: str, image_id: str, listings: Mapping[Node, Mapping[str, str]]) -> str:
-        """Return the id that all nodes list for the image. Raises OperationFailed FG0713."""
+        """Check that all nodes have the engine's version of an image, and return the id that they list.
+
+        If the engine's ids differ from containerd's by design, the nodes only have to agree with each other,
+        and their id is recorded. Raises OperationFailed FG0713.
+        """
         first = next(iter(listings))
         node_id = kind_nodes.common_id(listings.values(), reference)
         if node_id is None:

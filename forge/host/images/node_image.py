@@ -91,7 +91,8 @@ def build(
 ) -> str:
     """Build a cached node image that has the saved *archives* preloaded, and return its tag.
 
-    *records* becomes the label that tells a lab what the nodes have. Raises OperationFailed FG0858.
+    *records* is stored as an image label, from which a later lab learns the ids and layers of the preloaded
+    images. Raises OperationFailed FG0858.
     """
     tag = tag_for(base_id, archives)
     previous_id = engine.image_id(tag)
@@ -124,7 +125,7 @@ def _remove_if_unnamed(engine: Engine, image_id: str) -> None:
 def _builder(engine: Engine, base_id: str, config: Mapping[str, Any]) -> Iterator[str]:
     """Run a temporary container from the node image, without a network, and yield its id.
 
-    It has no labels, since the image that is committed from it would keep them.
+    The container gets no labels, since the image that is committed from it would keep them.
     """
     flags = ["--detach", "--rm", "--privileged", "--network=none", "--tmpfs=/run", "--tmpfs=/tmp"]
     flags.append("--mount=type=volume,destination=/store")  # layers cannot be unpacked onto overlayfs

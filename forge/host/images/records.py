@@ -99,7 +99,10 @@ class ImageRecords:
         self._update(_PARENTS, {reference: ids})
 
     def changed_inputs(self, reference: str, inputs: Mapping[str, str]) -> list[str]:
-        """Return the files that were added, edited or removed since the image's last build, if known."""
+        """Return the build inputs that were added, edited or removed since the image's last build.
+
+        The list is empty if no earlier build is recorded.
+        """
         stored = self._read(_INPUTS).get(reference)
         if not isinstance(stored, dict):
             return []

@@ -44,7 +44,10 @@ class NodeBoot:
         folder.write_file(_FILE, json.dumps(self.started).encode())
 
     def is_new(self, folder: ClusterDirectory) -> bool:
-        """Whether a node started recently, and after the boot that Forge last waited for."""
+        """Return whether a node started recently, and after the boot that Forge last waited for.
+
+        Recently means within BOOT_S. The result is False if *folder* has no record of an earlier boot.
+        """
         try:
             return self.seconds_left > 0 and json.loads((folder.path / _FILE).read_bytes()) != self.started
         except (OSError, ValueError):

@@ -121,7 +121,10 @@ class KindClusters:
             raise
 
     def _has_own_nodes(self, key: Key, wanted: ClusterResource, owner: Owner) -> bool:
-        """Whether a failed creation has left nodes that the next command will recognize, and so remove."""
+        """Return whether a failed creation has left node containers that provably belong to *owner*.
+
+        The next `up` or `down` removes only such nodes.
+        """
         try:
             present = nodes.find(self._engine, wanted.full_name).get(wanted.full_name, ())
             if not present:
@@ -137,9 +140,9 @@ class KindClusters:
         )
 
     def _clear(self, full_name: str) -> bool:
-        """Remove the nodes of a failed creation, and return whether that succeeded.
+        """Remove the node containers of a failed creation, and return False if that raised an error.
 
-        If it did not, the caller must keep the cluster's directory so that the next run finds the nodes.
+        The caller must then keep the cluster's directory, so that the next run finds the nodes.
         """
         try:
             nodes.remove_all(self._engine, full_name)
@@ -148,7 +151,10 @@ class KindClusters:
         return True
 
     def _remove_leftovers(self, key: Key, wanted: ClusterResource, owner: Owner) -> None:
-        """Remove this environment's earlier cluster of that name. Raises NotOurs for a foreign one."""
+        """Remove the nodes and the files of this environment's earlier cluster with *wanted*'s name.
+
+        Raises NotOurs if a cluster of that name belongs to someone else.
+        """
         target = self._recorded_target(key, wanted)
         present = nodes.find(self._engine, wanted.full_name).get(wanted.full_name, ())
         if present:
@@ -335,9 +341,9 @@ class KindClusters:
     def _check_owner(
         self, target: ClusterTarget, present: Sequence[Node], owner: Owner | None, what: str
     ) -> None:
-        """Raise NotOurs unless the nodes still belong to *owner*.
+        """Raise NotOurs if the node containers in *present* do not belong to *owner*. An empty list passes.
 
-        Another cluster may have taken the name since it was observed.
+        Another cluster may have taken the name since Forge observed it.
         """
         if not present:
             return

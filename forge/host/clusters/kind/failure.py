@@ -49,9 +49,10 @@ def creation_error(cluster: str, ended: CommandResult, why: str = "") -> Operati
 
 
 def _cause(lines: Sequence[str]) -> str:
-    """Return a one-line cause from kind's output: its own error, and the failed checks after it.
+    """Return a one-line cause from kind's output: its `ERROR:` line and kubeadm's failed preflight checks.
 
-    If no check failed, the last error or message after kind's error is used instead.
+    If no check failed, the last error or message after kind's error takes their place. Without an `ERROR:`
+    line, the result is the last line of the output.
     """
     start = max((index for index, line in enumerate(lines) if line.startswith("ERROR: ")), default=None)
     if start is None:

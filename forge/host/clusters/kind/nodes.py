@@ -31,7 +31,8 @@ class Node:
         role: `control-plane`, `worker` or `external-load-balancer`.
         networks: The IDs of its container networks, or their names before its first start.
         port: The host port of its API server, if published.
-        cached_images: The label of a cached node image, if it runs from one.
+        cached_images: The value of Forge's cached-images label, which a node has only if it runs from a
+            cached node image.
     """
 
     id: str
@@ -103,7 +104,7 @@ def owner_of(nodes: Iterable[Node], networks: Mapping[str, Owner]) -> Owner | No
 
 
 def server(nodes: Iterable[Node]) -> str | None:
-    """Return the API server's published URL, or None if it is not published."""
+    """Return the API server's URL on its published host port, or None if no port is published."""
     by_role = {node.role: node for node in reversed(tuple(nodes)) if node.port}
     front = by_role.get("external-load-balancer") or by_role.get("control-plane")
     if front is None:
@@ -129,7 +130,7 @@ def addresses(engine: Engine, nodes: Iterable[Node]) -> dict[Node, str]:
 
 
 def start(engine: Engine, nodes: Collection[Node]) -> None:
-    """Start the stopped nodes in order, so that they get the same addresses again."""
+    """Start or unpause the nodes that do not run, in order, so that they get the same addresses again."""
     for node in nodes:
         if not node.running:
             _start(engine, node)
@@ -173,9 +174,10 @@ def _remove(engine: Engine, node: Node) -> None:
 
 
 def remove_all(engine: Engine, cluster: str, within_s: float = 10.0) -> None:
-    """Remove a cluster's nodes after kind was killed.
+    """Remove all node containers of a cluster whose creation failed or was interrupted.
 
-    The engine may still be creating one, so repeat until none has appeared for a moment.
+    The engine may still be creating a node after kind was killed, so the removal is repeated until none has
+    appeared for a moment. After *within_s* seconds it gives up without an error.
     """
     until, quiet = time.monotonic() + within_s, 0.0
     while quiet < _QUIET_S and time.monotonic() < until:

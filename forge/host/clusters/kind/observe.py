@@ -83,9 +83,9 @@ class KindObserver:
         return self.target.as_broken(owner, "its creation was interrupted")
 
     def _network_owner(self) -> Owner | None:
-        """Return the environment that owns the nodes' network, or None.
+        """Return the Forge environment that owns the container network of the cluster's nodes, or None.
 
-        This environment counts as the owner only if it has also recorded the cluster.
+        The current environment counts as the owner only if its state directory also records the cluster.
         """
         owner = nodes.owner_of(self.present, self.networks())
         return owner if owner != self.environment or self.target.is_recorded else None

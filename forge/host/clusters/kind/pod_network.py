@@ -118,7 +118,7 @@ def _addresses_on(node: str, traffic: PodTraffic) -> list[str]:
 
 
 def _programs(node: str, traffic: PodTraffic) -> list[str]:
-    """Return iptables, ip6tables or both, for the addresses of the target pods on a node."""
+    """Return the firewall programs (iptables, ip6tables) for the IP families of a fault's pods on a node."""
     return sorted(
         {"ip6tables" if is_ipv6(address) else "iptables" for address in _addresses_on(node, traffic)}
     )
@@ -139,7 +139,10 @@ def _apply_script(tables: str, traffic: PodTraffic, lines: list[str]) -> str:
 
 
 def _remove_script(tables: str, traffic: PodTraffic) -> str:
-    """Return a script that unlinks and deletes both chains in one transaction, if the node has them."""
+    """Return a script that unlinks and deletes a fault's two iptables chains, if the node has them.
+
+    It does so in one transaction.
+    """
     chains = (traffic.sent_chain, traffic.received_chain)
     return (
         f"present=$({tables} -w -t mangle -S)\n"

@@ -71,7 +71,11 @@ def freeze(engine: Engine, present: Sequence[Node]) -> None:
 
 
 def thaw(engine: Engine, present: Sequence[Node], since: float) -> bool:
-    """Unpause the nodes, and return whether none has stopped or restarted since the Unix time *since*."""
+    """Unpause the nodes, and return whether all of them outlasted the freeze at the Unix time *since*.
+
+    A node did if it was still paused, or has been running since before then. Without nodes, the result is
+    False.
+    """
     if paused := [node.id for node in present if node.state == "paused"]:
         engine.run("container", "unpause", *paused)
     outlasted = [node.state == "paused" or (node.running and node.started_at <= since) for node in present]

@@ -121,7 +121,8 @@ def _running(pods: Sequence[Object]) -> Iterator[Object]:
 def _is_expected(pod: Object, node_started: float) -> bool:
     """Return whether a pod is expected to become ready again after its node has restarted.
 
-    A pod that was unready before the restart and is still stuck is not expected back. Pending pods are
+    A pod that was unready before the restart is not expected back if it is Pending, or has crashed again
+    since. Pending pods are
     included, because a restarted pod is Pending again while its init containers run.
     """
     phase, ready = pod["status"].get("phase"), _ready(pod)

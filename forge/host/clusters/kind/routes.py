@@ -38,8 +38,9 @@ class _NodeRoutes:
     """The routes and firewall rules of one KIND node.
 
     Attributes:
-        routes: Range -> next hop, None while its cluster is down.
-        rules: As `_READ` prints them.
+        routes: The next hop for each pod or Service CIDR of another cluster. None stands for a blackhole
+            route, which is used while a cluster is down.
+        rules: Forge's iptables rules, each as its table's name followed by its `iptables -S` line.
     """
 
     routes: Mapping[str, str | None]
