@@ -51,7 +51,10 @@ def seconds(duration: Duration, name: str) -> float:
 
 
 def parse_bounds(assignments: Iterable[str], names: Collection[str] | None = None) -> dict[str, float]:
-    """Parse NAME=DURATION pairs, allowing only *names* if they are given. Raises ValueError."""
+    """Parse NAME=DURATION texts into seconds by name. Raises ValueError.
+
+    If *names* is given, any other name is refused.
+    """
     bounds = {}
     for assignment in assignments:
         name, _, value = assignment.partition("=")

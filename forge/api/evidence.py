@@ -1,7 +1,7 @@
 """Check that the recorded requests of a fault test are enough to prove anything.
 
-For example, a test proves nothing if no request was sent during its fault. Each function returns what is
-missing, or "".
+For example, a test proves nothing if no request was sent during its fault. Each function returns a message
+that says what is missing, or "" if nothing is.
 """
 
 from __future__ import annotations
@@ -31,7 +31,10 @@ MISTAKES = frozenset(
     | {"ModuleNotFoundError", "SyntaxError", "NotImplementedError", "RecursionError", "UsageError", "Skipped"}
     | {"InvalidURL", "UnsupportedProtocol", "InvalidSchema", "MissingSchema"}
 )
-"""The request errors that point to a bug in the test's own function, never in the system under test."""
+"""The request errors, such as NameError, that are taken for a bug in the test's own function.
+
+A test with such a request is not judged, since the error says nothing about the system under test.
+"""
 
 LIKELY_MISTAKES = MISTAKES | {
     *("KeyError", "IndexError", "ValueError", "ZeroDivisionError", "StopIteration", "RuntimeError"),
@@ -165,7 +168,7 @@ def undisturbed(requests: Sequence[Request], spans: Sequence[FaultSpan]) -> str:
 
 
 def missed_rate(recording: Recording) -> str:
-    """Return a message if less than 80% of the requested rate was sent, or an empty string."""
+    """Return a message if a traffic sent under 80% of the calls that its rate asks for, or else ""."""
     if not recording.rate:
         return ""
     elapsed_s = recording.ended - recording.began

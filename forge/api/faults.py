@@ -41,9 +41,10 @@ class NothingDropped(AssertionError):
 
 @dataclass(frozen=True, slots=True)
 class Injection:
-    """A handle on the faults that one call injected. Leaving its `with` block restores them.
+    """A handle on the faults that one call of `lab.fault` injected. Leaving its `with` block restores them.
 
-    The block fails if one of them lost its effect or was ended early, unless this Lab was asked to end it.
+    The block raises AssertionError if a fault lost its effect or was ended early, unless the same `Lab`
+    object was asked to end it.
     """
 
     faults: tuple[Fault, ...]
@@ -303,9 +304,10 @@ class Faults:
 
     @contextmanager
     def _repairing(self) -> Iterator[None]:
-        """Wrap a command that starts services, such as `up`, so that it neither hides nor fakes a crash.
+        """Wrap a command that starts services, such as `up`, so that its restarts do not count as crashes.
 
-        Crashes are looked for before the block. Faults that end during the block count as ended on request.
+        Earlier crashes are recorded before the block, and the services' state after it becomes the new
+        baseline. Faults that end during the block count as ended on request.
         """
         self._timeline.inspect()
         before = identities(self.active())
@@ -428,7 +430,7 @@ def identities(faults: Sequence[Fault]) -> set[str]:
 
 
 def restore_only(faults: Faults, wanted: Collection[str]) -> None:
-    """End the active faults that have one of these identities."""
+    """End those of the lab's active faults whose id, as `identities` makes it, is in *wanted*."""
     asked = [fault for fault in faults.active() if not identities([fault]).isdisjoint(wanted)]
     if not asked:
         return

@@ -174,7 +174,10 @@ class Lab:
         return self._lab.load().environment.spec
 
     def command(self, *arguments: str) -> list[str]:
-        """Return the argv of a `praxis-forge` command on this lab. It uses the inputs that `up` saved."""
+        """Return the argv that runs `praxis-forge` with these arguments on this lab, from any directory.
+
+        The argv has no `--set` flags, so the command uses the inputs that the last `up` saved.
+        """
         runtime = ("--runtime", self._lab.options.runtime) if self._lab.options.runtime else ()
         return [sys.executable, "-P", "-m", "forge", *self._lab.selecting_flags, *runtime, *arguments]
 
@@ -194,7 +197,7 @@ class Lab:
             )
 
     def down(self, *, on_event: OnEvent | None = None) -> None:
-        """Remove the lab, if it is up."""
+        """Remove the lab, if it is up, as `praxis-forge down` does. Volumes with `keep` stay."""
         self._lab.refuse_attachment("remove a lab")
         self.close()
         self._runner.apply(
@@ -206,7 +209,7 @@ class Lab:
         down.remove_empty_state_dir(self._lab)
 
     def apply(self, cluster: str, stack: str | None = None) -> None:
-        """Apply one stack of a cluster, or all of them, which repairs what a test changed."""
+        """Apply one stack of a cluster again, or all of its stacks, to undo what a test changed there."""
         with self._fault._repairing():
             self._runner.apply(lambda *run: stacks.apply(self._lab, cluster, stack, *run))
 
@@ -436,7 +439,7 @@ class Lab:
         return cast("T", await_now(awaitable))
 
     def expect_crash(self, *services: str) -> None:
-        """Let these services exit without a fault from now on, which otherwise fails the test."""
+        """Allow these services to exit without a fault from now on. Such an exit otherwise fails the test."""
         self._timeline.may_crash.update(services)
 
     def assert_no_crashes(self) -> None:

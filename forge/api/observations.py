@@ -21,11 +21,16 @@ NO_CALL: Final = "returned something that it did not run"
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One call of a traffic's function.
+    """The record of one call of a traffic's function.
 
-    at: when it began, in Unix seconds. error: empty for a success, else the exception's type, `timed out`,
-    `returned False` or `not sent`. detail: the exception's text, not masked. value: what the call returned.
-    input: what it was given. no_effect: it raised an error that the test declared to have no effect.
+    Attributes:
+        at: When the call began, in Unix seconds.
+        error: Empty for a success. Otherwise the exception's type name, or a phrase such as `timed out`,
+            `returned False` or `not sent`.
+        detail: The exception's text, with secrets not masked.
+        value: The value that the function returned.
+        input: The argument that the function was given.
+        no_effect: True if the call raised an error that the test declared to have no effect.
     """
 
     at: float
@@ -38,7 +43,10 @@ class Request:
 
     @property
     def outcome(self) -> Literal["ok", "failed", "unknown"]:
-        """`ok`, `failed` if it surely had no effect, or else `unknown`, as after a timeout."""
+        """The call's outcome: `ok`, `failed` if it surely had no effect, or else `unknown`.
+
+        The outcome is unknown after a timeout, for example.
+        """
         if self.ok:
             return "ok"
         return "failed" if self.no_effect or self.error in (NOT_SENT, RETURNED_FALSE) else "unknown"
@@ -77,9 +85,14 @@ class TimelineEvent:
 class FaultSpan:
     """The times at which one fault began, took effect and ended, and whether it worked.
 
-    Times are Unix seconds, and infinite until they are reached. name: as in `fault list`. at, in_effect_at:
-    when its injection began, and was complete. ending_at, ended_at: the same for its restore. lapse: how it
-    lost its effect before that, if it did. idle: why it had nothing to act on, if so.
+    Times are Unix seconds, and infinite until they are reached.
+
+    Attributes:
+        name: The fault's name, as in `fault list`.
+        at, in_effect_at: When the injection began, and when it was complete.
+        ending_at, ended_at: When the restore began, and when it was complete.
+        lapse: How the fault lost its effect before the restore, or "".
+        idle: Why the fault had nothing to act on, or "".
     """
 
     name: str

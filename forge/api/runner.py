@@ -100,7 +100,10 @@ class Runner:
     def apply(
         self, use_case: UseCase[tuple[Plan, RunOutcome] | None], on_event: OnEvent | None = None
     ) -> None:
-        """Call *use_case*, the function behind a command such as `up`, and raise its first failed action."""
+        """Call *use_case*, the function behind a command such as `up`, and require that its run completes.
+
+        Raises the error of the first failed action, or Interrupted if the run did not finish.
+        """
         self.change(lambda *arguments: _require_complete(use_case(*arguments)), on_event)
 
     def interrupt(self) -> None:
@@ -121,7 +124,7 @@ def _require_complete(ended: tuple[Plan, RunOutcome] | None) -> None:
         # The failed action changed nothing, but other actions may have. The error must not claim that nothing
         # was changed.
         if first.changed is False and (outcome.done or others):
-            first.changed = None  # true of the action, but it would read as true of the run
+            first.changed = None
         for other in others:
             first.add_note(f"also {other}")
         raise first

@@ -20,7 +20,7 @@ Target = str | Callable[[], object]
 class Round:
     """One fault of a schedule, with the seconds for which it is held and for which the lab then rests.
 
-    settings: keyword arguments of `Faults.inject`.
+    `settings` holds the keyword arguments for `Faults.inject`, such as the length of a delay.
     """
 
     kind: str

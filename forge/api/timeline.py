@@ -55,10 +55,11 @@ class Timeline:
 
     Attributes:
         may_crash: The services whose crash the test expects.
-        forwards: The cluster behind each of `Lab.forward`'s ports.
+        forwards: For each local address that `Lab.forward` has opened, the name of its cluster.
         opening: HTML with which the report begins.
         fault_names: Pairs of a time and the name that the report shows for the faults from then on.
-        logs_unaffected_clients: False for a sweep, which shows that warning in the fault's row instead.
+        logs_unaffected_clients: Whether to log the warning that a network fault missed the test's own
+            connection. A sweep shows that warning in the fault's row instead.
     """
 
     runner: Runner
@@ -105,7 +106,10 @@ class Timeline:
             wait.result()
 
     def undisturbed(self, since: float = 0.0) -> str:
-        """Return a warning if the faults that began since then disturbed no call of any traffic."""
+        """Return a warning if no call of any traffic failed or slowed down during the faults, or else "".
+
+        Only the faults that began at the Unix time *since* or later count.
+        """
         requests: list[Request] = []
         for traffic in self.traffic:
             requests += traffic.requests
@@ -117,7 +121,7 @@ class Timeline:
             self.runner.note(f"warning: {text}")
 
     def faults(self) -> list[FaultSpan]:
-        """Return the faults that were active at any time since the start, from any source."""
+        """Return the span of each fault that was active during this timeline, whoever injected it."""
         with self._lock:
             self._read_activity()
             spans = [span for span in spans_from_log(self._activity) if span.ended_at >= self.started]
@@ -158,7 +162,7 @@ class Timeline:
         Once a fault has ended, Forge cannot check whether it lasted or dropped any packets.
 
         Args:
-            is_needed: Inspect even if no traffic is running.
+            is_needed: If True, inspect even if no traffic is running, as a fault between pods requires.
         """
 
         def look() -> None:

@@ -37,9 +37,10 @@ class Traffic:
     With *inputs*, each call gets the next of them, and the traffic ends with the last. The outcome of a call
     that fails is unknown, unless it returned False or raised one of the *no_effect* exceptions.
 
-    No assertion passes without evidence. Each also fails if a fault during the traffic met no request or lost
-    its effect, if a service crashed, or if the function has a mistake such as a NameError. Those about
-    failures and latency also fail if less than 80% of the rate was sent.
+    No assertion passes without evidence. Each assertion also fails if a fault during the traffic met no
+    request or lost
+    its effect, if a service crashed, or if the function has a mistake such as a NameError. The assertions on
+    failures, successes and latency also fail if less than 80% of the rate was sent.
     """
 
     def __init__(  # noqa: PLR0913 - all but one are optional
@@ -101,7 +102,10 @@ class Traffic:
         return tuple(request for request in self.requests if not request.ok)
 
     def wait(self, requests: int, *, at_most: Duration | None = None) -> None:
-        """Wait until this many more calls have begun, and each has finished or timed out."""
+        """Wait until *requests* more calls have begun, and each has finished or timed out.
+
+        It returns earlier, without an error, after *at_most* or when the traffic's inputs run out.
+        """
         if not self.is_running:
             raise invalid(f"the traffic {self.name} is not running", "call `wait` inside its `with` block")
         self._sender.await_next(requests, math.inf if at_most is None else seconds(at_most, "at_most"))
@@ -122,7 +126,7 @@ class Traffic:
         )
 
     def assert_no_successes(self) -> None:
-        """Fail if a request succeeded, even after its timeout.
+        """Fail if a request succeeded. A success after its timeout counts too, unless a restore had begun.
 
         An error such as KeyError or ValueError fails the assertion too, because it points to a mistake in the
         test's function.
@@ -131,9 +135,10 @@ class Traffic:
         self._check(verdicts.successes(self._recording()))
 
     def assert_latency(self, within: Duration, *, percentile: float = 100) -> None:
-        """Fail if this percentile of the requests is slower than *within*. Quick failures are left out.
+        """Fail if this percentile of the requests' latencies is above *within*.
 
-        Over half of the requests must have succeeded, and one during each fault.
+        Requests that failed or timed out in no more than *within* are left out. Over half of the requests
+        must have succeeded, and one during each fault.
         """
         __tracebackhide__ = True
         if not 0 < percentile <= 100:
@@ -172,7 +177,10 @@ class Traffic:
         self._judge(others, check, "stale", needs_reads=True)
 
     def save_history(self, path: str | Path, *others: Traffic, key: Hashable = None) -> Path:
-        """Write these calls and those of *others* as Jepsen's JSON, masked. *key* keeps one key's calls."""
+        """Write the calls of this traffic and of *others* as a Jepsen history in JSON, and return the path.
+
+        Secrets are masked. With *key*, only the operations on that key are written.
+        """
         requests = [request for traffic in (self, *others) for request in traffic.requests]
         if key is not None:
             requests = [request for request in requests if getattr(request.input, "key", None) == key]

@@ -50,7 +50,7 @@ def failures(
     Failures are allowed only from a fault or restore until *grace_s* after it, and only if requests then
     recover.
 
-    on_restore: allow them for as long as a fault lasts.
+    With *on_restore*, failures are allowed for as long as a fault lasts.
     """
     requests = recording.requests
     if not on_restore:
@@ -122,9 +122,9 @@ def _slowest_during(requests: Sequence[Request], span: FaultSpan) -> float:
 
 
 def with_held_as_failed(requests: Sequence[Request], spans: Sequence[FaultSpan]) -> list[Request]:
-    """Return the requests, with those that hung until a restore marked as failed.
+    """Return the requests, with each success that hung until a fault's restore marked as failed.
 
-    They would have failed if the fault had lasted.
+    Such a request would have failed if the fault had lasted.
     """
     judged = list(requests)
     for span in spans:
@@ -173,8 +173,9 @@ def _has_recovered(requests: Sequence[Request], failed: Sequence[Request], allow
     """Whether enough successes follow the last failure to show that requests have recovered.
 
     A balancer that still tries a dead server also ends on a success now and then. So the final run of
-    successes must be over twice as long as any run between two failures. If all requests were sent by
-    *allowed_until* and one failed, it needs at least three. Twenty are always enough.
+    successes must be over twice as long as any run between two failures. If a request failed and all were
+    sent by *allowed_until*, the end of the time in which failures are allowed, the run needs at least three
+    successes. Twenty are always enough.
     """
     outcomes = sorted([*((r.at, True) for r in requests if r.ok), *((r.at, False) for r in failed)])
     streak = 0

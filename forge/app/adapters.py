@@ -191,7 +191,11 @@ def namespaces(adapters: LabAdapters, state: State, cluster: str) -> Sequence[st
 
 
 def tool_images(spec: Environment) -> tuple[str, ...]:
-    """Return the lab's images that contain `tc`, best first."""
+    """Return the lab's images that may contain `tc`, which network faults need, in order of preference.
+
+    The image that forge.yaml gives for links comes first, followed by the kind node images of the lab's own
+    clusters.
+    """
     with IMPORT_LOCK:
         from forge.host.clusters.kind.preflight import node_images
 

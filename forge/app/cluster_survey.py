@@ -26,7 +26,7 @@ from forge.threads import parallel_map
 
 _WORKERS = 16
 _DEFINITIONS = ("Namespace", "CustomResourceDefinition")
-"""Kinds that can make a step unhealthy, but whose presence does not show that it is healthy."""
+"""Kubernetes kinds that can make a step unhealthy, but whose presence does not show that it is healthy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,11 @@ class ClusterSurvey:
         look: Look,
         on_workload: Callable[[Key, WorkloadStatus], None] = lambda *_: None,
     ) -> list[tuple[Key, ObjectRef, Verdict]]:
-        """Return the verdict on each object of these steps, and on each workload that those objects own."""
+        """Return the readiness of the steps' workloads and other checked objects, as (step, object, verdict).
+
+        Workloads that those objects own, such as an operator's pods, are included. A Namespace or a CRD is
+        listed only if it has a problem.
+        """
         position = {key: index for index, key in enumerate(self.desired)}
         steps = sorted(steps, key=lambda step: position.get(step.key, -1))
         targets = list(self._targets(steps))

@@ -87,7 +87,10 @@ def access(lab: LocatedLab, name: str, request: RunOptions = DEFAULTS) -> tuple[
 def kubeconfig(
     lab: LocatedLab, names: Sequence[str], *, network: bool = False, request: RunOptions = DEFAULTS
 ) -> KubeconfigDocument:
-    """Build a kubeconfig for the named clusters, or all. *network* selects lab network API addresses."""
+    """Build one kubeconfig for the named clusters, or for all of the lab's if *names* is empty.
+
+    With *network*, it has the API servers' addresses on the lab network, instead of those for this machine.
+    """
     return _document(_recorded_clusters(lab, request), names, network=network)
 
 

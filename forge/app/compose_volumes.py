@@ -119,7 +119,9 @@ def names_to_remember(
 def names_after_down_v(lab: LocatedLab, observed: Mapping[Key, Observed]) -> dict[str, set[str]]:
     """Return, for each named volume, the Compose names whose data this `down -v` must keep.
 
-    Raises ConfigErrors if the lab's files do not load.
+    One volume of the lab can hold data under several Compose names, if the lab has run with different Compose
+    files or variables. `down -v` gives up only the name that its own files mean. An empty set means that no
+    name protects the volume. Raises ConfigErrors if the lab's files do not load.
     """
     held = held_names(lab, observed)
     if not held:

@@ -120,7 +120,10 @@ def _with_engine_machine(facts: HostFacts, host: Host) -> HostFacts:
 def _observe(
     factories: RuntimeFactories, desired_state: DesiredState, state: State | None
 ) -> Mapping[Key, Observed]:
-    """Observe the lab's services and its own clusters. Returns nothing if the runtime does not respond."""
+    """Observe the lab's services and the clusters that Forge has created for it.
+
+    The result is empty if the lab is down or the runtime does not respond.
+    """
     if state is None:
         return {}
     services = {key: one.name for key, one in desired_state.resources.items() if key.kind == "service"}
@@ -168,7 +171,10 @@ def _engine(host: Host) -> tuple[str | None, str]:
 
 
 def _missing_programs(lab: LocatedLab, desired_state: DesiredState | None) -> dict[str, str] | None:
-    """Return the service programs that the embedded runtime would not find."""
+    """Return the services' programs that the embedded runtime would not find on this machine.
+
+    Return None if the check does not apply: forge.yaml is not loaded, or the runtime runs images.
+    """
     if desired_state is None or traits_of(desired_state.runtime).runs_images:
         return None
     # The services are read from the spec and not from the desired resources. A service whose arguments use a

@@ -1,4 +1,4 @@
-"""`down`: remove every resource that the lab owns, without needing forge.yaml.
+"""`down`: remove the lab's resources, except data that it keeps. A plain `down` needs no forge.yaml.
 
 Resources are found by their labels; the state supplies the owner and runtime. Removal continues after a
 failure and reports what is left.
@@ -91,10 +91,11 @@ def down(
     retention: Retention = AS_DECLARED,
     grace_s: float | None = None,
 ) -> tuple[Plan, RunOutcome] | None:
-    """Remove the lab's resources and then its state. Returns None if there is no state.
+    """Remove the lab's resources and then its state, and return the plan and its outcome.
 
-    *grace_s* replaces each service's own grace period.
-    Raises ForgeError before any change if the state is damaged or the engine is unreachable.
+    Returns None if there is no state. *retention* decides which volumes are kept. *grace_s* replaces each
+    service's own grace period. Raises ForgeError before any change if the state is damaged or the engine is
+    unreachable.
     """
     lab = replace(lab, is_for_teardown=True)
     refuse_project_variable(lab)

@@ -81,7 +81,10 @@ def _without_state(entry: RegistryEntry, on_engine: int, *, is_reused: bool) -> 
 def remove_orphans(
     note: Note, *, dry_run: bool = False
 ) -> tuple[tuple[EnvironmentSummary, tuple[str, ...]], ...]:
-    """Remove the resources of labs whose state directory is gone; return each lab with their names.
+    """Remove the containers and other engine resources of orphaned labs, and unregister those labs.
+
+    A lab is an orphan if its state directory is gone or belongs to another lab. Returns each orphan with the
+    names of its resources, which *dry_run* only lists.
 
     Unregistered labs are skipped, because their directory is unknown. Embedded labs leave nothing behind: the
     supervisor exits when its directory is deleted.

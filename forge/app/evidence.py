@@ -67,7 +67,10 @@ def mark(lab: LocatedLab, name: str, open_host: labs.HostFactory = labs.open_hos
 def diff(
     lab: LocatedLab, name: str, open_host: labs.HostFactory = labs.open_host
 ) -> tuple[EvidenceMark, tuple[ServiceChange, ...]]:
-    """Return a saved mark and the changes since. Raises UsageError FG0411 if it is missing."""
+    """Return the snapshot that `evidence mark` saved under *name*, and how the services have changed since.
+
+    Raises UsageError FG0411 if that snapshot is missing or unreadable.
+    """
     before = _read(lab, name)
     return before, compare(before.services, _snapshot_services(lab, open_host).services)
 
@@ -75,7 +78,7 @@ def diff(
 def compare(
     before: Mapping[str, ServiceSnapshot], after: Mapping[str, ServiceSnapshot]
 ) -> tuple[ServiceChange, ...]:
-    """Return the changed fields, ordered by service."""
+    """Return each field that differs between two snapshots of a lab's services, ordered by service."""
     found: list[ServiceChange] = []
     for service in sorted(set(before) | set(after)):
         if service not in before or service not in after:

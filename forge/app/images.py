@@ -30,9 +30,10 @@ Note = Callable[[str], None]
 
 
 def pull(lab: LocatedLab, names: Sequence[str], note: Note, cancel: Cancel) -> list[str]:
-    """Pull the images that the lab does not build, and return their references.
+    """Pull the named images, or all of the lab's, and return their references.
 
-    If a pull fails, the other images are still pulled, and OperationFailed is raised at the end.
+    Images that the lab builds, or that have `pull: never`, are skipped. If a pull fails, the other images are
+    still pulled, and OperationFailed is raised at the end.
     """
     desired_state, images = _load(lab, names, note)
     pulled = []

@@ -47,9 +47,9 @@ class InputFiles:
         return _stamp(path, is_written_by_programs if path in self._sources else is_editor_file)
 
     def take_changes(self) -> list[Path]:
-        """Return the changed files, and record their current state as read.
+        """Return the tracked files that have changed, and remember their present versions as unchanged.
 
-        They stay tracked, because a run that fails early reads fewer files than it depends on.
+        The files stay tracked, because a run of `up` that fails early reads fewer files than it depends on.
         """
         changes = self._changes()
         paths = self._paths(changes)

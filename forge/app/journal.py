@@ -53,7 +53,10 @@ class Journal:
         self._write(close)
 
     def mark_creating(self, desired: Desired) -> None:
-        """Record the start of an action, keeping earlier objects and releases in case it fails."""
+        """Record that a resource is about to be created or applied again.
+
+        The objects and Helm releases of its earlier record are kept, in case the action fails.
+        """
         before = self.state.resources.get(desired.key, Recorded(desired.key, RecordPhase.CREATING))
         record = Recorded(
             desired.key,
@@ -198,7 +201,7 @@ class Journal:
         self._write(lambda state: replace(state, suspension=suspension))
 
     def add_fault(self, fault: Fault) -> Fault:
-        """Record a fault before injecting it; return it merged with any earlier fault on that target."""
+        """Record a fault before it is injected. Return it merged with an active fault of the same name."""
         self._write(lambda state: replace(state, faults=with_fault(state.faults, fault)))
         return next(f for f in self.state.faults if f.name == fault.name)
 
@@ -215,7 +218,10 @@ class Journal:
         self._write(lambda state: replace(state, faults=without_fault(state.faults, fault.name)))
 
     def refresh_objects(self, now: Mapping[ObjectRef, ObjectRef]) -> None:
-        """Record expected changes to objects, so that they are not reported as drift."""
+        """Update the recorded versions of Kubernetes objects that Forge itself has changed.
+
+        *now* maps each recorded reference to the current one. The changes are then not reported as drift.
+        """
         for record in tuple(self.state.resources.values()):
             objects = tuple(replace(now.get(ref, ref), defaulted=ref.defaulted) for ref in record.objects)
             if objects != record.objects:

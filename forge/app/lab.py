@@ -48,11 +48,13 @@ Only `up` saves those flags, so Forge commands inside the test could not find th
 
 @dataclass(frozen=True, slots=True)
 class LabOptions:
-    """The global flags; None where a flag was not given.
+    """The global command-line flags, which select a lab and configure it.
+
+    `config`, `state_dir`, `runtime` and `name` are None if their flag was not given.
 
     Attributes:
-        inputs: From --set, where None unsets.
-        compose: From --compose-file, --profile and --env-file, with absolute paths.
+        inputs: The (name, value) pairs from `--set`. A value of None removes a remembered value.
+        compose: The values of `--compose-file`, `--profile` and `--env-file`, with absolute paths.
     """
 
     config: Path | None = None
@@ -71,10 +73,11 @@ class LocatedLab:
     It holds the absolute paths of forge.yaml, which need not exist, and of the state directory.
 
     Attributes:
-        on_read: Called with each other file before `load` reads it.
-        is_for_teardown: The command is `down`. It may read the state after the lab's folder has moved, and
-            does not load the services that were started on demand.
-        named: The services that the command names. They count even if their profile is inactive.
+        on_read: Called with the path of each file besides forge.yaml, before `load` reads that file.
+        is_for_teardown: True for `down`, which may read the state after the lab's folder has moved, and does
+            not load the services that were started on demand.
+        named: The services given on the command line. They are loaded even if their Compose profile is
+            inactive.
     """
 
     config: Path
@@ -124,7 +127,11 @@ class LocatedLab:
         return ("--config", str(self.config), *state, *(("--name", name) if name else ()))
 
     def load(self) -> Loaded:
-        """Load forge.yaml with the overrides. Raises ConfigErrors, or UsageError for an unknown input."""
+        """Load and validate forge.yaml, with this command's `--set`, `--name` and Compose flags.
+
+        For an attachment, the result is built from its record instead. Raises ConfigErrors, or UsageError for
+        an unknown input or for Compose flags in a lab without a Compose file.
+        """
         attachment = self.attachment
         if attachment is not None:
             with IMPORT_LOCK:
@@ -229,7 +236,7 @@ class LocatedLab:
 
     def _require_own_file(self, state: State) -> None:
         given = self.options.config
-        # If the names differ, `--config` has named a folder, and so has not chosen a particular file.
+        # If the file names differ, `--config` has named a folder, and so has not chosen a particular file.
         if given is not None and given.name == self.config.name:
             require_own_file(self.config, state, self.state_dir)
 

@@ -38,7 +38,7 @@ def observe_services(
     """Observe the lab's services. Raises UsageError FG0401 if the lab is not up.
 
     Args:
-        is_quick: Do not check whether their network is intact.
+        is_quick: If True, skip the check that each service's network is intact.
     """
     state = lab.state()
     host = open_host(state.runtime, lab.state_dir)

@@ -18,7 +18,7 @@ class CachedCluster:
 
     Attributes:
         image: The cached node image, or None.
-        reason: Why there is none.
+        reason: Why this cluster cannot use a cached image, if `image` is None.
     """
 
     cluster: str

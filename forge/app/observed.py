@@ -33,9 +33,9 @@ class ObservedState:
     """The adapters and records with which `observe_lab` observes one lab's live resources.
 
     Attributes:
-        now: Unix seconds, for expiry checks.
+        now: The current time in Unix seconds, for expiry checks.
         held: The UIDs of workloads that a fault has stopped; their replica count is not drift.
-        key: The lab's key for fingerprints.
+        key: The lab's secret key, with which its fingerprints are hashed.
         faults: The active faults; what they do to a link is not drift.
     """
 
@@ -87,9 +87,10 @@ def observe_lab(
     With *partial*, recorded resources that are not in *desired* are skipped. With *trust_builds*, an existing
     image is accepted without checking that this lab built it from its present parent images.
 
-    The adapters report raw facts, which are then completed for the planner. Hashes get the lab's key, as the
-    desired ones have. A server that exited has failed. Images in a registry are known from their records, and
-    a named volume learns whether `down` keeps it. A cluster does not count as changed only because its
+    The adapters' raw facts are then completed for the planner. Fingerprints are hashed with the lab's secret
+    key, as the desired ones are. A server that has exited counts as failed, even with code 0. Images in a
+    registry are taken from their records, and each named volume is marked with whether `down` keeps it. A
+    cluster does not count as changed only because its
     fingerprint was made with a key that has been lost.
     """
     recorded = {k: r for k, r in live_state.recorded.items() if not partial or k in desired}
@@ -153,7 +154,11 @@ def _host_names(desired: Mapping[Key, Desired], recorded: Mapping[Key, Recorded]
 def _with_build_checked(
     live: Observed, image: ImageResource, record: Recorded, lab: resource_kind.LabAdapters
 ) -> Observed:
-    """Mark a built image as broken if it is out of date for a reason that its fingerprint cannot show."""
+    """Return a built image's observation, marked as broken if the image needs a rebuild.
+
+    This covers two reasons that the fingerprint cannot show: the tag names an image that this lab did not
+    build, or a parent image has changed.
+    """
     if record.phase is RecordPhase.CREATED and record.id not in ("", live.id):
         return replace(live, phase=Phase.BROKEN, detail="its tag names an image that this lab did not build")
     if lab.images.has_new_parent(image):

@@ -35,7 +35,8 @@ def refuse_held_ports(lab: LocatedLab, *, of_labs_too: bool = False) -> None:
     This check precedes a user's command, because Forge cannot tell where that command connects to.
 
     Args:
-        of_labs_too: Another embedded lab, such as a parallel copy, counts as such a program.
+        of_labs_too: If True, also raise if the port's holder is another embedded lab, such as a parallel
+            copy.
     """
     for name, listener in OutsiderWatch(lab).held_ports():
         if of_labs_too or not listener.is_outsider_a_lab:

@@ -32,7 +32,10 @@ _UNRENDERED = "no preview: it cannot be rendered now; if that lasts, `up` says w
 
 
 def plan_diff(prepared: PreparedPlan) -> list[ObjectDiff]:
-    """Preview the planned steps of every reachable cluster. Changes nothing."""
+    """Return how the plan's steps would change Kubernetes objects, by server-side dry runs.
+
+    A cluster that is not running, or is to be replaced, gets only a note. This changes nothing.
+    """
     lab = prepared.factories.adapters(prepared.plan.runtime)
     verbs = {action.change.key: action.change.verb for action in prepared.plan.actions}
     secrets = local_secrets(prepared.desired_state.loaded, prepared.state, lab).texts()
@@ -82,7 +85,7 @@ class _ClusterPreview:
         )
         self._view = first and ClusterView(first, lab, kube, self._records, Event())
         self._writes: dict[tuple[Identity, bool], _Write] = {}
-        """The last write to each object by Forge, and the last by helm."""
+        """The last planned write to each object by Forge (the key ends in True) and by Helm (False)."""
         self._unknown: set[Key] = set()
 
     def diffs(self, secrets: set[str]) -> Iterator[ObjectDiff]:
@@ -146,7 +149,7 @@ class _ClusterPreview:
                     yield from (_Write(key, crd.body, release, crd.live) for crd in crds if crd.is_ours)
 
     def _changing_inputs(self, key: Key, step: StepResource) -> list[Key]:
-        """Return the planned resources that may write a value or file that the step reads."""
+        """Return the resources in the plan that may write a value or file that this step reads."""
         return [
             source
             for source in self._desired[key].follows

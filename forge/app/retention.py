@@ -18,11 +18,13 @@ from forge.state.model import State
 
 @dataclass(frozen=True, slots=True)
 class Retention:
-    """Says which volumes a `down` deletes, in addition to those without `keep`.
+    """Says which named volumes a `down` deletes. By default, it deletes those without `keep`.
 
     Attributes:
-        deletes_declared: For `down -v`: the volumes of the lab's files, unless those ask to keep them.
-        older: For `test`: the names of the volumes from before the test. They stay, and newer ones go.
+        deletes_declared: True for `down -v`, which also deletes the kept volumes that the lab's files
+            declare, unless something else protects them, such as `keep` in forge.yaml or `external`.
+        older: For the cleanup after `test`: the names of the volumes from before the test. Older volumes
+            stay, and those that the test created are deleted, even with `keep`.
     """
 
     deletes_declared: bool = False
@@ -161,10 +163,10 @@ def existing_volumes(lab: LocatedLab) -> frozenset[str]:
 
 
 def _newly_kept(lab: LocatedLab, volumes: Collection[Key]) -> tuple[set[Key], str]:
-    """Return the volumes that forge.yaml marks `keep`, although the last `up` did not, and a reason.
+    """Return those of *volumes* that forge.yaml marks `keep`, although the last `up` did not, and a reason.
 
-    If the file does not load, a mere mention of `keep` or `include` keeps them all. Only then is the reason
-    not empty.
+    If the file does not load but mentions `keep` or `include`, all of them are returned. The reason then says
+    so, and is otherwise empty.
     """
     if not volumes:
         return set(), ""

@@ -31,9 +31,14 @@ They mostly wait for the container engine, so eight keep two cores busy.
 
 @dataclass(frozen=True, slots=True)
 class RunListener:
-    """Progress callbacks for a command. `plan` is called once, before any change.
+    """The callbacks through which a command such as `up` reports its progress.
 
-    `applied` is called when only the uptime checks remain, with what was `reloaded` or `restarted`.
+    Attributes:
+        note: Called with each message or warning.
+        plan: Called with the plan, before any change.
+        event: Called when an action starts, progresses or ends.
+        applied: Called when only the uptime checks remain, with a mapping from each updated service or
+            workload to `reloaded` or `restarted`.
     """
 
     note: Callable[[str], None]
@@ -44,18 +49,24 @@ class RunListener:
 
 @dataclass(frozen=True, slots=True)
 class RunOptions:
-    """Settings of a run. `only` limits it to these resources and their dependencies, ignoring autoStart.
+    """The settings of one `up`, or of a command that is built on it.
 
     Attributes:
-        trust_builds: Start the image that ran before, even if its parent or its tag has changed.
-        reload: Copy live updates into the programs that reload them, instead of restarting those.
-        repeats_one_offs: Run the finished Compose services again. A save, a test and a sweep do not.
-        known_state: If the state is still this, a live update is planned from its records.
-        wait: A program that does not become ready is a failure, as with `spec.wait`. So is a failed repeat.
+        only: If given, the run is limited to these resources and their dependencies, ignoring autoStart.
+        trust_builds: If True, start the image that ran before, even if its parent image or its tag has
+            changed.
+        reload: If True, copy live updates into the programs that can reload them, instead of restarting
+            those.
+        repeats_one_offs: If True, run finished Compose services, such as migrations, again. It is False for a
+            run after a saved file in watch mode, and for a test or a sweep.
+        known_state: The state that the previous run left. If the lab's state is still the same, a live update
+            is planned from its records without observing the lab.
+        wait: If True, a program that does not become ready fails the run, as with `spec.wait`. So does a
+            Compose service that fails when it is run again.
         left_alone: Exited services that the run neither starts nor edits, and images that it does not build.
-        builds: If false, use the images that exist, however old, as `--no-build` asks.
-        stay_up_s: Shortens the last wait for programs without a probe, for a caller that then tests them
-            itself.
+        builds: If False, use the images that exist, however old, as `--no-build` asks.
+        stay_up_s: An upper limit on how long programs without a probe must stay up in the final wait, for a
+            caller that then tests them itself.
     """
 
     parallel: int = DEFAULT_PARALLEL

@@ -24,7 +24,8 @@ def choose_runtime(
 ) -> str:
     """Choose the runtime from the flag, the file, the state or auto-detection, in that order.
 
-    *spec* is None if the file is unreadable. *pull* lets `auto` pull node images, and cancels the pull.
+    *spec* is None if the file is unreadable. If *pull* is given, auto-detection pulls missing kind node
+    images, and setting *pull* cancels that.
     Raises UsageError FG0403 if the lab is up on another runtime, and FG0128 if an engine cannot run it.
     """
     asked = lab.options.runtime or (spec.runtime.provider if spec is not None else "auto")
@@ -55,7 +56,8 @@ def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], p
     """Return `docker` if a usable engine can run the lab, and otherwise `embedded`, and report why.
 
     Embedded is chosen if a service has no image, the engine is unreachable or remote, or kind or a node image
-    is unavailable.
+    is unavailable. If Forge itself runs in a container, a remote engine is still chosen for a lab that needs
+    one.
     """
     if spec is not None and spec.imageless:
         note(f"runtime: embedded (service {spec.imageless[0]} has no image)")

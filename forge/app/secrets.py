@@ -89,7 +89,11 @@ def captured_secrets(state: State) -> KnownValues:
 
 
 def all_secrets(lab: LocatedLab, *, skip_unreachable: bool = False) -> KnownValues:
-    """Return the local secrets and those in the lab's clusters. Raises ForgeError."""
+    """Return the values to mask from the lab's files, its state and its clusters' Secrets.
+
+    Raises ForgeError if any cannot be read. With *skip_unreachable*, a cluster that is stopped or does not
+    answer is skipped instead.
+    """
     state = lab.store.read() or State(Owner("", ""))
     with closing(Adapters(lab, state.runtime, state.owner)) as adapters:
         known = lab_secrets(lab, lab.load(), state, adapters)

@@ -51,7 +51,10 @@ def services(lab: LocatedLab, open_host: labs.HostFactory = labs.open_host) -> t
 
 
 def container_ids(lab: LocatedLab, names: Sequence[str], *, with_exited: bool) -> list[str]:
-    """Return the ids of the named services' containers, or of all. Raises UsageError FG0408."""
+    """Return the ids of the named services' containers, or of all. Raises UsageError FG0408.
+
+    Containers that have exited are included only with *with_exited*.
+    """
     if lab.store.read() is None:
         return []
     found = observe_services(lab, is_quick=True)
@@ -107,7 +110,7 @@ def start(
 def restart(
     lab: LocatedLab, names: Sequence[str], listener: RunListener, cancel: Cancel, request: RunOptions
 ) -> tuple[Plan, RunOutcome]:
-    """Restart services, but not their dependencies.
+    """Stop the named services and start them again. Dependencies that are running are not restarted.
 
     The plan is checked and the images are built first, so that a refusal or a failed build stops nothing.
     """
@@ -163,7 +166,7 @@ def _note_dependents_left_running(
 
 
 def _finished_one_offs(lab: LocatedLab, request: RunOptions) -> set[Key]:
-    """Return the services that exited with 0 and were never seen to listen on a port.
+    """Return the services that exited with 0, are not declared a job or a server, and never listened.
 
     They may be jobs that seed data, so `restart` must not run them again as dependencies.
     """
@@ -210,9 +213,9 @@ def require_users(runtime: str, settings: CommandSettings) -> None:
 
 
 def unfinished(lab: LocatedLab) -> list[str]:
-    """Return the names of the lab's services, except jobs that have completed.
+    """Return the names of the existing services that forge.yaml declares, except completed jobs.
 
-    Restarting a completed job would run it again.
+    A `restart` without names uses this list, because restarting a completed job would run it again.
     """
     if lab.store.read() is None:
         return []

@@ -25,7 +25,7 @@ class Shutdown:
 
     Args:
         ending: The services that the command may end.
-        dependencies: Those of all the lab's services; see `service_dependencies`.
+        dependencies: For each of the lab's services, the services that it depends on.
         stop: Stops one service and waits for its end. Raises ForgeError.
     """
 

@@ -116,7 +116,8 @@ def status(
 ) -> tuple[ObjectStatus, ...]:
     """Return the readiness of each object that the selected stacks applied. Needs no forge.yaml.
 
-    A workload that they own is listed too, if it is not ready or has a remark.
+    A workload that those objects own, such as an operator's, is listed too if it is not ready or has a
+    warning.
     Raises UsageError FG0401 if the lab is not up, or OperationFailed if a cluster is unreachable.
     """
     state = lab.state()
@@ -144,7 +145,10 @@ def status(
 
 
 def _mark_faulted(line: ObjectStatus, held: Mapping[str, str]) -> ObjectStatus:
-    """Mark a workload stopped by a fault, since Kubernetes reports zero replicas as available."""
+    """Return an object's status line, marked as faulted if a fault has stopped, killed or paused it.
+
+    Kubernetes itself reports a workload with zero replicas as available.
+    """
     reason = held.get(line.ref.uid)
     if reason is None or line.readiness is Readiness.GONE:
         return line
@@ -185,7 +189,10 @@ def _excuse_deleted(lines: list[ObjectStatus], survey: ClusterSurvey) -> list[Ob
 
 
 def _object_status(lab: LabAdapters, key: Key, ref: ObjectRef, verdict: Verdict | None) -> ObjectStatus:
-    """Return one object's readiness. Unlike in `status`, a missing object or address is not ready."""
+    """Return the line of `stack status` for one applied Kubernetes object.
+
+    Unlike in `status`, a missing object, or a load balancer without an address, counts as not ready.
+    """
     kube = lab.kube(str(key.cluster))
     instance = kube.get(*ref.address)
     if instance is None and ref.is_self_deleting:

@@ -40,7 +40,10 @@ _WORKERS = 32
 
 
 def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = DEFAULTS) -> LabStatus:
-    """Observe the lab, probe services and check rollouts. Takes no lock and changes nothing."""
+    """Observe the lab, probe its services and check its rollouts, and return the state of each resource.
+
+    This does not take the lab's lock, and changes none of its resources.
+    """
     if lab.is_attached:
         with IMPORT_LOCK:
             from forge.app.attach.lookup import refresh

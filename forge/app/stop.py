@@ -27,9 +27,10 @@ _HAS_ENDED = (Phase.COMPLETED, Phase.FAILED)
 def stop(
     lab: LocatedLab, note: Callable[[str], None], cancel: Cancel, request: RunOptions = DEFAULTS
 ) -> tuple[Key, ...]:
-    """Stop everything that runs, clusters last, and return what was running. Needs no forge.yaml.
+    """Stop the lab's services, forwards and own clusters, and return those that were running.
 
-    Raises the first ForgeError after trying the rest, or Interrupted. A second call completes a partial one.
+    This needs no forge.yaml. Raises the first ForgeError after trying the rest, or Interrupted. A second call
+    completes a partial one.
     """
     environment = lab.state().owner.environment
     with lab.locked(environment, "praxis-forge stop", note, cancel.is_set, if_suspended=True):
@@ -101,6 +102,9 @@ def _stop_all(
 def start(
     lab: LocatedLab, listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS
 ) -> tuple[Plan, RunOutcome]:
-    """Run `up` on an existing lab. Raises UsageError FG0401, or FG0874 if that may delete data."""
+    """Run `up` on an existing lab, but refuse any change that may delete data.
+
+    Raises UsageError FG0401 if the lab is not up, or FG0874 for such a change.
+    """
     lab.state()
     return up(lab, listener, cancel, request, "start")

@@ -21,7 +21,7 @@ class Resumed:
 
     Attributes:
         running: The services and clusters that run again.
-        ended: Those that ended while the lab was suspended, so that it needs a `start`.
+        ended: The services and clusters that ended while the lab was suspended. They need a `start`.
     """
 
     running: tuple[Key, ...] = ()

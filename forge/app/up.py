@@ -117,10 +117,12 @@ def _missing_tool(prepared: PreparedPlan) -> ForgeError | None:
 def up(
     lab: LocatedLab, listener: RunListener, cancel: Cancel, request: RunOptions = DEFAULTS, command: str = UP
 ) -> tuple[Plan, RunOutcome]:
-    """Create or update the lab, journaling every action. *command* is what the user asked for.
+    """Create or update the lab, record every action in its state, and return the plan and its outcome.
 
-    Raises ForgeError only before the first change, such as FG0874 if that command may not delete the data
-    that the plan names. Failed actions are in the outcome. A cancelled run saves its state.
+    *command* is the name of the user's command, such as `up` or `start`, which decides what data may be
+    deleted. A refusal is raised as ForgeError before the first action, such as FG0874 if the plan would
+    delete data that the command may not. Failed actions are not raised, but listed in the outcome. A
+    cancelled run saves its state.
     """
     if command in (UP, UP_SERVICES, TEST):
         refuse_project_variable(lab)

@@ -77,7 +77,8 @@ def folder_in_use(
     warning if another lab shares a folder that shows no data.
 
     Args:
-        restarts_all: The services that the plan leaves alone will start again too.
+        restarts_all: If True, also check the services that the plan leaves alone, because the caller will
+            restart them.
     """
     mounts = list(_mounts_to_start(prepared, restarts_all=restarts_all))
     writers = _other_writers(prepared, [path for _, _, path in mounts]) if mounts else []

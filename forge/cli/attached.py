@@ -13,7 +13,7 @@ _WITHOUT_LOOKUP = (
 )
 """The commands that work after `attach` without first refreshing the list of attached containers.
 
-They need no engine, or look the containers up themselves.
+These commands need no container engine, or look the containers up themselves.
 """
 _WITH_LOOKUP = (
     *("logs", "ui", "test", "export logs", "evidence mark", "evidence diff"),

@@ -50,7 +50,7 @@ class Console:
                     return
 
     def line(self, text: str) -> None:
-        """Print a line ahead of the result, in text mode only. Write errors are ignored."""
+        """Print a line on stdout ahead of the command's result, except in JSON mode. Ignores write errors."""
         if not self.is_json:
             with self._lock:
                 streams.write_progress(sys.stdout, text)

@@ -51,7 +51,7 @@ class LabOutput:
     def listening(self, listener: RunListener) -> RunListener:
         """Wrap the listener of a run, so that pod crashes are printed if the plan changes a cluster.
 
-        The wrapper also learns from the plan which values of services to mask.
+        The wrapper also adds the credentials in the planned services' variables to the secrets to mask.
         """
 
         def on_plan(plan: Plan) -> None:

@@ -51,8 +51,8 @@ class LabTest:
     """One run of `praxis-forge test`: bring the lab up, run the user's command and clean up.
 
     Attributes:
-        command: A command of this machine, or a service to run once.
-        logs: The folder below which a failure's bundle is saved.
+        command: The test: the argv of a command to run on this machine, or a service to run once.
+        logs: The folder below which the lab's logs are saved if the test fails.
     """
 
     lab: LocatedLab
@@ -65,7 +65,8 @@ class LabTest:
     def run(self) -> int:
         """Run the test command in the lab, clean up, and return the exit code.
 
-        That is the command's code, or Forge's own if the lab did not come up or cannot be removed.
+        That is the command's code, or Forge's own if the lab did not come up or cannot be removed, or if the
+        test may have reached another program or outlasted its fault.
         """
         if isinstance(self.command, OneOff):
             self.lab.refuse_attachment("run a service once")

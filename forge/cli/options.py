@@ -203,9 +203,10 @@ PASS_THROUGH = {"ignore_unknown_options": True, "allow_interspersed_args": False
 
 
 def global_flags(*names: str, read_only: bool = False) -> Callable[[Command], Command]:
-    """Add the named global flags to a command, which receives them merged in its first parameter.
+    """Return a decorator that adds the named global flags, such as `config`, to a command.
 
-    A command refuses --dry-run unless it names that flag or is read-only.
+    The command receives them as a `GlobalFlags` in its first parameter. It refuses --dry-run unless *names*
+    includes `dry_run` or it is *read_only*.
     """
     names = tuple(dict.fromkeys([*names, *(["dry_run"] if read_only else []), "non_interactive"]))
 

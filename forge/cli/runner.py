@@ -35,7 +35,10 @@ def run_plan(
     dry_run: bool = False,
     detail: Detail = Detail.NORMAL,
 ) -> None:
-    """Run *call* and print its outcome, or *if_nothing* if it returns None. Raises Exit on failure."""
+    """Call a function that plans and applies changes, such as `up`, and print its progress and outcome.
+
+    *if_nothing* is printed if *call* returns None. Raises Exit if the run failed or was interrupted.
+    """
     started = time.monotonic()
     progress = ProgressDisplay(console, detail)
     with nullcontext(cancel) if cancel else cancel_on_signal(console.note_from_signal) as stop:

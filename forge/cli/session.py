@@ -45,10 +45,10 @@ def _absolute(files: list[Path] | None) -> tuple[str, ...]:
 def session(
     flags: GlobalFlags, *, search: Collection[str] | None = None
 ) -> Iterator[tuple[LocatedLab, Console]]:
-    """Run a command's body with its lab and console. A ForgeError is printed and sets the exit code.
+    """Find the lab that the flags select, and yield it with the console for a command's body.
 
-    A read-only command passes resource names as *search*, so that it can fall back on a running lab that has
-    them.
+    A ForgeError in the block is printed and sets the exit code. A read-only command passes resource names as
+    *search*: if the working directory has no lab, a running lab that has those resources is used.
     """
     from forge.app.compose_project import has_other_flags, require_same_project
     from forge.app.discovery import discover

@@ -145,8 +145,8 @@ def _read_edits(
 ) -> None:
     """Before a sweep, restart the services whose files were edited after they started, where safe.
 
-    A service is restarted only if the sweep will kill or restart it anyway. The others are listed in
-    *result*. Raises Unhealthy FG0945 if such a service still runs old code, unless `--ignore-edits` was
+    A service is restarted only if the sweep will kill or restart it anyway. The other outdated services are
+    listed in *result*. Raises Unhealthy FG0945 if one of those runs old code, unless `--ignore-edits` was
     given.
     """
     code = rounds.edited_code()

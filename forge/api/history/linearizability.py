@@ -52,9 +52,12 @@ class _Budget:
 class _Operation:
     """One call on a register, as the search for a linearization sees it.
 
+    Each distinct value of the register has a number, and the initial value's is 0.
+
     Attributes:
-        needs, sets: The numbers of values, or _NOTHING; the initial value is 0.
-        end: Infinite if unknown.
+        needs: The number of the value that the register must hold for this call, or _NOTHING for a write.
+        sets: The number of the value that the call stores, or _NOTHING for a read.
+        end: When the call ended, or infinity if its outcome is unknown.
     """
 
     start: float

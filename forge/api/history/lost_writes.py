@@ -28,8 +28,9 @@ def check_no_lost_writes(
     """Check that every acknowledged write is among *found*, the values read back from the system.
 
     A write is the input of a request, or the value of a Write. One whose outcome is unknown may be there or
-    not. The verdict is `undecided` if something else could stand in for a lost write: two inputs are equal,
-    or *found* has a value that nobody sent, or a duplicate.
+    not. The verdict is `undecided` if no write was acknowledged, or if something else could hide a lost
+    write: two inputs are equal, or no write is missing but *found* has a duplicate or a value that nobody
+    sent.
     """
     writes = [r for r in requests if r.was_sent and not isinstance(r.input, Read)]
     acknowledged = [request for request in writes if request.ok]

@@ -48,7 +48,7 @@ class Finding:
     Attributes:
         verdict: `holds`, `violated` or `undecided`.
         reason: Why the verdict is not `holds`.
-        requests: The counter-example.
+        requests: For a violation, the few calls that show it.
         culprits: The writes that were lost, or the calls that saw an impossible value.
     """
 

@@ -42,7 +42,13 @@ _Axis = Callable[[float], float]
 
 @dataclass(frozen=True, slots=True)
 class TimelineRow:
-    """A row of a timeline. ticks: Unix times, drawn in red if *failed*. points: times with a short label."""
+    """One labelled row of the timeline that `draw_timeline` draws.
+
+    Attributes:
+        ticks: The Unix times at which to draw a tick, such as one for each request.
+        points: Pairs of a Unix time and a short label, drawn as dots.
+        failed: If True, the ticks are drawn in red.
+    """
 
     name: str
     ticks: Sequence[float] = ()

@@ -142,7 +142,10 @@ def _chosen_engine(runtime: str | None, *, may_mean_a_service: bool) -> Engine:
 def _chosen_project(
     projects: Sequence[FoundProject], name: str | None, folder: Path, *, may_mean_a_service: bool
 ) -> str:
-    """Return the named project, or the only running one that was started from *folder*."""
+    """Return the name of the running Compose project to attach to. Raises UsageError FG0970.
+
+    That is *name*, or else the only running project that was started from *folder*.
+    """
     running = [project for project in projects if project.is_running]
     if name is not None:
         matches = [project for project in running if project.name == name]

@@ -78,9 +78,10 @@ def engine_of(attachment: Attachment) -> Engine:
 
 
 def mentioned_names(attachment: Attachment) -> dict[str, set[str]]:
-    """Return for each container the project's host names that its command or its variables mention.
+    """Return, by container name, the Compose project's host names that appear in its command or variables.
 
-    A lab has these settings in its spec. An attachment's record leaves them out, since they hold secrets.
+    The container engine is asked for them. An attachment's record leaves commands and variables out, since
+    they hold secrets.
     """
     if not attachment.containers:
         return {}
@@ -121,7 +122,8 @@ def _with_workloads(lab: LocatedLab, known: Attachment, engine: Engine) -> Attac
 def _users_workloads(kube: Kube) -> Iterator[ObjectRef]:
     """Yield the user's Deployments, StatefulSets and DaemonSets, and running pods that stand alone.
 
-    A pod stands alone if no built-in controller owns it. Kubernetes' system namespaces are left out.
+    A pod stands alone unless a ReplicaSet, StatefulSet, DaemonSet, Job or Node owns it. Kubernetes' system
+    namespaces are left out.
     """
     with IMPORT_LOCK:
         from forge.stack.pod_containers import SYSTEM_NAMESPACES

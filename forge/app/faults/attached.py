@@ -114,7 +114,11 @@ class ContainerRestore:
             self._await_healthy(key, context, timeout_s)
 
     def _resume_all(self) -> dict[Key, bool | ForgeError]:
-        """Resume all halted containers, and return for each service whether it was resumed, or the error."""
+        """Start or unpause the container of each ending fault, and remove those faults from the state.
+
+        Return for each service whether Forge had to resume its container, or the error. A fault whose
+        container cannot be resumed stays active.
+        """
         before = self._attachment()
         results: dict[Key, bool | ForgeError] = {}
         for fault in sorted(self._faults, key=lambda one: _start_order(one, before)):

@@ -83,7 +83,10 @@ def unaffected_client(
 
 
 def failures_are_evidence(lab: LocatedLab, name: str) -> bool:
-    """Return True if a failed request is enough to show that this fault affected some traffic."""
+    """Return True if a failed request is enough to show that the named fault had something to act on.
+
+    It is not enough for a power loss, which also kills the service, or for a fault between pods.
+    """
     state = lab.store.read()
     faults = state.faults if state is not None else ()
     named = [fault for fault in faults if fault.name == name]

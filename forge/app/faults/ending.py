@@ -12,7 +12,10 @@ from forge.threads import IMPORT_LOCK
 def restore_fault(
     journal: Journal, links: LinkSync, key: Key, context: ApplyContext, *, faults_remain: bool = False
 ) -> None:
-    """End a fault that needs no service to be started: one on traffic, on a disk, or inside a cluster."""
+    """End a fault that needs no service to be started: one on traffic, on a disk, or inside a cluster.
+
+    *faults_remain* is True if other faults stay active, which may keep the target from becoming ready.
+    """
     with IMPORT_LOCK:
         from forge.app.faults.kind import RestoreContext
         from forge.app.faults.kinds import KINDS

@@ -37,8 +37,8 @@ class OwnConnections:
     """The network connections that programs on this machine have had during a fault.
 
     Attributes:
-        endpoints: Both ends of each connection, or None if the system does not show them.
-        forwards: The cluster behind each of `Lab.forward`'s ports.
+        endpoints: The (address, port) of both ends of each connection, or None if they cannot be read.
+        forwards: For each local address and port that `Lab.forward` has opened, the name of its cluster.
     """
 
     endpoints: Collection[Endpoint] | None

@@ -64,8 +64,9 @@ def inject(  # noqa: PLR0913 - the options of every fault command
 
     With *duration_s*, a background process restores them that long after the last one took effect.
 
-    Raises UsageError FG0780, FG0781, FG0783, FG0826 or FG0840 or ToolMissing FG0795 or FG0825 before any
-    change, Unhealthy FG0782, OperationFailed FG0841, or LockHeld. Faults injected before a failure stay.
+    Raises UsageError (such as FG0780, FG0781, FG0783, FG0826 or FG0840) or ToolMissing (such as FG0795 or
+    FG0825) if the fault is refused, Unhealthy FG0782 or OperationFailed FG0841 if it fails, or LockHeld.
+    Faults injected before a failure stay.
     """
     command = f"praxis-forge fault {how}"
     kind = KINDS[how]
@@ -168,7 +169,11 @@ def restore(
     *,
     request: RunOptions = DEFAULTS,
 ) -> tuple[Plan, RunOutcome] | None:
-    """End the named faults, or all. Returns None if there are none."""
+    """End the named faults, or all active ones, and return the restore's plan and outcome.
+
+    Returns None if no name is given and no fault is active. Raises UsageError FG0780 for a name that has no
+    active fault.
+    """
     held = lab.state().faults
     wanted = tuple(f for name in names for f in _find_faults(held, name)) if names else held
     if not wanted:
@@ -181,7 +186,8 @@ def restore_foreign_workloads(context: FaultContext, observed: Mapping[Key, Obse
     """Before `down`, end the faults in clusters that Forge did not create, which outlive the lab.
 
     A stopped or killed workload of the lab's own is about to be deleted, so it is not scaled up first. A
-    failure is reported with the replica count, because the fault's record is about to be deleted.
+    failure only causes a warning. For a workload that is scaled to zero, the warning gives the former replica
+    count, because the fault's record is about to be deleted.
     """
     state = context.state
     ours = {ref.uid for record in state.resources.values() for ref in record.objects}

@@ -25,8 +25,8 @@ class FaultRequest:
     """The targets and settings that the user has given to one `fault` command.
 
     Attributes:
-        pod: The one pod of a workload to hit, or `any`.
-        whole_disk: Refuse a volume that is only a folder.
+        pod: The name of the one pod of a workload to hit, `any` to let Forge choose, or "" for all pods.
+        whole_disk: If True, a power loss is refused for a volume that is a plain folder and not a disk.
     """
 
     lab: LocatedLab
@@ -56,15 +56,17 @@ class FaultKind(ABC):
     The commands, `lab.fault`, the sweep and the web page all use this interface.
 
     Attributes:
-        mode: Its name, as the state stores it.
-        targets: The types of target that it accepts.
-        swept: The types of target on which `fault sweep` tries it.
-        settings: Its keyword arguments in `lab.fault.inject`.
-        ends_processes: Its targets lose their memory.
-        acts_on_traffic: Its targets keep running, and lose packets or time.
-        acts_on_volumes: It needs a named volume.
-        failures_are_evidence: A request that fails during it shows that it had something to act on.
-        why_no_workloads: The reason for a refusal, if users may expect it to accept workloads.
+        mode: The fault's name, as the state stores it.
+        targets: The types of target (service, cluster or workload) that the fault accepts.
+        swept: The types of target on which `fault sweep` tries the fault.
+        settings: The names of the fault's keyword arguments in `lab.fault.inject`.
+        ends_processes: True if the fault ends the target's processes, so that their memory is lost.
+        acts_on_traffic: True if the target keeps running, and its packets are dropped or delayed.
+        acts_on_volumes: True if the fault acts on a service's named volumes, and so needs one.
+        failures_are_evidence: True if a request that fails during the fault shows that the fault had
+            something to act on.
+        why_no_workloads: The explanation that a user gets for aiming the fault at a workload, if the fault
+            refuses workloads although users may expect otherwise.
     """
 
     mode: ClassVar[FaultMode]
@@ -79,9 +81,9 @@ class FaultKind(ABC):
 
     @abstractmethod
     def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
-        """Validate the targets, and return a fault and its action for each.
+        """Validate the targets, and return for each the fault to record and the function that injects it.
 
-        Changes nothing; raises UsageError.
+        This changes nothing. Raises UsageError for an unsuitable target or setting, or ToolMissing.
         """
 
     @abstractmethod

@@ -14,13 +14,13 @@ from forge.plan.values import Key
 
 @dataclass(frozen=True, slots=True)
 class TrafficOptions:
-    """The traffic that a fault affects, and how.
+    """The user's options for a network fault: which traffic it affects, and by how much.
 
     Attributes:
         peers: Clusters, services or `host` on the other side. If empty, all other clusters and services.
-        direction: As seen from the target.
-        delay_s, jitter_s: For `delay`, one way.
-        loss: For `loss`, above 0 and up to 1.
+        direction: Whether the fault affects the target's incoming packets, its outgoing ones, or both.
+        delay_s, jitter_s: For `delay`, the time added to a packet in one direction, and its variation.
+        loss: For `loss`, the share of packets to drop, above 0 and up to 1.
     """
 
     peers: tuple[str, ...] = ()
@@ -42,9 +42,10 @@ def has_named_peers(fault: Fault) -> bool:
 
 
 def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], at: float) -> Fault:
-    """Build a network fault. Without named peers, it gets all other *ends* of the lab network as peers.
+    """Build the record of a network fault. Raises UsageError FG0783 if the fault could have no effect.
 
-    Raises UsageError FG0783 if it could have no effect.
+    *ends* are the services and clusters on the lab network. If *traffic* names no peers, all of them except
+    the target become the peers.
     """
     target, peers = traffic.target, traffic.peers
     if outside := [end for end in traffic.ends if end not in (*ends, HOST)]:

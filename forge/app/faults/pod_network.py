@@ -145,7 +145,10 @@ def _network_of(context: FaultContext, target: FaultTarget, how: FaultMode) -> P
 
 
 def _running(pods: Sequence[Object], only_pod: str = "") -> list[Object]:
-    """Return the pods that can send packets. That includes those that are starting or ending."""
+    """Return the pods that can send packets: those with an IP address, even if starting or terminating.
+
+    With *only_pod*, only the pod of that name is considered.
+    """
     found = []
     for pod in pods:
         status = pod.get("status") or {}

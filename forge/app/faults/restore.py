@@ -57,10 +57,11 @@ def end_faults(
     request: RunOptions,
     once_locked: Callable[[], None] = lambda: None,
 ) -> tuple[Plan, RunOutcome]:
-    """End the faults and wait for their targets. *once_locked* runs before any change, and may raise.
+    """End the faults, wait until their targets are ready, and return the plan and its outcome.
 
     A service may be unhealthy while other faults last, for example without its quorum. The restore of the
-    last fault waits for it.
+    last fault then waits for that service. *once_locked* is called after the lab's lock is taken and before
+    any change, and may raise to call the restore off.
     """
     keys = tuple(dict.fromkeys(fault.key for fault in faults)) + _may_have_exited(lab, faults)
     if lab.is_attached:

@@ -133,7 +133,7 @@ def refusal(what: str, why: str, hint: str = "") -> UsageError:
 
 
 def require_own_cluster(context: FaultContext, key: Key, how: FaultMode) -> None:
-    """Raise UsageError unless Forge created the cluster, and it runs or has a fault already."""
+    """Raise UsageError unless Forge created this cluster, and the cluster runs or already has a fault."""
     recorded = {key: context.state.resources[key]}
     live = context.adapters.clusters.observe(context.state.owner, {}, recorded).get(key)
     if live is None or (live.phase is not Phase.RUNNING and not context.has_fault(str(key))):
@@ -144,7 +144,11 @@ def require_own_cluster(context: FaultContext, key: Key, how: FaultMode) -> None
 
 
 def find_workload(context: FaultContext, target: FaultTarget) -> Object:
-    """Fetch a workload from its given or recorded namespace. Raises UsageError FG0780."""
+    """Fetch the Kubernetes object of the workload or pod that a fault targets.
+
+    If the target has no namespace, the namespaces in the lab's records are searched. Raises UsageError FG0780
+    if the object is missing, or exists in several namespaces.
+    """
     if Key("cluster", target.cluster) not in context.state.resources:
         raise _unknown_target(context, target.cluster)
     kube = context.adapters.kube(target.cluster)

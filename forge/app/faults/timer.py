@@ -82,7 +82,7 @@ def end_expired(lab: LocatedLab, names: Collection[str], request: RunOptions = D
 def _timed(lab: LocatedLab, names: Collection[str]) -> list[Fault]:
     """Return those of the named faults that are active and have a deadline.
 
-    Return none if the lab is going down, or is stopped, since `start` ends every fault.
+    The list is empty while `down` runs, and while the lab is stopped, since `start` ends every fault.
     """
     state = lab.store.read()
     last = state.last_operation if state else None

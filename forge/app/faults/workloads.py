@@ -32,7 +32,10 @@ KILL_ANNOTATION: Final = "dev.praxis.forge/kill"
 """Pod annotation that makes the embedded kubelet skip SIGTERM and send SIGKILL on deletion."""
 
 ANY_POD: Final = "any"
-"""The value of `--pod` that lets Forge choose. No real pod has this name, as they all have a suffix."""
+"""The value of `--pod` that lets Forge choose one of a workload's running pods.
+
+A controller gives its pods' names a suffix, so none of them is called `any`.
+"""
 
 READY_S: Final = 300.0
 """Maximum wait for a restored workload to become available, unless the step times out first."""
@@ -41,6 +44,7 @@ _SCALE_DOWN_S: Final = 5.0
 """How long a kill waits for the controller to act on the new replica count, while the pods are frozen."""
 
 UNREADY_S: Final = 60.0
+"""How long a restore waits for a workload's pods to become ready while other faults remain."""
 _KUBELET_S: Final = 20.0
 """How long a kill waits for a kubelet, which may be down or cut off."""
 
@@ -175,7 +179,8 @@ def scale_up(fault: Fault, context: ApplyContext, *, faults_remain: bool = False
     workload that was deleted or scaled up in the meantime is left alone.
 
     Args:
-        faults_remain: Other faults may keep its pods from becoming ready.
+        faults_remain: True if other faults stay active. Pods that run but are not ready are then accepted
+            after a while.
     """
     kube = context.kube(fault.target.cluster)
     workload = find(fault, kube)
@@ -311,7 +316,10 @@ def _pods_to_delete(
 
 
 def _replace_marked(kube: Kube, fault: Fault, workload: Object, context: ApplyContext) -> bool:
-    """Delete pods that an interrupted kill may have left frozen. Returns whether there were any."""
+    """Delete the workload's pods that have the kill annotation, and return whether any were deleted.
+
+    An interrupted `fault kill` may have left such pods frozen.
+    """
     pods = _pods(kube, fault, pod_selector(workload))
     marked = [pod_ref(pod) for pod in pods if KILL_ANNOTATION in (pod["metadata"].get("annotations") or {})]
     return bool(marked) and delete.pods(marked, kube, context, grace_s=1)
@@ -388,9 +396,9 @@ def _await_restored(kube: Kube, fault: Fault, context: ApplyContext, *, faults_r
 
 
 def await_available(target: FaultTarget, context: ApplyContext, timeout_s: float | None = None) -> None:
-    """Wait until a workload's pods are available.
+    """Wait until a workload is available, or a single pod is ready. Returns at once if it does not exist.
 
-    Raises Unhealthy FG0782, or Interrupted FG0406.
+    Raises Unhealthy FG0782 on failure or timeout, or Interrupted FG0406.
     """
     reported, begun = "", time.monotonic()
     updates = context.kube(target.cluster).watch(

@@ -43,7 +43,9 @@ class LogBundle:
     """The files that `export logs` has collected so far.
 
     Attributes:
-        files: Unmasked text or JSON values, by relative path.
+        files: Each file's text or JSON value, with secrets not yet masked, by relative path.
+        known: The secret values to mask when the files are written.
+        problems: A message for each part of the export that was skipped or shortened.
     """
 
     files: dict[str, object] = field(default_factory=dict, repr=False)
@@ -61,7 +63,12 @@ class LogBundle:
 def export_logs(
     lab: LocatedLab, directory: Path, tail: int, earlier: Mapping[str, object] | None = None
 ) -> tuple[list[str], list[str]]:
-    """Write the bundle; return its file names and problems. Raises ForgeError if nothing can be written."""
+    """Write a lab's state, events and logs into an empty directory, with secrets masked.
+
+    Return the names of the files, and a message for each part that was skipped or shortened. Each log is cut
+    to *tail* lines. *earlier* holds more files to write, by relative path. Raises ForgeError if nothing can
+    be written.
+    """
     try:
         if directory.exists() and any(directory.iterdir()):
             raise UsageError(
@@ -78,7 +85,10 @@ def export_logs(
 
 
 def _cut_logs(bundle: LogBundle, tail: int) -> None:
-    """Cut each log to *tail* lines, and note it. Each was read with one more line, to detect that."""
+    """Cut each log of the bundle to its last *tail* lines, and list each cut log among the problems.
+
+    The logs were read with one line more than *tail*, so that a longer log can be detected.
+    """
     for name, text in bundle.files.items():
         if not isinstance(text, str) or not name.endswith(".log") or name.endswith(".failed.log"):
             continue
@@ -193,7 +203,10 @@ def _collect_cluster(bundle: LogBundle, adapters: Adapters, state: State, cluste
 
 
 def _object_state(kube: Kube, ref: ObjectRef) -> Object:
-    """Describe an object without its spec and data, which may hold secrets that Forge cannot recognize."""
+    """Return a Kubernetes object's name, generation and status, for the log bundle.
+
+    Its spec and data are left out, because they may hold secrets that Forge cannot recognize.
+    """
     name = {"apiVersion": ref.api_version, "kind": ref.kind, "namespace": ref.namespace, "name": ref.name}
     live = kube.get(*ref.address)
     if live is None:

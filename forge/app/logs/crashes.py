@@ -30,10 +30,11 @@ class Crash:
     """One exit of a service or container, to be shown with its log.
 
     Attributes:
-        source: A service or container, as `logs` names it.
-        program: Identifies the program. It is the same for all replicas of one version.
-        read_log: Returns its last lines, masked.
-        is_clean: The exit code was 0, so the log need not be shown.
+        source: The name of the service or container, as `logs` prints it.
+        program: A key that is the same for crashes of the same program: a service's id, or a pod's cluster,
+            workload, container name and image. The replicas of a workload therefore share it.
+        read_log: A function that returns the last lines of the log, with secrets masked.
+        is_clean: True if the exit code was 0, so that the log need not be shown.
     """
 
     source: str

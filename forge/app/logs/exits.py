@@ -28,7 +28,7 @@ class ServiceExit:
 
     Attributes:
         summary: A phrase such as "exited with 1".
-        is_requested: A Forge command has stopped, killed or replaced the service.
+        is_requested: True if a Forge command or a fault has stopped, killed or replaced the service.
     """
 
     live: Observed

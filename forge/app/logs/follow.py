@@ -51,9 +51,11 @@ class LogRequest:
     """Which logs to read, and how much of them.
 
     Attributes:
+        names: The services, clusters, workloads or pods to read. If empty, the whole lab.
         tail: The number of lines of each log, or None for all.
-        since: Unix seconds.
-        only_services: The names are those of services, and a log that cannot be read is an error.
+        since: The time, in Unix seconds, before which lines are left out.
+        only_services: True for `service logs`: no pod is read, and a log that cannot be read is an error
+            instead of a warning.
     """
 
     names: tuple[str, ...] = ()
@@ -170,7 +172,10 @@ class LabLogs:
         start_thread(run)
 
     def _follow_services(self, emit: Emit, cancel: Cancel) -> None:
-        """Start a log stream for each selected service, and start it again whenever it ends."""
+        """Start a log stream for each selected service, and start it again whenever it ends, until cancelled.
+
+        A request for services only also ends when none of the selected services is left.
+        """
         streams: dict[Key, Future[None]] = {}
         failures: dict[Key, int] = {}
         was_up = True

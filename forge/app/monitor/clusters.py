@@ -43,7 +43,11 @@ KINDS = {
     ("v1", "Pod"): "pods",
 }
 _USUALLY_OWNED = ("ReplicaSet", "Pod")
-"""Kinds that usually belong to another workload. They are listed only if a step applied one directly."""
+"""Kubernetes kinds that usually belong to another workload.
+
+The monitor lists an object of these kinds only if it has no owner, and a step has applied an object of its
+kind.
+"""
 LOG_LINES = 200
 _EVENTS = 20
 _PODS_WITH_EVENTS = 3

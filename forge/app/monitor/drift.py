@@ -28,7 +28,9 @@ class Drift:
     """How the running lab differs from forge.yaml.
 
     Attributes:
-        found: Messages by resource.
+        desired: The resources that forge.yaml describes.
+        found: The drift messages of each resource that has any.
+        edited: The workloads that were changed or deleted outside Forge.
     """
 
     desired: Mapping[Key, Desired]

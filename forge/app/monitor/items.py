@@ -31,9 +31,9 @@ class LabObservations:
     """Everything that the monitor has read about a lab, from which it makes the items of a snapshot.
 
     Attributes:
-        spec: None if forge.yaml is invalid.
-        state: Empty if the lab is down.
-        drift: None if it is outdated.
+        spec: The contents of forge.yaml, or None if the file is invalid.
+        state: The lab's recorded state, which is empty if the lab is down.
+        drift: How the lab differs from forge.yaml, or None if that has not been read since the last change.
     """
 
     spec: EnvironmentSpec | None

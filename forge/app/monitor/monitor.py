@@ -79,7 +79,10 @@ class _Session:
 
 
 class Monitor:
-    """A live view of a lab, from `lab.monitor()`. It takes no lock and changes nothing. Thread-safe."""
+    """A live view of a lab's health, details and logs, from `lab.monitor()`. Thread-safe.
+
+    It does not take the lab's lock, and changes none of the lab's resources.
+    """
 
     def __init__(self, lab: LocatedLab) -> None:
         self._lab = lab
@@ -107,7 +110,7 @@ class Monitor:
             return self._snapshot(wait_s)
 
     def details(self, item_id: str) -> Details:
-        """Return an item's addresses, facts and events."""
+        """Return the addresses, facts and events of the cluster, service, workload or link with this id."""
         item, session, state = self._find(item_id)
         if item is None:
             return Details(problem="The lab has no such item.")

@@ -30,7 +30,7 @@ class Result(Generic[T]):
     """The outcome of the latest background read.
 
     Attributes:
-        value, error: Both are empty until the first read has ended.
+        value, error: What the read returned, or else why it failed. Both are empty until a read has ended.
         stamp: The version of the lab's files when the read began.
     """
 

@@ -29,12 +29,13 @@ class LiveService:
     """The observed state and the health of one service, judged by the same rules as in `status`.
 
     Attributes:
-        live: What the runtime reports.
-        probe: Its health. None if it does not run, or is ready and has no health check.
-        why_down: Why it does not run although it should.
+        live: The service's container or process, as the runtime reports it.
+        probe: The result of the service's health check. None if the service does not run, or is ready and has
+            no health check.
+        why_down: Why the service does not run although it should, or "".
         remark: A warning that does not make the service unhealthy.
-        is_judged: False if Forge could not tell whether it is healthy.
-        endpoints: The addresses of its working ports, for a service without an image.
+        is_judged: False if Forge could not tell whether the service is healthy.
+        endpoints: The addresses of the service's working ports, for a service without an image.
     """
 
     live: Observed

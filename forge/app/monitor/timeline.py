@@ -108,7 +108,7 @@ class HealthChanges:
 def events(
     log: Sequence[Activity], changes: Iterable[TimelineEntry], item_id: str, mask: Callable[[str], str]
 ) -> tuple[ItemEvent, ...]:
-    """Return a service's events, newest first: Forge's actions on it, and the failures that were seen."""
+    """Return a service's or link's latest events, newest first: Forge's actions, and observed failures."""
     found = [ItemEvent(c.at, mask(c.detail) or c.text, warning=True) for c in changes if c.item == item_id]
     for entry in (one for one in log if one.subject == item_id and one.word != "started"):
         if entry.word == "failed":

@@ -26,15 +26,15 @@ class Item:
     """One `cluster`, `service`, `workload` or `link` of a lab, with its health.
 
     Attributes:
-        id: Its identifier, written like a fault's target.
-        summary: Its state in a word or two, which `reason` may explain.
+        id: The item's identifier, written like a fault's target, such as `service/db`.
+        summary: The item's state in a word or two, which `reason` may explain.
         parent: The id of a workload's cluster.
         caption: A workload's kind, or a service's address.
-        system: It is a part of Kubernetes itself.
-        faults: The names of its active faults.
+        system: True for a workload that is part of Kubernetes itself.
+        faults: The names of the item's active faults.
         ends: The ids of the two items that a link joins.
-        attached: It is on the lab network.
-        isolated: A partition has cut it off from the whole lab network.
+        attached: True for a service or cluster that is on the lab network.
+        isolated: True for a cluster that a partition has cut off from the whole lab network.
     """
 
     id: str

@@ -114,7 +114,7 @@ class NodeBuilds:
                 )
 
     def earlier_build_in(self, pod: Object) -> str:
-        """Return an image of which the pod runs an earlier build, or an empty string."""
+        """Return the name of an image of which the pod runs an earlier build than the lab's, or ""."""
         if pod["metadata"].get("deletionTimestamp") or not any(self._ids.values()):
             return ""
         images: dict[str, str] = {one["name"]: one["image"] for one in pod["spec"]["containers"]}

@@ -26,7 +26,7 @@ class JobWatches:
     """Runs the threads that watch Jobs during one run.
 
     Args:
-        state: Returns the lab's present state.
+        state: A function that returns the lab's present state.
     """
 
     def __init__(self, lab: LabAdapters, state: Callable[[], State]) -> None:
@@ -37,7 +37,7 @@ class JobWatches:
         self._lock = threading.Lock()
 
     def follow(self, cluster: str) -> None:
-        """Start watching each namespace of the cluster that is not watched yet."""
+        """Start watching the Jobs in each of the cluster's namespaces that is not watched yet."""
         # An embedded cluster has no Jobs.
         if self._lab.clusters.driver(cluster) is Driver.EMBEDDED:
             return
@@ -48,7 +48,10 @@ class JobWatches:
                 in_background(partial(self._watch, cluster, namespace), "jobs")
 
     def close(self) -> None:
-        """Store what was seen. Nothing is written afterwards, and the threads end within seconds."""
+        """Stop the watches, and save each cluster's Job history.
+
+        Nothing is written afterwards, and the threads end within seconds.
+        """
         with self._lock:
             self._closed.set()
             for cluster in self._watched:
@@ -68,7 +71,7 @@ class JobWatches:
                 # A permanent error, such as a missing RBAC permission, ends this watch. The readiness waits
                 # still poll the Jobs and read their Events.
                 if not (isinstance(error, OperationFailed) and error.is_transient):
-                    return  # such as a missing right; the waits still poll, and read the Events
+                    return
             self._closed.wait(_RETRY_S)
 
     def _save(self, cluster: str) -> None:

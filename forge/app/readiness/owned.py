@@ -41,14 +41,14 @@ A CronJob's Jobs come and go on a schedule of their own. A Node owns its static 
 
 @dataclass(frozen=True, slots=True)
 class OwnedWorkload:
-    """A workload that no step applied, but that one of the lab's objects owns.
+    """A workload that no step applied, but that one of the lab's objects owns, such as an operator's Job.
 
     Attributes:
         ref: The workload.
-        root: The lab's object that owns it, directly or not.
-        step: The step that applied that object.
-        live: The workload as it was listed.
-        last_success: When the newest Job or pod of the same root that has succeeded was created.
+        root: The object that a step applied and that owns the workload, directly or not.
+        step: The step that applied `root`.
+        live: The workload's Kubernetes object, as it was listed.
+        last_success: The creation timestamp of the newest Job or pod under `root` that has succeeded, or "".
     """
 
     ref: ObjectRef
@@ -62,7 +62,8 @@ class OwnedWorkloads:
     """Finds the workloads in one cluster that the lab's objects own. `find` may be called repeatedly.
 
     Args:
-        steps: The records of the cluster's steps. An object that several of them write belongs to the last.
+        steps: The records of the cluster's steps, in order. An object that several steps write belongs to the
+            last of them.
     """
 
     def __init__(self, lab: LabAdapters, cluster: str, steps: Iterable[Recorded]) -> None:

@@ -21,9 +21,9 @@ class PortsTarget:
     Args:
         host: The lab's runtime.
         key: The service.
-        service: Its definition. A health check, if it has one, alone decides when it is ready.
-        patience_s: How long to wait for the other ports once the service listens on one. It may never use
-            them.
+        service: The service's definition. If it has a health check or is a job, its ports are not awaited.
+        patience_s: How long to wait for the other ports once the service listens on one, since it may never
+            use them.
     """
 
     def __init__(self, host: Host, key: Key, service: ServiceResource, patience_s: float) -> None:

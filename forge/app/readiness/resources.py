@@ -74,11 +74,13 @@ class ResourceTarget:
     If the object was deleted, there is nothing to wait for.
 
     Attributes:
-        owner: The step.
-        wait: Says what ready means for it. Nothing else judges a resource that no step applied.
-        settled_at: Returns the Unix time until which its operator may not have acted yet. Before that, its
-            status counts only if it names the generation that it is about.
-        has_parts: Returns whether it owns workloads. More may follow, unless its status also says `Ready`.
+        owner: The step that applied the object, or that waits for it.
+        wait: The last `wait` step on the object, whose condition defines when it is ready. An object that no
+            step applied is judged by that condition alone.
+        settled_at: Returns the Unix time until which the object's operator may not have acted yet. Before
+            that time, the status counts only if it names the generation that it describes.
+        has_parts: Returns whether the object owns workloads. If so, its operator may create more, unless the
+            status also says `Ready`.
     """
 
     lab: LabAdapters

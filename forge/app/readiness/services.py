@@ -53,9 +53,10 @@ class ServiceTarget:
     Args:
         host: The lab's runtime.
         desired: The service.
-        condition: What it must reach.
-        builds: The image ids that it may run.
-        passed: The services that have passed their health check. The waits of one run share and extend it.
+        condition: The state that the service must reach.
+        builds: The IDs of the images that the service may run. If empty, any image is accepted.
+        passed: The services that have passed their health check. The waits of one run share this set, and add
+            to it.
     """
 
     def __init__(
@@ -177,7 +178,7 @@ class ServiceTarget:
         self._inspected_at = time.monotonic()
         # The service has restarted, so the last health check's result is about an earlier run.
         if live is not None and before is not None and live.started_at != before.started_at:
-            self._result = None  # it was about an earlier run
+            self._result = None
         if live is not None and self._check is not None and self._check.type is ProbeType.IMAGE:
             self._check = self._host.effective_check(live, self._check)
         return self._live

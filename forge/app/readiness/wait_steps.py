@@ -28,12 +28,12 @@ from forge.stack.step_drift import steps_of
 
 @dataclass(frozen=True, slots=True)
 class LastWait:
-    """The last `wait` step on a custom resource, whose condition defines when that is ready.
+    """The last `wait` step on a custom resource, whose condition defines when that resource is ready.
 
     Attributes:
-        is_met: The resource met the condition when it was read.
-        is_applied: A step applied the resource, and not a command or an operator.
-        followers: The later steps that do more than wait.
+        is_met: True if the resource met the condition when it was read.
+        is_applied: True if a step applied the resource, and False if a command or an operator created it.
+        followers: The later steps in the cluster that do more than wait, and so may end the condition.
     """
 
     step: Key

@@ -52,13 +52,15 @@ class Target(Protocol):
 
 @dataclass(eq=False)
 class Awaited:
-    """One target of a wait, with what is expected of it and its latest verdict.
+    """One target of a readiness wait, with what is expected of it and its latest verdict.
 
     Attributes:
-        is_only_observed: It is watched only because a crashing one may need it.
-        parts: The workloads that it owns.
-        is_new: This run has created or started it, so none of its containers is older than that action.
-        progressed_at: When it appeared or became ready during the wait, in Unix seconds.
+        is_only_observed: True if the wait does not depend on this target, and polls it only because a
+            crashing target may need it.
+        parts: The workloads that this target, a custom resource, owns.
+        is_new: True if this run has created or started the target, so that none of its containers is older
+            than that action.
+        progressed_at: When the target appeared or became ready during the wait, in Unix seconds.
     """
 
     target: Target
@@ -130,7 +132,7 @@ class Waits:
         """Poll the targets until one fails, or none is worth waiting for any longer. Raises Interrupted.
 
         Each verdict and decision is updated in place. The targets that *search* finds are appended to
-        *awaited*. *crashes_since* is as in `judge`.
+        *awaited*. Only runs that began after the Unix time *crashes_since* count towards a crash loop.
         """
         began = time.time()
         token = object()
@@ -158,7 +160,7 @@ class Waits:
             # Before the wait ends, all targets are polled again. One that was ready earlier may have crashed
             # meanwhile.
             if may_be_stale and not _is_open(awaited):
-                poll(awaited)  # those that were ready earlier may have ended meanwhile
+                poll(awaited)
             appeared = search(not _is_open(awaited))
             if appeared:
                 awaited.extend(appeared)
@@ -223,7 +225,10 @@ class Waits:
 
 
 def configured_uptime_s() -> float:
-    """Return how long a program without a probe must stay up. Raises UsageError FG0408."""
+    """Return the seconds for which a program without a probe must stay up to count as ready.
+
+    FORGE_MIN_UPTIME overrides the default. Raises UsageError FG0408 if its value is invalid.
+    """
     text = os.environ.get(_VARIABLE)
     if not text:
         return MIN_UPTIME_S

@@ -32,16 +32,17 @@ _EVENT_DELAY_S = 2.0
 
 @dataclass(eq=False)
 class WorkloadTarget:
-    """Readiness check for a workload, Job or bare pod.
+    """Readiness check for a Kubernetes workload, Job or bare pod.
 
-    A deleted one leaves nothing to wait for, unless it is a Job.
+    If the object was deleted, there is nothing to wait for, unless it is a Job.
 
     Attributes:
-        owner: The step that it belongs to.
-        builds: The images that it must run. None if Forge does not restart it for a new build.
-        reloaded_at: When the run changed it, in Unix seconds.
-        root: The step's object that owns it, if the step did not apply it.
-        last_success: When the newest succeeded Job or pod of the same root was created.
+        owner: The step that the workload belongs to.
+        builds: The lab's current image builds, which its pods should run. None if images are not checked.
+        reloaded_at: When this run changed the workload, in Unix seconds.
+        root: The applied object, such as a custom resource, that owns the workload. None if a step applied
+            the workload itself.
+        last_success: The creation timestamp of the newest Job or pod under `root` that has succeeded, or "".
     """
 
     lab: LabAdapters

@@ -223,7 +223,10 @@ def _title(prepared: PreparedPlan) -> str:
 
 
 def _is_no_op(prepared: PreparedPlan) -> bool:
-    """Whether the plan is empty and the last run succeeded, so that this run needs no journal entry."""
+    """Whether this run has nothing to do or to record, and so is left out of the lab's activity log.
+
+    That requires an empty plan, a last run that succeeded, and the same runtime and addresses.
+    """
     state, desired_state = prepared.state, prepared.desired_state
     if not prepared.plan.is_empty or state is None or state.last_operation is None or state.is_stopped:
         return False
@@ -238,7 +241,10 @@ def _is_no_op(prepared: PreparedPlan) -> bool:
 
 
 def _clear_restored_faults(journal: Journal, prepared: PreparedPlan, outcome: RunOutcome) -> None:
-    """Clear the faults of restarted services and clusters. `restore_fault` clears the others."""
+    """Remove from the state the faults of the services and clusters that this run has started again.
+
+    `restore_fault` removes the other faults.
+    """
     for fault in journal.state.faults:
         wanted = fault.key in prepared.plan.desired
         is_down = fault.key in outcome.failed or fault.key in outcome.skipped

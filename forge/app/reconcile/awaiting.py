@@ -45,7 +45,8 @@ class RunWaits:
 
     Args:
         desired: The resources to apply. The executor updates this mapping as values become known.
-        require_all: Fail the run if any service or workload does not become ready.
+        require_all: If True, a service or workload that does not become ready fails the run instead of
+            causing a warning. A partial run ignores this.
     """
 
     def __init__(
@@ -266,9 +267,9 @@ class RunWaits:
         return expected if is_changed else replace(expected, patience_s=SHORT_PATIENCE_S)
 
     def _workloads(self, keys: Collection[Key]) -> Iterator[Awaited]:
-        """Yield a wait for each workload of these steps.
+        """Yield a readiness wait for each workload of these steps, except those that a fault has stopped.
 
-        A workload that several steps write belongs to the last.
+        A workload that several steps write belongs to the last of them.
         """
         records = self._journal.state.resources
         held = faulted_uids(self._journal.state.faults)

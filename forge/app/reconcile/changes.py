@@ -38,7 +38,8 @@ def plan_changes(
     step has applied, so that one must run too. The diff is repeated until it brings no further step.
 
     Args:
-        hooked_steps: Returns the steps with a Helm hook that runs an image which the changes replace.
+        hooked_steps: A function that returns the steps with a Helm hook whose image the given changes
+            replace.
     """
     replaced = _requested_replacements(replacements, desired, observed)
     causes = dict.fromkeys(replaced, _REQUESTED)
@@ -108,7 +109,7 @@ class _Clusters:
         self._overlaps_in = cache(self._find_overlaps)
 
     def affected_by(self, step: Key) -> Iterable[Key]:
-        """Return the other steps that must run when this one does."""
+        """Return the other steps that must run when this one does, because they write the same objects."""
         overlaps = self._overlaps_in(str(step.cluster))
         if overlaps is None:
             return ()

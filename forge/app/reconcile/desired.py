@@ -75,7 +75,8 @@ def load_desired_state(
 ) -> tuple[DesiredState, Host]:
     """Load forge.yaml, choose the runtime, allocate addresses, and return the desired state and the host.
 
-    The host's networks are surveyed only if new addresses are needed. For *pull*, see `choose_runtime`.
+    The host's networks are surveyed only if new addresses are needed. *pull* is passed on to
+    `choose_runtime`.
     Raises ConfigErrors, UsageError or OperationFailed.
     """
     lab.refuse_attachment("plan or apply a change")

@@ -21,7 +21,8 @@ class Dispatcher:
     """The scheduler's callbacks, which pass each action or wait to the object that performs it.
 
     Attributes:
-        on_applied: Receives `reloaded` or `restarted` for each updated program, once those have started.
+        on_applied: Called once the updated services and workloads have started, with a mapping from each
+            one's name to `reloaded` or `restarted`.
     """
 
     journal: Journal

@@ -28,7 +28,11 @@ class TaskEvents:
         self._not_ready: dict[str, str] = {}
 
     def forward(self, event: ActionEvent) -> None:
-        """Pass on an event of the scheduler."""
+        """Pass a scheduler event on to the listener.
+
+        An event of an internal restart or wait task is reported under that task's resource, and only once the
+        task has reported progress.
+        """
         if task_of(event.key) is None:
             self._on_event(event)
             return

@@ -36,19 +36,22 @@ Handler = Callable[[Key, ApplyContext], None]
 
 @dataclass(frozen=True, slots=True)
 class ExecutorContext:
-    """Dependencies of an Executor.
+    """The adapters, callbacks and settings with which an `Executor` applies a plan.
 
     Attributes:
-        resolve: Resolves a resource's late values; raises ForgeError if they are still unknown.
-        is_outdated: Whether a resource's image or watched files changed.
-        forced: Applied even if their fingerprint is unchanged.
-        partial: Only some resources are planned.
-        handlers: By kind, for actions on keys that are not resources and have no record.
-        apply_links: Does nothing in `down`, where links end with their clusters and services.
+        resolve: Fills in a resource's values that are known only during the run, such as captures. Raises
+            ForgeError if they are still unknown.
+        is_outdated: Returns whether a service's image or watched files have changed since it started.
+        forced: The steps that are applied even if their fingerprint is unchanged.
+        partial: True if the plan covers only some of the lab's resources.
+        handlers: By kind of key, the functions for actions that concern no recorded resource, such as ending
+            a fault.
+        apply_links: Applies the network rules of the given services and clusters. It does nothing in `down`,
+            where the rules go with their clusters and services.
         secrets: Returns the values that must stay out of the output and the state.
-        is_live_update: Whether a service's image has changed by a live update.
+        is_live_update: Returns whether a service's image changes by a live update in this run.
         note: Prints a warning.
-        grace_s: In place of each service's own grace period.
+        grace_s: If set, the seconds that a service gets to stop, in place of its own grace period.
     """
 
     host: Host

@@ -52,7 +52,7 @@ class LinkSync:
 
 
 def unsupported_link(plan: Plan, spec: Environment, host: Host) -> ForgeError | None:
-    """Return the error for the first planned link that the host cannot apply."""
+    """Return an error for the first network link in the plan that this machine cannot apply, or None."""
     planned = (plan.desired.get(action.change.key) for action in plan.actions)
     paths = {
         str(d.key): links.paths_of(d.resource) for d in planned if d and isinstance(d.resource, LinkResource)
@@ -61,7 +61,10 @@ def unsupported_link(plan: Plan, spec: Environment, host: Host) -> ForgeError | 
 
 
 def unsupported_paths(paths: Mapping[str, links.Paths], spec: Environment, host: Host) -> ForgeError | None:
-    """Return the error for the first link or fault, by name, that this machine cannot apply."""
+    """Return an error for the first link or network fault that this machine cannot apply, or None.
+
+    *paths* maps the name of each link or fault to the traffic that it impairs.
+    """
     if not traits_of(host.runtime).shapes_in_kernel:
         with IMPORT_LOCK:
             from forge.host.embedded.link_tables import refusal

@@ -24,7 +24,7 @@ class LossFinder:
     """Marks the changes that delete data, so that the plan can show or refuse them.
 
     Args:
-        view_of: Returns the view of a running cluster that has steps.
+        view_of: Returns a `ClusterView` for a cluster's name, or None if it is not running or has no steps.
     """
 
     def __init__(

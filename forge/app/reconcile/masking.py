@@ -54,7 +54,7 @@ class RunMasking:
         return self._known
 
     def text(self, text: str) -> str:
-        """Mask a line of progress."""
+        """Return a line of progress with its secrets masked, cut to at most 400 characters."""
         self.secrets()
         return text if text == UNCHANGED else self._redactor.text(text)[:_MAX_PROGRESS]
 

@@ -32,10 +32,10 @@ class Operands:
 
     Args:
         steps: By cluster, the records of the steps that the run waits for.
-        expected: Returns what the run expects of a step's objects.
-        changed: The steps that the run has planned.
+        expected: Returns for a step how long to wait for its objects, and whether they must become ready.
+        changed: The resources that the plan acts on.
         held: The UIDs of the workloads that a fault has stopped.
-        once_ready: Returns what is remembered of the workloads in a step's cluster.
+        once_ready: Returns for a step the record of which workloads in its cluster have been ready before.
     """
 
     def __init__(
@@ -63,8 +63,9 @@ class Operands:
     ) -> Iterator[Awaited]:
         """Yield a readiness wait for each object that is judged by its status, such as a custom resource.
 
-        An operator gets *reaction_s* to act after a write, and again after a changed workload has come up,
-        since that may be the operator. It gets the same after each workload that it has made, since it may
+        A resource's operator gets *reaction_s* seconds to act after the resource is written, and again after
+        a changed workload has come up, since that workload may be the operator itself. It gets the same time
+        after each workload that it has made, since it may
         work in stages: a database, a migration, then a server. A resource that is unchanged and owns nothing
         needs no such time.
         """

@@ -51,12 +51,13 @@ class PreparedPlan:
     """A plan, together with the desired state, records and observations that it was computed from.
 
     Attributes:
-        state: None for a new lab.
-        partial: Only selected resources were planned.
+        state: The lab's recorded state, or None for a new lab.
+        partial: True if the plan covers only selected resources.
         forced: The steps that run even if their fingerprint is unchanged.
         named: The resources that the user has named in the command.
-        repeats: The run-once services that have succeeded before and run again. For these and `is_whole_up`,
-            see forge/plan/lifetimes.py.
+        repeats: The run-once services, such as migrations, that have succeeded before and run again.
+        is_whole_up: True for an `up` of the whole lab, which repeats the finished Compose services. See
+            forge/plan/lifetimes.py.
     """
 
     lab: LocatedLab
@@ -103,7 +104,7 @@ def prepare(  # noqa: PLR0913 - independent options
 ) -> PreparedPlan:
     """Load forge.yaml, observe the lab, and plan the changes to the resources in *only*, or to all.
 
-    For *pull*, see `choose_runtime`.
+    *pull* is passed on to `choose_runtime`.
     """
     early = None if only or trust_records else begin_observing(state, factories.host)
     desired_state, host = load_desired_state(lab, state, factories, note, pull, is_partial=bool(only))
@@ -206,7 +207,7 @@ def _warn_of_unmatched_restarts(
     # The workloads of a stopped cluster are unknown, so a pattern for one of them would seem to match
     # nothing.
     if any(live.phase is Phase.STOPPED for live in observed.values()):
-        return  # the workloads of a stopped cluster are unknown
+        return
     for warning in live_updates.unmatched():
         note(f"warning: {warning}")
 
@@ -286,14 +287,14 @@ def _unscaled(desired_state: DesiredState, named: Collection[Key], reach: Reach)
     without_replicas = {name for name, names in desired_state.loaded.compose_replicas.items() if not names}
     # A service that another one depends on is started even with zero replicas.
     for service in desired_state.spec.spec.services:
-        without_replicas -= {dependency.name for dependency in service.depends_on}  # forge.yaml needs it
+        without_replicas -= {dependency.name for dependency in service.depends_on}
     return {key.name for key in named if key.kind == "service" and key.name in without_replicas}
 
 
 def _surplus_replicas(
     desired_state: DesiredState, found: Mapping[Key, Observed], named: Collection[Key], reach: Reach
 ) -> list[Key]:
-    """Return the former replicas of the services that a partial run covers."""
+    """Return the existing replicas that a partial run must remove, as their service was scaled down."""
     unscaled = _unscaled(desired_state, named, reach)
     names = surplus_replicas(
         desired_state.loaded.compose_replicas,

@@ -14,7 +14,10 @@ class RepeatTarget(ServiceTarget):
     """
 
     def observe(self) -> Program:
-        """Return the one-off's state. A final failure is reported as nothing left to wait for."""
+        """Return the service's state for the readiness verdict.
+
+        If it has failed for good, report it as done.
+        """
         program = super().observe()
         has_failed = judge(program).cause in (Cause.ENDED, Cause.KEEPS_EXITING)
         return Program() if has_failed else program

@@ -37,7 +37,7 @@ class ServiceWaits:
 
     Args:
         prepared: The run's plan.
-        journal: Its state, before the first action.
+        journal: The writer of the lab's state. The run's first action must not have begun yet.
         desired: The resources to apply. The executor updates this mapping as values become known.
     """
 
@@ -62,7 +62,7 @@ class ServiceWaits:
         """Whether the failure of a run-once service is tolerated in this run.
 
         That requires that it has succeeded before, that the command does not name it, and that no other
-        resource waits for it to be healthy.
+        resource waits for it to be healthy. With `--wait`, it must also be declared as a job.
         """
         if key not in self._prepared.repeats or key in self._prepared.named:
             return False
@@ -197,7 +197,7 @@ class ServiceWaits:
         return key in self._planned and record is not None and (earlier is None or record.at != earlier.at)
 
     def _record_phases(self, note: Callable[[str], None]) -> None:
-        """Record how the run has left each service that may be a job.
+        """Record the phase in which this run has left each service that is not declared a job or a server.
 
         The next run decides from that whether to start the service again (see lifetimes.py).
         """

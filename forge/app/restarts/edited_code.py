@@ -74,7 +74,8 @@ def find_edited_code(lab: LocatedLab, live: Mapping[str, Observed], started_befo
 
     Args:
         live: The lab's services, by name.
-        started_before: The Unix time at which the command began. What it has started since is up to date.
+        started_before: The Unix time at which the current command began. Services that started later are up
+            to date, and are skipped.
     """
     lab_files = {lab.config, *(lab.root / name for name in PROCFILES)}
     environment = replace(lab, on_read=lab_files.add).load().environment
@@ -119,7 +120,8 @@ class _TrackedCode:
     """Finds the edits to a service's code, guessing from the files that git tracks which of them it runs.
 
     Args:
-        lab_files: The files and folders that define the lab, such as a chart. `up` has applied their edits.
+        lab_files: The files and folders that define the lab, such as a Helm chart. They do not count as code,
+            because `up` applies their edits.
     """
 
     def __init__(self, lab: LocatedLab, lab_files: Collection[Path]) -> None:
@@ -186,7 +188,7 @@ def _is_text(path: Path) -> bool:
     try:
         with path.open("rb") as file:
             return b"\0" not in file.read(_SNIFFED_BYTES)
-    except OSError:  # it was deleted, so only its name is left to tell
+    except OSError:
         # The edit may have deleted the file, so only its name can show whether it was text.
         media_type, _ = mimetypes.guess_type(path.name)
         return not (media_type or "").startswith(("image/", "audio/", "font/", "application/pdf"))

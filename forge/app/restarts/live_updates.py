@@ -158,7 +158,7 @@ class LiveUpdates:
             users = sorted(self._users.get(name, ()))
             # In a new lab nothing runs the image yet, so no pattern could match.
             if not users and name not in self._pending:
-                continue  # the lab is new
+                continue
             for pattern in patterns:
                 if pattern not in EVERYTHING and not any(concerns([pattern], user) for user in users):
                     running = ", ".join(users) or "nothing"

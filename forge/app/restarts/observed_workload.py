@@ -30,10 +30,10 @@ class ObservedWorkload:
     An input is an image, ConfigMap or Secret that its pods read when they start.
 
     Attributes:
-        current: The digest of each input now.
-        started: By input id, the digests that it was last started with.
-        live: The object as it was read.
-        unready: Why its controller does not count it as ready.
+        current: The present digest of each input.
+        started: By input id, the digest that each input had when the workload's pods were last started.
+        live: The workload's Kubernetes object, as it was read.
+        unready: Why the workload's controller does not count it as ready, or "" if it does.
     """
 
     step: Recorded

@@ -20,16 +20,16 @@ from forge.stack.pod_status import pods_of
 
 
 class PodUpdates:
-    """Applies live updates to one cluster's pods, by a reload or by a restart in place.
-
-    The caller keeps *image_ids* and *pushed* current.
+    """Applies live updates to one cluster's pods, by a reload or by restarting containers in place.
 
     Args:
-        lock: Guards *store*. Hold it during `restart_in_place`.
+        lock: The lock that guards *store*. The caller holds it during `restart_in_place`.
+        image_ids: The current ID of each image, by name. The caller keeps it up to date.
+        pushed: The images that pods pull from a registry. The caller keeps it up to date.
 
     Attributes:
-        copied: The containers that got this run's live update as a copy.
-        on_terminating: Called with the containers that a restart in place ends.
+        copied: The containers into which this run has copied a live update's files.
+        on_terminating: Called with the old containers that a restart in place ends.
     """
 
     def __init__(

@@ -25,8 +25,9 @@ class ReloadTarget:
     """A service or workload that can reload the pending live update, and is otherwise up to date.
 
     Attributes:
-        mark_outdated: Called with the paths that are about to be written.
-        mounts: Paths through which a copy would reach a volume or the host.
+        user: The name of the service or workload, such as `service/db` or `deployment/web`.
+        mark_outdated: Records the target as outdated. Called before the copy, with the paths to be written.
+        mounts: The paths in the containers at which a volume or a host folder is mounted.
     """
 
     user: str
@@ -49,7 +50,7 @@ def copy_update(
         layer = live.lab.images.next_layer(image, live.owner)
     # The edit needs a full build after all. The image's own action builds it and reports why.
     except NeedsBuild:
-        return set()  # the build gives the reason
+        return set()
     # A copy into a mounted path would change a volume or the user's own files, so such targets restart
     # instead.
     reachable = [target for target in targets if not _reaches_a_mount(layer, target.mounts)]

@@ -25,7 +25,8 @@ class ServiceInputs:
     """Tracks the images, mounted files and sources that each service started with.
 
     Attributes:
-        reloaded_at: When a service got this run's live update as a copy.
+        reloaded_at: By service, the Unix time at which it was recorded as having reloaded this run's live
+            update.
     """
 
     def __init__(

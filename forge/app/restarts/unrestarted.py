@@ -24,7 +24,8 @@ class UnrestartedObjects:
     """Tracks the images of Jobs, bare pods and Helm hooks, which a new build does not restart.
 
     Args:
-        image_id: Returns what a new pod would get for a reference, if the lab provides that image.
+        image_id: Returns the ID of the image that a new pod would get for an image reference, or None if the
+            lab does not provide that image.
     """
 
     def __init__(self, store: InputDigests, image_id: Callable[[str], str | None]) -> None:
@@ -44,10 +45,10 @@ class UnrestartedObjects:
             self._store.put(uid, digests)
 
     def warnings(self, records: Iterable[Recorded], changing: Collection[str]) -> Iterator[str]:
-        """Warn about each object that runs, or will then run, an outdated image.
+        """Yield a warning for each Job, bare pod or Helm hook that ran an outdated image, or will have.
 
         Args:
-            changing: The images that a plan may replace.
+            changing: The images that the plan may rebuild.
         """
         for record, ref in _objects(records):
             is_hook = ref.kind == "Secret"

@@ -44,8 +44,9 @@ class WorkloadRestarts:
         built: The images that the lab builds.
 
     Attributes:
-        updated: By a name such as `deployment/web`, `reloaded` or `restarted`.
-        changed_at: By UID, when this run created, edited or restarted a workload.
+        updated: Maps each workload that this run has updated, such as `deployment/web`, to `reloaded` or
+            `restarted`.
+        changed_at: By UID, the Unix time at which this run created, edited or restarted a workload.
     """
 
     def __init__(self, store: InputDigests, live_updates: LiveUpdates, built: Collection[str] = ()) -> None:
@@ -211,7 +212,9 @@ class WorkloadRestarts:
     def must_become_ready(self, ref: ObjectRef, *, is_whole: bool) -> bool:
         """Whether the run must fail if this workload does not become ready.
 
-        That holds if it was ready before or was restarted, or if it runs the lab's build without a probe.
+        That holds if the workload is rolling out after a restart or an edit. In a run of the whole lab
+        (*is_whole*), it also holds if the workload was ready before, or runs an image that the lab builds and
+        has no probe.
         """
         if any(ref.uid in uids for uids in self._rolling.values()):
             return True

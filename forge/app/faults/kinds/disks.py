@@ -45,9 +45,10 @@ class PowerLoss(FaultKind):
     acts_on_volumes = True
 
     def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
-        """Validate the targets, and return a fault and its action for each.
+        """Validate the services, and return for each a power-loss fault and the function that injects it.
 
-        The last action applies them all, so that the services die together.
+        Only the last service's function acts. It cuts the power of all the services, so that they die
+        together.
         """
         observed = _observe(context)
         services = _services(context, observed, request.names)
@@ -108,7 +109,6 @@ def _cut_power(
         # The embedded runtime's supervisor kills the services one after another. All are paused first, so
         # that none lives to react to the death of another.
         if len(services) > 1 and traits_of(context.state.runtime).uses_loopback:
-            # One supervisor kills them in turn, and none may live to see the end of another.
             parallel_map(context.host.pause_service, services, len(services))
         parallel_map(kill, services, len(services))
 
@@ -251,6 +251,10 @@ def _require_running(context: FaultContext, service: Observed) -> None:
 def _volumes(
     context: FaultContext, observed: Mapping[Key, Observed], service: Observed, how: FaultMode
 ) -> list[Observed]:
+    """Return the named volumes that a service mounts, on which a disk fault acts.
+
+    Raises UsageError FG0840 if the service mounts none, or if its writes would bypass one of them.
+    """
     mounted = context.host.disks.mounted_by(service)
     volumes = [live for key, live in observed.items() if is_named_volume(key) and live.id in mounted]
     if not volumes:

@@ -124,9 +124,9 @@ class HaltingFault(FaultKind):
             raise refusal(f"cannot {self.mode} {target}", why, hint)
 
     def restore(self, fault: Fault, context: RestoreContext) -> None:
-        """End the fault, and remove it from the state.
+        """End the stop, kill or pause of a workload, and remove the fault from the state.
 
-        A workload's new generation is recorded, so that it is not reported as drift.
+        The workload's new generation is recorded, so that the scaling is not reported as drift.
         """
         journal = context.journal
         if retry_transient(partial(self.restore_workload, fault, context), context.applying) is not None:

@@ -45,12 +45,16 @@ class TrafficFault(FaultKind):
 
     @abstractmethod
     def impairment(self, options: TrafficOptions) -> Impairment:
-        """Return what happens to each packet. Raises UsageError FG0783 for a value that is out of range."""
+        """Return the delay, loss or cut that this fault applies to packets, given the user's options.
+
+        Raises UsageError FG0783 for a value that is out of range.
+        """
 
     def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
-        """Validate the targets, and return a fault and its action for each.
+        """Validate the targets, and return for each a network fault and the function that injects it.
 
-        The last action applies them all, so that a side is cut off at once.
+        Only the last target's function acts. It applies the rules of all the faults, so that a group of
+        targets is cut off at the same moment.
         """
         options = request.traffic
         impairment = self.impairment(options)
