@@ -17,7 +17,7 @@ ACL = "system.posix_acl_access"
 def write(path: Path, data: bytes, mode: int, owner: tuple[int, int] | None = None, acl: bytes = b"") -> None:
     """Replace a file atomically and durably, with exactly the permissions *mode*.
 
-    Raises OSError, leaving the old content.
+    Raises OSError. The old content then remains, unless only the final sync of the folder failed.
 
     Args:
         owner: The user and group ID to give the file, as far as this process may.

@@ -42,7 +42,8 @@ async def dial(host: str, port: int) -> dict[str, Any]:
 async def dial_any(addresses: Sequence[tuple[str, int]]) -> dict[str, Any]:
     """Return the keyword arguments for `create_connection` to reach one of several IP addresses.
 
-    They are raced, and the result then holds a connected socket, which the caller must use.
+    Two or more addresses are raced, and the result then holds a connected socket, which the caller must use.
+    A single address is returned without connecting.
     """
     if len(addresses) == 1:
         return {"host": addresses[0][0], "port": addresses[0][1]}

@@ -90,7 +90,7 @@ def site_ca(
 def leaf(key: Key, host: str, issuer: Issuer | None, now: datetime) -> x509.Certificate:
     """Issue a certificate for *host*, for server and client use, that expires with *issuer*.
 
-    Without an issuer it is self-signed.
+    Without an issuer, the certificate is self-signed and lasts ten years.
     """
     usage = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
     return (

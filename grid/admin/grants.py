@@ -17,7 +17,10 @@ _OPERATORS_LABELS: Final = (LABEL_AUTO_DISCOVERED, LABEL_MANAGED_BY, LABEL_NETWO
 
 
 def parse_label(text: str) -> tuple[str, str] | None:
-    """Split NAME=VALUE, or return None if it is no valid Kubernetes label or the operator sets it."""
+    """Split a Kubernetes label NAME=VALUE into its name and value.
+
+    Returns None if the label is invalid, its value is empty, or its name is one that the Grid operator sets.
+    """
     found = _LABEL.fullmatch(text)
     if found is None or found[1] in _OPERATORS_LABELS:
         return None
@@ -25,7 +28,7 @@ def parse_label(text: str) -> tuple[str, str] | None:
 
 
 def recorded_grant(folder: GridFolder, site: str) -> Grant | None:
-    """Return the grant of a site's latest invitation, or None if it has never had one."""
+    """Return the region, zone and labels last granted to a site, or None if the CA has no such record."""
     name = _record(site)
     if not folder.has(name):
         return None

@@ -121,7 +121,7 @@ def parse_key(data: bytes) -> Key:
 
 
 def check_expiry(folder: GridFolder, ca: x509.Certificate, now: datetime) -> None:
-    """Refuse to issue a certificate under a CA that has expired, and warn of one that soon will."""
+    """Raise AdminError if the CA *ca* has expired, and warn if it expires within 90 days."""
     end = ca.not_valid_after_utc
     remedy = "rotate it, beginning with `grid-admin new-ca` where the grid was created"
     if end <= now:
@@ -131,7 +131,7 @@ def check_expiry(folder: GridFolder, ca: x509.Certificate, now: datetime) -> Non
 
 
 def refuse_old_bundle(folder: GridFolder, number: int) -> None:
-    """Raise AdminError if a CA newer than *number* has already signed an invitation.
+    """Raise AdminError if the folder has an invitation from a CA newer than CA *number*.
 
     That means that `grid.yaml` is an outdated copy, whose bundle lacks the newer CA.
     """

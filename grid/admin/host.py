@@ -121,7 +121,7 @@ def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> list[st
 
 
 def _undone(before: NetworkTrust, after: NetworkTrust) -> Iterator[str]:
-    """Describe each revocation, grant entry or CA removal in *before* that *after* would undo."""
+    """Yield a message for each revocation, grant entry or CA removal that the trust *after* would undo."""
     for revoked in before.revoked_sites:
         if not is_revoked(revoked.lower().removesuffix(f".{before.domain}"), after):
             yield f"does not revoke {revoked} (if that name was misspelt, list it beside the right one)"

@@ -34,7 +34,11 @@ from grid.seal.grant import NO_GRANT, Grant
 
 @dataclass(frozen=True, slots=True)
 class InviteOptions:
-    """The flags of `invite`. An empty or None field keeps its value from the site's last invitation."""
+    """The flags of `grid-admin invite`.
+
+    Empty `seeds`, and a None in any other field, keep the value from the site's last invitation. An empty
+    region, zone or tuple of labels removes that part of the site's grant.
+    """
 
     seeds: tuple[str, ...] = ()
     region: str | None = None

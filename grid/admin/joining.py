@@ -140,7 +140,10 @@ def _write_cluster_files(
 def _edge_files(
     folder: GridFolder, site: str, options: SiteOptions, keys: AffinityKeys, now: datetime
 ) -> dict[str, dict[str, bytes]]:
-    """Create an edge's first API key and public certificate, and return the data of its two Secrets."""
+    """Create an edge's first API key and public certificate if missing, and return its Secrets' data.
+
+    The result maps the Secret names `edge-keys` and `public-tls` to their data.
+    """
     private = f"{site}/secrets"
     folder.create(f"{private}/api-key.header", f"Authorization: Bearer {secrets.token_hex(24)}\n".encode())
     api_key = folder.read(f"{private}/api-key.header", lambda data: data.split()[2], "delete it")

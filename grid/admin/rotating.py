@@ -109,7 +109,11 @@ def rotate_gossip(folder: GridFolder, site: str, step: str) -> None:
 
 
 def _gossip_after(held: dict[str, bytes], new: bytes, step: str) -> dict[str, bytes] | None:
-    """Return the gossip Secret's data after a rotation step, or None if there is nothing to rotate."""
+    """Return the gossip Secret's data after a rotation step, or None if there is nothing to rotate.
+
+    The step `finish` always returns data, so that it can be run again. Raises AdminError if an earlier step
+    was skipped.
+    """
     old = next((key for key in held.values() if key != new), None)
     if old is None:
         return {"key": new} if step == "finish" else None

@@ -45,7 +45,8 @@ def replace_data(folder: GridFolder, site: str, secrets: Mapping[str, Mapping[st
 def how_to_apply(folder: GridFolder, site: str, secret: str) -> str:
     """Return a message that tells the administrator how a changed Secret takes effect.
 
-    The command applies only that file, because the folder also has the first API key and public certificate.
+    On Kubernetes, the message has a `kubectl apply` for that one file. Applying the whole folder would bring
+    back the site's first API key and public certificate.
     """
     if is_host(folder, site):
         return f"the operator of {site} reads {secret}.yaml by itself"

@@ -24,7 +24,10 @@ ReadCandidate = Callable[[fields.Json, int], Candidate]
 
 
 def read_candidates(document: fields.Json, read: ReadCandidate) -> tuple[Candidate, ...]:
-    """Parse at most 1,024 candidates in document order, calling *read* with each item and its index."""
+    """Parse an overlay's candidates in document order, calling *read* with each item and its index.
+
+    Raises OverlayRejected if there are more than 1,024 candidates, or duplicates.
+    """
     listed = fields.required(document, "candidates")
     if not isinstance(listed, list):
         raise OverlayRejected(RejectReason.MALFORMED_STRUCTURE, "candidates is not a list")
@@ -38,7 +41,7 @@ def read_candidates(document: fields.Json, read: ReadCandidate) -> tuple[Candida
 
 
 def check_distinct(found: tuple[Candidate, ...]) -> None:
-    """Reject candidates that share an identity, a stable id or a rank."""
+    """Raise OverlayRejected if two candidates share an identity, a stable id, or a rank for one model."""
     _distinct((c.identity for c in found), len(found), RejectReason.DUPLICATE_CANDIDATE)
     _distinct((c.stable_id for c in found), len(found), RejectReason.DUPLICATE_STABLE_ID)
     _distinct(((c.kind, c.name, c.rank) for c in found), len(found), RejectReason.DUPLICATE_RANK)

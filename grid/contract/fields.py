@@ -95,7 +95,10 @@ def flag(owner: Json, field: str, default: bool) -> bool:
 
 
 def optional_flag(owner: Json, field: str) -> bool | None:
-    """Read a flag, or return None if it is missing. Anything but false counts as true."""
+    """Read a boolean overlay field, or return None if it is missing or null.
+
+    Any other value than `false` counts as true.
+    """
     return None if owner.get(field) is None else owner[field] is not False
 
 

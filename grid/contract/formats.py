@@ -23,7 +23,7 @@ _YEAR_10000_S = 253_402_300_800
 
 
 def read_v1alpha2(document: fields.Json) -> Overlay:
-    """Parse a v1alpha2 document. Unknown fields are allowed, and hashed if their parent object is."""
+    """Parse a v1alpha2 document. Unknown fields are allowed, and hashed inside a hashed object."""
     if document["api_version"] != OVERLAY_V1ALPHA2:
         raise OverlayRejected(RejectReason.UNSUPPORTED_SCHEMA_VERSION, "api_version")
     consumer = fields.mapping(fields.required(document, "consumer"), "consumer")

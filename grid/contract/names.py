@@ -53,7 +53,7 @@ def overlay_configmap(network: str, gateway: str) -> str:
 
 
 def site_cluster(site: str) -> str:
-    """Return the name of the cluster that a site's providers share by default."""
+    """Return the name of the gateways' upstream cluster that a site's own servers share by default."""
     return f"gateway-{site}"
 
 

@@ -76,24 +76,33 @@ class Credential:
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """One provider of one capability that a gateway may route to.
+    """One model or tool at one provider, as an entry of a gateway's routing overlay.
 
-    cluster: an upstream cluster in the gateway's own config; overlays define no endpoints.
-    stable_id: survives reordering; opaque in formats before v1alpha2.
-    tier: None if the document has no tiers; list order then decides and affinity is off.
-    rank: lower is preferred; unique per (kind, name).
-    score: informational only.
-    weight: its share of new work relative to equal candidates.
-    ramp_percent: the percentage of new work for which it is eligible while it ramps up.
-    region: where its requests are served; empty if unknown.
-    external: it leads outside the grid; None if the document does not say.
-    load_percent: the percentage of `weight` that its recent load leaves it.
-    max_concurrency: the requests that its provider runs at once, as declared; 0 if unknown.
-    learned_concurrency: the same, estimated from the provider's metrics; 0 if unknown.
-    overflow: only load closed it, so it may take new work when the open candidates are busier.
-    former_cluster: for a paid API with its own default cluster, the site's cluster that it used up to 0.9.0.
-    api_clusters: the paid APIs for the same model whose `former_cluster` is this candidate's cluster.
-    listed_cluster: the overlay's `cluster`, if an edge has put `former_cluster` in its place. Never stored.
+    Attributes:
+        cluster: The name of an upstream cluster in the gateway's own config. Overlays define no endpoints.
+        stable_id: An ID that stays the same when the ranking changes. It is opaque in formats before
+            v1alpha2.
+        tier: How near the provider is to the gateway. None if the overlay has no tiers; list order then
+            decides, and session affinity is off.
+        rank: The order of preference, lowest first. It is unique for each (kind, name).
+        score: The score that the operator ranked the candidate by. Informational only.
+        weight: The candidate's share of new requests, relative to equally preferred candidates.
+        ramp_percent: The percentage of new requests for which a newly opened candidate is eligible.
+        region: The region in which the provider serves requests, or "" if unknown.
+        external: True if the provider is outside the grid, such as a paid API. None if the overlay does not
+            say.
+        load_percent: The percentage of `weight` that remains after a reduction for the provider's recent
+            load.
+        max_concurrency: The declared number of requests that the provider runs at once, or 0 if unknown.
+        learned_concurrency: The same number as estimated from the provider's metrics, or 0 if unknown.
+        overflow: True if only its load closed the candidate to new sessions, so it may still take them when
+            the open candidates are busier.
+        former_cluster: For a paid API with an upstream cluster of its own, the site's shared cluster that it
+            used up to 0.9.0.
+        api_clusters: The clusters of the paid APIs for the same model whose `former_cluster` is this
+            candidate's cluster.
+        listed_cluster: The overlay's `cluster`, if an edge has put `former_cluster` in its place. Never
+            stored.
     """
 
     kind: str
@@ -156,19 +165,21 @@ class PackedCandidates:
 
 @dataclass(frozen=True, slots=True)
 class Overlay:
-    """One gateway's routing candidates, in document order.
+    """The ranked routing candidates that the operator publishes for one gateway, in document order.
 
-    gateway, namespace, grid_id, network: empty if the format omits them.
-    revision: incremented on each content change; None in older formats.
-    digest: `sha256:…` of the routing fields, recomputed from the document.
-    generated_at, valid_until: Unix seconds, or None if the format omits them. The gateway's policy decides
-    how to treat an expired overlay.
-    unavailable_models: declared models without a candidate, which get 503 instead of 404. Not in the digest.
-    exhausted_tenants: tenants that have used up their budgets. Not in the digest.
-    packed: the trailing `candidates` that are stored compressed, if there are too many to list.
-    unavailable_routes: the (model, cluster, is external) of the providers that are down while others serve
-    their model. Not in the digest.
-    budget_resets: when the period of an exhausted tenant ends, in Unix seconds. Not in the digest.
+    Attributes:
+        gateway, namespace, grid_id, network: Whom the overlay is for. Each is empty if the format omits it.
+        revision: A number that is incremented on each content change, or None in older formats.
+        digest: The `sha256:…` hash of the routing fields, recomputed from the document.
+        generated_at, valid_until: Unix seconds, or None if the format omits them. The gateway's policy
+            decides how to treat an expired overlay.
+        unavailable_models: Declared models without a candidate, which get 503 instead of 404. Not in the
+            digest.
+        exhausted_tenants: The tenants that have used up their budgets. Not in the digest.
+        packed: The trailing `candidates` that are stored compressed, if there are too many to list.
+        unavailable_routes: The (model, cluster, is external) of each provider that is down while other
+            providers serve its model. Not in the digest.
+        budget_resets: By exhausted tenant, when its budget period ends, in Unix seconds. Not in the digest.
     """
 
     format: Format
@@ -218,7 +229,7 @@ class Scope:
     site: str = ""
 
     def mismatch(self, overlay: Overlay) -> str:
-        """Return the first field in which *overlay* differs, or "". Fields that its format omits match."""
+        """Return the name of the first field in which *overlay* differs, or "". Empty fields match."""
         for part, actual, expected in (
             ("network", overlay.network, self.network),
             ("gateway", overlay.gateway, self.gateway),

@@ -9,7 +9,7 @@ from enum import StrEnum
 
 
 class RejectReason(StrEnum):
-    """Overlay rejection reasons, in the order that the parser checks for them."""
+    """The reasons for which an overlay document is rejected, roughly in the order of the checks."""
 
     MISSING_KEY = "missing_key"
     EMPTY = "empty"

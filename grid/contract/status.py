@@ -120,11 +120,12 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         candidate: The candidate's stable ID.
         at: When the latest request ended, in Unix seconds on the gateway's clock.
-        answered: A request got a whole answer, and none has failed since.
+        answered: True if a request got a whole answer, and no request has failed since.
         failures: How many requests have failed in a row. Reset to 0 once those failures are out of date.
         cause: Why the latest request got no answer, such as `status 401`. If `failures` is 0, the request
             itself was at fault.
-        by_gateway: The gateway itself refused the requests for this model. Any later answer clears this.
+        by_gateway: True if the gateway itself refused the requests for this model. A later answer for the
+            model, from any provider, clears this.
     """
 
     candidate: Annotated[str, msgspec.Meta(max_length=256)]
@@ -136,7 +137,10 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def latest_outcomes(outcomes: Iterable[Outcome]) -> tuple[Outcome, ...]:
-    """Keep each candidate's newest outcome, or the last of equally new ones. Failures come first."""
+    """Return each candidate's newest request outcome, with failing candidates first, up to 1,024.
+
+    Of two outcomes with the same time, the one that comes later in *outcomes* wins.
+    """
     latest: dict[str, Outcome] = {}
     for outcome in sorted(outcomes, key=lambda each: each.at):
         latest[outcome.candidate] = outcome
@@ -151,8 +155,8 @@ class LimitReport(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         unpriced: The models that tenants can use without a price.
-        idle_caps: A sentence for each cap that no route counts towards.
-        has_quota_prices: Whether a `quota` filter has prices.
+        idle_caps: A message for each spending cap that matches no route, and so never applies.
+        has_quota_prices: True if a `quota` filter of the gateway has model prices.
     """
 
     unpriced: tuple[str, ...] = ()
@@ -177,13 +181,15 @@ def merge_limits(reports: Sequence[LimitReport]) -> LimitReport:
 class GatewayStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The body of a gateway's `/status` response.
 
-    age_s: seconds since an overlay was accepted or refreshed; None before the first.
-    covered: the overlay's capabilities, in document order. Beyond 1,024, those that lack a cluster come first
-    and the rest are left out.
-    bindings: the number of sessions bound to a candidate.
-    store, spend: omitted unless configured, because older operators reject unknown fields.
-    outcomes: of the candidates that have had requests; only for `/status?outcomes`.
-    limits: only for `/status?limits`.
+    Attributes:
+        age_s: The seconds since an overlay was accepted or refreshed, or None before the first overlay.
+        covered: The overlay's models and tools, in document order. If there are more than 1,024, those that
+            lack an upstream cluster come first, and the list is cut at 1,024.
+        bindings: The number of sessions bound to a candidate.
+        store, spend: The shared store's state and the tenants' spend. Each is omitted unless it is
+            configured, because older operators reject unknown fields.
+        outcomes: How the latest requests to each candidate ended. Sent only for `/status?outcomes`.
+        limits: Why spending limits may not apply. Sent only for `/status?limits`.
     """
 
     api_version: Literal["grid.praxis.fast/status/v1alpha1"] = "grid.praxis.fast/status/v1alpha1"

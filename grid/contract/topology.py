@@ -71,11 +71,11 @@ class UpstreamCredential(Struct, frozen=True, omit_defaults=True, forbid_unknown
 
 
 class Upstream(Struct, frozen=True, omit_defaults=True):
-    """One upstream cluster.
+    """One upstream cluster in a gateway's topology: a backend's address, TLS settings and credential.
 
     transport: `tls` trusts the system's CAs; `mutual_tls` uses the grid's CA and the site certificate.
-    provider_hop: it is a provider gateway, at `site` if that is known.
-    base_path: goes in front of the request path.
+    provider_hop: True if the upstream is a provider gateway. `site` then names its site, if that is known.
+    base_path: a prefix that is put in front of each request's path.
     allowed_sites: the only sites for which a provider gateway uses this backend; None allows every peer.
     """
 

@@ -34,7 +34,7 @@ def conditions(
 
 
 def are_current(updates: Sequence[ConditionUpdate], before: Sequence[Condition], generation: int) -> bool:
-    """Check whether the existing conditions match *updates* exactly and in order."""
+    """Return whether a resource's conditions *before* equal *updates*, in order and for *generation*."""
     return len(updates) == len(before) and all(
         condition.type == update.type
         and condition.status == _STATUS[update.holds]

@@ -42,7 +42,10 @@ class GatewayReport(ResourceModel):
 
     @property
     def obstacles(self) -> tuple[str, ...]:
-        """The reasons for not being ready that stop every model. A draining gateway still serves."""
+        """The gateway's reasons for not being ready that stop every model.
+
+        `draining` and `no_coverage` are left out, because such a gateway may still serve requests.
+        """
         return tuple(
             reason for reason in self.not_ready if reason not in (NotReady.NO_COVERAGE, NotReady.DRAINING)
         )

@@ -101,7 +101,10 @@ class Snapshot(Generic[P]):
         return mine.merge(theirs)
 
     def delta(self, known: Snapshot[P]) -> Snapshot[P]:
-        """Return the part of this snapshot that a replica with the snapshot *known* needs to catch up."""
+        """Return the sites' states that differ from the snapshot *known*, without the unchanged providers.
+
+        Merging the result brings a replica that has *known* up to date.
+        """
         news = {}
         for key, share in self.shares.items():
             theirs = known.shares.get(key, Share())

@@ -104,7 +104,7 @@ class FolderApi:
                     await self._remove(key)
 
     async def declare_secrets(self, documents: Mapping[ObjectKey, Document]) -> None:
-        """Store only the Secrets among *documents*, which are kept in memory.
+        """Store the Secrets among *documents* in memory, and ignore the other objects.
 
         That needs no disk write, so gossip gets its key even if the disk is full.
         """

@@ -31,7 +31,8 @@ class DeclaredResources:
 
     Attributes:
         needed: The resources that the site cannot work without.
-        has_faulty_file: Some of the `problems` are invalid files, and not only unmet references.
+        has_faulty_file: True if a file is invalid or a resource is declared twice. An unmet reference alone
+            does not count.
     """
 
     namespace: str

@@ -13,11 +13,13 @@ Documents = Mapping[ObjectKey, Document]
 
 
 class Reference(NamedTuple):
-    """A reference to a resource that one of the folder's files must declare.
+    """A reference to a resource that one of the files in a site's folder must declare.
 
-    source: the field that names it, or why the site needs it.
-    data_key: the entry that a Secret must have.
-    is_token: it is a provider's token, whose deletion applies at once instead of being undone.
+    Attributes:
+        source: The start of the error message: the field that has the reference, or `this site`.
+        data_key: The entry that a referenced Secret must have.
+        is_token: True if the Secret holds a provider's token. Deleting such a Secret applies at once, while
+            other needed resources are kept.
     """
 
     source: str
@@ -60,7 +62,7 @@ def essentials(site: str, namespace: str, *, needs_certificate: bool = True) -> 
 
 
 def references(document: Document) -> Iterator[Reference]:
-    """Yield a valid resource's references to GridNetworks and Secrets."""
+    """Yield a valid resource's references to GridNetworks, the gossip key and a provider's token."""
     spec = document.get("spec", {})
     owner = f"{document['kind']} {document['metadata']['name']}"
     if "gridNetworkRef" in spec:
@@ -86,7 +88,8 @@ def without_broken_references(
 
     Each unmet reference comes with the key of the resource that has it, or None for one in *needed*.
 
-    A resource that is still needed stays, and one that now names something absent stays as it was.
+    A deleted resource that is still referred to is kept, unless it is a provider's token. A resource that was
+    edited to refer to something absent keeps its version from *before*.
     """
     documents = dict(edited)
     unmet = []

@@ -34,8 +34,8 @@ class LeaseTiming:
 class LeaderElector:
     """Acquires and renews the Lease. `clock` is monotonic; `now` (Unix seconds) only fills timestamps.
 
-    term: identifies this replica's unbroken tenure, or is None if it is not the last known holder. Unlike
-    `is_leader`, it lasts through an API outage.
+    term: a number that identifies this replica's current unbroken period as leader, or None if this replica
+        is not the last known holder. Unlike `is_leader`, the term lasts through an API outage.
     """
 
     kube: KubeApi

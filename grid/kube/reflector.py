@@ -23,14 +23,16 @@ _CRD_MISSING = "the API server does not serve this kind; apply its CustomResourc
 
 @dataclass(slots=True)
 class Reflector:
-    """A list-and-watch cache of one kind, keyed by (namespace, name).
+    """A list-and-watch cache of the Kubernetes objects of one kind, keyed by (namespace, name).
 
-    on_change: called after each change.
-    random: returns 0..1, for jitter.
-    synced: the first list has completed.
-    count: incremented on each change.
-    last_error: why the watch is down; empty while it works.
-    forbidden: the last error was a 403.
+    Attributes:
+        on_change: Called after the cache changes, except for one of our own writes that the watch had already
+            delivered.
+        random: Returns a number from 0 to 1, for jitter.
+        synced: True once the first list call has completed.
+        count: Incremented on each change of the cache.
+        last_error: Why the watch is down, or "" while it works.
+        forbidden: True if the watch is down because the API server answered 403.
     """
 
     kube: KubeApi
@@ -61,7 +63,7 @@ class Reflector:
                 # listed again at once. A 410 right after a list needs a backoff, or this loop would flood the
                 # server.
                 if error.is_gone and loop.time() - began >= SHORT_STREAM_S:
-                    continue  # normal expiry; a 410 right after a list needs backoff
+                    continue
                 self._record_error(error)
                 fields = {
                     "kind": self.kind.name,
@@ -74,7 +76,10 @@ class Reflector:
             await asyncio.sleep(backoff.next_delay(retry_after_s))
 
     def record_write(self, document: Document) -> None:
-        """Cache the response to one of our own writes. It replaces the same version from the watch."""
+        """Cache the API server's response to one of the operator's own writes.
+
+        The response replaces a cached object of the same resourceVersion, but not a newer one.
+        """
         name = _name(document)
         self._written.add(name)
         cached = self.objects.get(name)

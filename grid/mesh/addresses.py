@@ -76,7 +76,10 @@ class AddressResolver:
         return records if self._clock() < until else ()
 
     async def resolve_all(self, address: str) -> tuple[HostPort, ...]:
-        """Return all A and AAAA records, or none if *address* is malformed or the lookup fails."""
+        """Return up to 64 (IP, port) pairs for a `host:port` address, from the cache or a DNS lookup.
+
+        An IP address is returned as it is. The result is empty if *address* is malformed or the lookup fails.
+        """
         if literal := parse_literal(address):
             return (literal,)
         until, records = self._cache.get(address, (0.0, ()))

@@ -74,12 +74,13 @@ _STATE_BY_EVENT = {
 
 @dataclass(slots=True)
 class GossipReceiver:
-    """Builds a network's members and capacities from SWIM events.
+    """Builds a network's member list and other sites' provider capacities from SWIM events.
 
-    refused: the number of invalid provider records.
-    taken: the address of a node that uses our site name, and when it was seen.
-    policy: returns a site's current signature policy.
-    spend: each site's latest gossiped spend, and when it was published.
+    Attributes:
+        refused: The number of invalid provider records received.
+        taken: The address of another node that uses this site's name, and when that node was seen.
+        policy: Returns the current signature policy for a site's name.
+        spend: Each site's latest gossiped tenant spend, and when it was published.
     """
 
     network: str
@@ -148,7 +149,7 @@ class GossipReceiver:
             self.verify(site, now)
 
     def taken_by(self, now: float) -> str:
-        """Return the address of another live node with our site name, or ""."""
+        """Return the address of another node that used this site's name in the last 60 s, or ""."""
         return self.taken[0] if self.taken and now - self.taken[1] < NAME_CONFLICT_S else ""
 
     def capacities(self) -> tuple[ProviderCapacity, ...]:
@@ -257,10 +258,13 @@ class LocalSiteInfo:
 
 @dataclass(slots=True)
 class GossipPublisher:
-    """Tracks what the local site has published and decides when to publish again.
+    """Tracks what the local site has gossiped, and decides when to publish again.
 
-    omitted: the providers that did not fit, or only partly, in the last state.
-    spend: what this site says about spend. Changes are paced like metrics.
+    Attributes:
+        omitted: The providers that were wholly or partly left out of the last gossiped state, because of its
+            size limit.
+        spend: The tenant spend to gossip. Like a change of metrics, a change of spend is published at most
+            once a second, or every five seconds for a large state.
     """
 
     site: str
@@ -342,7 +346,7 @@ def _without_times(capacity: ProviderCapacity) -> tuple[object, ...]:
 
 
 def _without_metrics(capacity: ProviderCapacity) -> tuple[object, ...]:
-    """Return a provider's fields other than its metric values. A change in these is gossiped at once."""
+    """Return the provider's fields whose change is gossiped at once, which leave out metric values."""
     return (
         capacity.provider,
         capacity.models,

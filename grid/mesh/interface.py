@@ -73,7 +73,10 @@ class GossipMesh(Protocol):
         ...
 
     def has_synced(self) -> bool:
-        """Check whether every network has completed a first exchange or has no peers to contact."""
+        """Return whether every network has completed a first exchange of state with a peer.
+
+        A network that has no peers to contact, or whose mesh cannot start, also counts as synced.
+        """
         ...
 
     def publish(self, capacities: tuple[ProviderCapacity, ...], own: LocalSiteInfo) -> None:

@@ -189,7 +189,7 @@ class LaneStore:
                 assert_never(fact.lane)
 
     def forget(self, origin: str) -> None:
-        """Drop everything that the site *origin* gossiped, once the membership has forgotten it."""
+        """Drop the state, gateway address, certificate and metadata that the site *origin* gossiped."""
         self.snapshot = self.snapshot.without([origin])
         self._revisions.pop(origin, None)
         for values in (self.gateways, self.certs, self.sites):

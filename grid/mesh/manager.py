@@ -56,12 +56,13 @@ _ISOLATED = (
 class MeshManager:
     """Runs one SWIM node for each network, and implements GossipMesh for the reconcile loop.
 
-    wake: called when gossip changes anything.
-    now: returns Unix seconds.
-    chance: seeds each node's random generator.
-    nonce: returns 12 unique bytes.
-    opened: the transport while it runs.
-    cut: advertised addresses blocked for partition tests.
+    Attributes:
+        wake: Called to request a reconcile, when gossip or a network's mesh status changes.
+        now: Returns Unix seconds.
+        chance: The random generator that seeds each node's own generator.
+        nonce: Returns 12 unique bytes, for encrypting one message.
+        opened: The UDP and TCP transport, or None while the mesh is not running.
+        cut: The advertised addresses of the peers that are blocked, for partition tests.
     """
 
     kube: KubeApi

@@ -24,22 +24,26 @@ class Drain(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ProviderCapacity:
-    """A provider at one site, as gossiped and scored.
+    """One provider at one site, with its models, health and load, as it is gossiped and scored.
 
-    cluster: the gateways' upstream cluster for it.
-    access: labels that a gateway's site must have.
-    phase: its health according to its own site.
-    measured: it has a metricsConfig.
-    reading: the latest sample's sequence number; None before the first.
-    signals: the latest sample, plus cost.
-    region, sovereignty_zone: where an external provider says that it runs.
-    scopes_routes: its operator keeps the routes of networks apart, as those up to 0.2.0 do not.
-    max_concurrency, learned_concurrency: the requests that it runs at once, declared or estimated; or 0.
-    waiting, running: the latest sample's request counts; None and 0 if unknown.
-    has_invalid_settings: it is Unavailable because its settings are invalid. Its site's gateway has no route
-        to it.
-    former_cluster: if it is a paid API with its own default cluster, the one that it used up to 0.9.0.
-    age_s: the report's age when received at `at`. It is stale once its total age exceeds `fresh_for_s`.
+    Attributes:
+        cluster: The name of the upstream cluster through which gateways reach the provider.
+        access: The labels that a gateway's site must have to use the provider.
+        phase: The provider's health according to its own site.
+        measured: True if the provider has a metricsConfig.
+        reading: The sequence number of the latest metrics sample, or None before the first.
+        signals: The latest sample's load values, and the provider's price.
+        region, sovereignty_zone: Where a provider outside the grid says that it runs.
+        scopes_routes: True if the site's operator keeps the routes of different networks apart. Operators up
+            to 0.2.0 do not.
+        max_concurrency, learned_concurrency: The number of requests that the provider runs at once, as
+            declared and as estimated from metrics; 0 if unknown.
+        waiting, running: The latest sample's request counts; None and 0 if unknown.
+        has_invalid_settings: True if the provider is Unavailable because its settings are invalid. Its site's
+            gateway then has no route to it.
+        former_cluster: For a paid API with an upstream cluster of its own, the cluster that it used up to
+            0.9.0.
+        age_s: The report's age when received at `at`. It is stale once its total age exceeds `fresh_for_s`.
     """
 
     network: str
@@ -87,7 +91,7 @@ class Membership(StrEnum):
 
 
 class SignatureResult(StrEnum):
-    """The result of verifying a site's latest state, used as a condition reason."""
+    """The result of checking the signature on a site's latest gossiped state, as a condition reason."""
 
     VERIFIED = "SignatureVerified"
     UNSIGNED = "UnsignedAccepted"
@@ -109,7 +113,8 @@ class SiteMetadata:
 class SiteMember:
     """A site's membership state, the local time it began, and its gossiped gateway address and metadata.
 
-    grant: what the grid's CA granted it; None unless it has gossiped a certificate from that CA.
+    grant: the region, zone and labels in the site's certificate; None unless it has gossiped a certificate
+        from the grid's CA.
     """
 
     state: Membership
@@ -122,12 +127,14 @@ class SiteMember:
 
 @dataclass(frozen=True, slots=True)
 class MeshStatus:
-    """The local site's membership status in one network.
+    """The state of the local site's gossip in one network.
 
-    taken_by: the address of another live node with our site name, or "".
-    omitted: the local providers that do not fit in the gossiped state.
-    without_tcp: `site (address)` for each live member that cannot be reached over TCP.
-    knows_nobody: it has no seed, no stored peer and no member, so only another site's call can find it.
+    Attributes:
+        taken_by: The address of another live node with this site's name, or "".
+        omitted: The local providers that do not fit in the gossiped state.
+        without_tcp: `site (address)` for each live member that cannot be reached over TCP.
+        knows_nobody: True if the node started without a seed or stored peer, and has no member after 10 s. It
+            then joins only if another site calls it.
     """
 
     running: bool

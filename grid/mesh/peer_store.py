@@ -19,7 +19,7 @@ from grid.swim.node import EMPTY_CHECKPOINT, NodeCheckpoint
 RESERVED_REVISIONS: Final = 1000
 """How many gossip revision numbers a saved checkpoint reserves, so that a restart never reuses one.
 
-At one revision in ten seconds, they last nearly three hours.
+At one revision in ten seconds, the reserve lasts nearly three hours.
 """
 EVERY_S: Final = 10.0
 

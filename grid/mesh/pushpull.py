@@ -21,9 +21,9 @@ from grid.swim.tuning import MAX_EXCHANGE, MAX_OFFER
 MAX_REQUEST: Final = MAX_OFFER + OVERHEAD
 MAX_FRAME: Final = MAX_EXCHANGE + OVERHEAD
 TIMEOUT_S: Final = 10.0
-"""The timeout in seconds for a whole exchange: enough for 8 MB at 10 Mbit/s."""
+"""The timeout in seconds for one TCP exchange of gossip state: enough for 8 MB at 10 Mbit/s."""
 MAX_CONNECTIONS: Final = 16
-"""Maximum concurrent connections. Exchanges are rare even with a thousand members."""
+"""The most gossip TCP connections served at once. Exchanges are rare even with a thousand members."""
 
 _SIZE = struct.Struct(">I")
 

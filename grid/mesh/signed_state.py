@@ -116,10 +116,12 @@ class OriginVerifier:
 
     It keeps the latest facts, because the site's state, certificate and pins arrive in any order.
 
-    received: the latest fact on each lane, whoever sent it.
-    accepted: the facts in use. They outlast a rejected state.
-    result: the result of verifying the latest state; None before the first.
-    received_at, accepted_at: when the state in `received` and in `accepted` was published.
+    Attributes:
+        received: The latest fact of each kind (lane), verified or not.
+        accepted: The facts in use. If a newer state is rejected, they stay in use while their certificate is
+            trusted.
+        result: The result of verifying the latest state, or None before the first.
+        received_at, accepted_at: When the state in `received` and in `accepted` was published.
     """
 
     grid_id: str
@@ -156,7 +158,10 @@ class OriginVerifier:
             self.result = result
 
     def grant(self) -> Grant | None:
-        """Return the region, zone and labels granted in the site's newest trusted certificate, or None."""
+        """Return the region, zone and labels in the trusted certificate that the site gossiped last.
+
+        Returns None if the site is not identified by a CA, or has gossiped no trusted certificate.
+        """
         identity = self._policy.identity
         if identity is None or not self._certificates:
             return None

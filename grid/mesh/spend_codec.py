@@ -55,10 +55,11 @@ class SpendGossip:
     """The tenant spend that one site gossips to the others, in cents.
 
     Attributes:
-        cents: The spend at this site.
+        cents: The spend through this site's gateways, by period and tenant.
         held: This site's copy of other sites' spend, for peers that may have lost or missed it.
-        is_recovering: The site has a new ledger, and withholds `cents` until a peer answers in `held`.
-        extended: False for an operator that knows only all-time `cents`, or tracks no spend.
+        is_recovering: True if the site has a new ledger, and withholds `cents` until a peer sends its earlier
+            spend back in `held`.
+        extended: False if the sending operator knows only all-time `cents`, or tracks no spend.
         stamp: The version of `cents`. None for an operator of 0.3.0 or earlier.
         receipts: For each other site, the last totals that its earlier leaders gossiped.
         taken: The stamps of the receipts that peers offered to this site, and that `cents` includes.

@@ -57,8 +57,8 @@ class HostedNetwork:
     """One network's SWIM node, keyring and pending timer.
 
     Attributes:
-        was_called: A peer has connected over TCP. Until then this site may be behind NAT, where nobody can
-            fetch its large values, so it sends each in an exchange of its own.
+        was_called: True once a peer has connected to this site over TCP. Until then this site may be behind
+            NAT, where peers cannot fetch values too large for a datagram, so it pushes each over TCP itself.
     """
 
     network: str

@@ -29,7 +29,7 @@ def allocate_slots(counts: Sequence[int], room: int) -> list[int]:
 def trim_to_size(
     candidates: Sequence[Candidate], texts: Sequence[str]
 ) -> tuple[tuple[Candidate, ...], tuple[str, ...]]:
-    """Keep the best-ranked candidates whose *texts* fit the size limit, in their order."""
+    """Return the best-ranked candidates whose JSON *texts* fit in a ConfigMap, and those texts."""
     # A character takes at most 4 bytes, so most documents pass without being encoded.
     if 4 * sum(map(len, texts)) <= MAX_ROUTED_BYTES:
         return tuple(candidates), tuple(texts)

@@ -6,7 +6,8 @@ The revision increments only when the digest changes. An unchanged overlay keeps
 until half its validity has passed. An idle grid therefore rarely writes, and an expired overlay means that
 the operator is down.
 
-Metrics alone cause at most one revision in ten seconds, because each costs several API writes.
+Changes of rank and load alone cause at most one revision in ten seconds, because each costs several API
+writes. A provider that becomes heavily overloaded is published at once.
 
 An overlay without candidates is still published, so that the gateway stops using old routes.
 """
@@ -122,8 +123,8 @@ def render(
 
     offers: keyed by (kind, name).
     previous: the gateway's last overlay, which supplies the prior order and revision.
-    renew: extend the validity of unchanged content once half of it has passed.
-    pace: keep a *previous* that is younger than PACE_S, if only metrics have moved.
+    renew: if True, unchanged content gets a new validity period once half of the old one has passed.
+    pace: if True, a *previous* that is younger than 10 s is kept when only ranks and load have changed.
     """
     cache = RenderCache() if cache is None else cache
     if cache.target != target or cache.preference != preference:
@@ -217,9 +218,9 @@ def _cut_capabilities(rankings: Sequence[CachedRanking], kept: Sequence[Candidat
 
 
 def _unavailable_models(rankings: Sequence[CachedRanking], cut: Offers) -> Iterator[str]:
-    """Yield the models that have no candidate because they are down or were *cut* by the limits.
+    """Yield the models without a candidate, because they are down or did not fit in the overlay (*cut*).
 
-    Models that the gateway may not use are not revealed, and the list is limited in size.
+    Models that the gateway may not use are not revealed, and the list ends at 32,000 bytes.
     """
     size = 0
     down = (

@@ -19,7 +19,7 @@ class OverlayTarget:
     """The gateway that an overlay is rendered for.
 
     site: the consumer site's name. If no such GridSite exists, the view's location is unknown.
-    max_age_s: valid_until - generated_at.
+    max_age_s: the seconds for which a rendered overlay is valid.
     """
 
     grid_id: str
@@ -34,13 +34,15 @@ class OverlayTarget:
 
 @dataclass(frozen=True, slots=True)
 class RenderedOverlay:
-    """A rendered overlay with its diagnostics.
+    """A gateway's rendered overlay, with its diagnostics.
 
-    due: the overlay changed or was renewed.
-    dropped: the number of candidates over the limits.
-    duplicates: providers omitted because another yields the same candidate.
-    texts: the listed candidates' JSON lines; None if the previous overlay was reused.
-    unserved: a (site, provider, model) for each provider with a model that the limits left no candidate.
+    Attributes:
+        due: True if the overlay must be written, because it changed or got a new validity period.
+        dropped: The number of candidates left out because of the overlay's size limits.
+        duplicates: The providers left out because another provider yields the same candidate.
+        texts: The JSON lines of the listed candidates, or None if the previous overlay was reused.
+        unserved: A (site, provider, model) for each provider with a model that lost all its candidates to the
+            size limits.
     """
 
     overlay: Overlay

@@ -22,13 +22,16 @@ class WriteStatus:
 
 @dataclass(frozen=True, slots=True)
 class WriteOverlay:
-    """Write a gateway's overlay ConfigMap.
+    """An action: write a gateway's overlay ConfigMap.
 
-    owner: the GridNetwork's (name, uid).
-    restored: the write reverts an external edit or deletion.
-    recreate: the ConfigMap is immutable and must be deleted first.
-    projected: gateway pods may mount the ConfigMap.
-    known: the operator's ConfigMap was observed, so the name cannot belong to someone else's.
+    Attributes:
+        owner: The GridNetwork's (name, uid).
+        restored: True if the write reverts someone else's edit or deletion of the ConfigMap.
+        recreate: True if the ConfigMap is immutable and must be deleted first.
+        projected: True if gateway pods may mount the ConfigMap. They are then annotated after the write, so
+            that the kubelet updates the volume at once.
+        known: True if the operator has seen its own ConfigMap under this name, so it need not check for a
+            user's.
     """
 
     namespace: str
@@ -78,10 +81,11 @@ class Emit:
 
 @dataclass(frozen=True, slots=True)
 class WriteSite:
-    """Apply the operator's fields of a GridSite spec, preserving those of other managers.
+    """An action: apply the operator's fields of a GridSite, preserving those of other field managers.
 
-    uid, version: the object that the write was decided on; empty if there was none. If that has changed
-    since, the write fails.
+    Attributes:
+        uid, version: The uid and resourceVersion of the GridSite when the write was decided, or "" if it did
+            not exist. The write fails if the GridSite has been changed or created since.
     """
 
     name: str

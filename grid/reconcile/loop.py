@@ -107,7 +107,10 @@ class ReconcileLoop:
         self.observer.stop()
 
     def not_ready(self) -> Iterator[str]:
-        """Yield the reasons for failing /readyz. A follower is ready if it could take over."""
+        """Yield the reasons for failing /readyz.
+
+        A replica that is not the leader is ready if it could take over.
+        """
         if not self.observer.resources_synced:
             yield "waiting for the first list from the Kubernetes API"
         yield from self.observer.watch_errors()

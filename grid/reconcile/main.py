@@ -1,6 +1,6 @@
 """Entry point of `grid-operator` and its `explain` subcommand.
 
-Exit codes: 0 after a signal, 1 if start-up or `explain` fails, 2 for invalid flags, environment
+Exit codes: 0 on success or after a signal, 1 if start-up or `explain` fails, 2 for invalid flags, environment
 or files.
 """
 

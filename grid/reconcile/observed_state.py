@@ -103,7 +103,7 @@ class SiteProbe:
     """A site's latest probe result and its count of consecutive successes or failures.
 
     at: when the probe finished.
-    ever_connected: this or an earlier probe reached the gateway.
+    ever_connected: True if this or an earlier probe connected to the site's gateway.
     """
 
     found: TlsResult
@@ -117,8 +117,8 @@ class StoredOverlay:
     """An overlay ConfigMap as observed.
 
     text: None if the data key is missing.
-    revision: from the annotation, or 0; used if the text is lost.
-    immutable: the API server rejects updates to it.
+    revision: the revision in the ConfigMap's annotation, or 0. It is used if the text is lost.
+    immutable: True if the ConfigMap is marked immutable, so the API server rejects updates to it.
     overlay: the parsed text; None if it is invalid or this process already tracks the gateway.
     """
 
@@ -156,16 +156,16 @@ class ObservedState:
     members, certificates: gossiped membership and PEM, by (network, site).
     site_probes: gateway probe results by site.
     identity: the local certificate check; None without a local GridSite.
-    expiries: those of the local certificate and its CA.
+    expiries: when the local certificate and its CA expire.
     gateways: the last /status by (namespace, gateway).
     stored: the overlay ConfigMaps in readable namespaces.
     topologies: the topology ConfigMaps by (namespace, name).
     server_name: the DNS name in the local certificate, or "".
     forbidden_namespaces: the error for each namespace whose ConfigMaps are unreadable.
-    write_errors: the errors of failed overlay writes, by (namespace, name).
+    write_errors: the errors of failed overlay and topology writes, by (namespace, name).
     gateway: the local gateway's `host:port`, or "".
     meshes: mesh status by network.
-    settled: the mesh has synced and every provider probe has run once.
+    settled: True once the mesh has synced and every provider probe has run once.
     clock_offset_s: wall-clock minus monotonic time. Ages use the latter, published timestamps the former.
     reported: each (network, site) whose provider list has arrived, even if it is empty.
     spend: the gossiped spend and when it was published, by (network, site).

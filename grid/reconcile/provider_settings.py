@@ -84,9 +84,9 @@ def discovery_error(provider: InferenceProvider, namespace: str) -> SettingsErro
 
 
 def _tls_error(probe: str, tls: EndpointTls, url: str, namespace: str) -> SettingsError | None:
-    """Return an error unless a probe's `tls` is for an https URL and uses only mounted Secrets.
+    """Return an error unless a probe's `tls` is for an https URL and uses only the operator's Secrets.
 
-    *namespace* is the operator's.
+    Those are the two that the operator mounts from its own *namespace*. *probe* starts the error's reason.
     """
     if not url.startswith("https://"):
         return SettingsError(f"{probe}TlsWithoutHttps", "tls requires an https endpoint")

@@ -25,10 +25,10 @@ class SettingsInvalid(Exception):
 class OperatorSettings:
     """The operator's process settings.
 
-    site: GRID_SITE, which is also the certificate's common name.
+    site: the local site's name, from GRID_SITE. A pinned certificate must have it as its common name.
     tls: the directory with tls.crt, tls.key and ca.crt.
-    lease: derived from GRID_LEASE_S.
-    local_gateway: GRID_GATEWAY_LOCAL, or "".
+    lease: the timing of leader election, derived from GRID_LEASE_S.
+    local_gateway: the `host:port` at which this site reaches its own provider gateway, or "" if not set.
     """
 
     site: str

@@ -64,7 +64,7 @@ _NEW_AND_EXISTING, _EXISTING_ONLY = Admission.NEW_AND_EXISTING, Admission.EXISTI
 
 @dataclass(frozen=True, slots=True)
 class HysteresisPolicy:
-    """Hysteresis settings. Thresholds are in 0..1 with `exit` below `enter`; durations are seconds.
+    """The load thresholds (0..1) and delays (seconds) for closing a provider and reopening it.
 
     missing: the admission state of a provider whose metrics have no load signal.
     """
@@ -97,7 +97,7 @@ class LoadSample:
 
 @dataclass(frozen=True, slots=True)
 class AdmissionLimit:
-    """A cap on admission that applies regardless of load."""
+    """The most permissive admission that a drain, ill health or a stale report allows, whatever the load."""
 
     state: Admission
     reason: AdmissionReason
@@ -105,15 +105,16 @@ class AdmissionLimit:
 
 @dataclass(frozen=True, slots=True)
 class AdmissionState:
-    """A provider's admission state and sample counters.
+    """A provider's admission state, with the counts of load samples that decide its next change.
 
-    since: when the state began, in Unix seconds.
-    bad: how many samples in a row were overloaded or empty.
-    absent: how many in a row were empty.
-    good: how many in a row were healthy.
-    good_since: when the healthy streak began.
-    sample: the last sample's number, or None.
-    released_at: when the last limit ended.
+    Attributes:
+        since: When the state began, in Unix seconds.
+        bad: How many samples in a row were overloaded or had no load signal.
+        absent: How many samples in a row had no load signal.
+        good: How many samples in a row were healthy.
+        good_since: When the run of healthy samples began.
+        sample: The last sample's sequence number, or None.
+        released_at: When the last limit on admission, such as a drain or failed health checks, ended.
     """
 
     state: Admission

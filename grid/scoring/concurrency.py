@@ -28,11 +28,12 @@ _SIGNIFICANT_BITS = 4
 class LearnedConcurrency:
     """An estimate of how many requests a server runs at once, with the observations behind it.
 
-    value: the estimate, or 0 without recent evidence.
-    peak, earlier_peak: the highest running count since `period_at`, and in the period before.
-    full_at: when requests last waited while there was an estimate.
-    queued_scrapes, queued_since: how many of the latest scrapes showed a queue, and when the first did.
-    probe: a count above the peaks that is being tried, or 0.
+    Attributes:
+        value: The estimate, or 0 if the server has had no lasting queue recently.
+        peak, earlier_peak: The most requests seen running since `period_at`, and in the period before.
+        full_at: When a queue last created or confirmed the estimate.
+        queued_scrapes, queued_since: How many of the latest scrapes showed a queue, and when the first did.
+        probe: A concurrency above the peaks that is being tried, or 0.
     """
 
     value: int = 0

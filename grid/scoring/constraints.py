@@ -59,7 +59,7 @@ def trust(offer: Offer, view: GatewayView) -> Refusal | None:  # noqa: ARG001 (a
 
 
 def lifecycle(offer: Offer, view: GatewayView) -> Refusal | None:  # noqa: ARG001
-    """Reject providers that do not respond to health checks."""
+    """Reject Unavailable providers, which do not answer health checks or have invalid settings."""
     return Refusal.PROVIDER_UNAVAILABLE if offer.phase is _UNAVAILABLE else None
 
 
@@ -102,7 +102,11 @@ def _is_open(offer: Offer) -> bool:
 
 
 def admitted(offer: Offer, view: GatewayView) -> Admission:
-    """Return the admission state to publish. Workload gateways treat missing data as open."""
+    """Return the admission state to publish for an offer in one gateway's overlay.
+
+    For a gateway with the `workload` profile, a provider that is closed only for lack of metrics or of health
+    check results is open.
+    """
     if view.profile is _WORKLOAD and offer.reason in UNKNOWN:
         return Admission.NEW_AND_EXISTING
     return offer.admission

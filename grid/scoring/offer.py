@@ -30,20 +30,23 @@ class GatewayProfile(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """One capability (kind, name) of one provider, independent of any gateway.
+    """One model or tool of one provider, as an input to ranking that is the same for every gateway.
 
-    place: the location of the provider's site.
-    cluster: the gateways' upstream cluster for it.
-    provider: the InferenceProvider's name, used to resolve and report duplicates.
-    access: labels that a gateway's site must have; empty allows all.
-    trusted: the provider's site is Active.
-    base: the score without locality.
-    external: it leads outside the grid; None for a stored candidate that does not say.
-    residence: where its requests stay, if that is not `place`.
-    load_percent, max_concurrency, learned_concurrency, overflow: as in a Candidate.
-    former_cluster, api_clusters: as in a Candidate.
-    older_site: its site's operator is of 0.2.0 or before.
-    is_last_resort: it opens if no other offer inside the grid is open, whatever its metrics say.
+    Attributes:
+        place: The location of the provider's site.
+        cluster: The name of the upstream cluster through which gateways reach the provider.
+        provider: The InferenceProvider's name, used to resolve and report duplicates.
+        access: The labels that a gateway's site must have. If empty, every gateway is allowed.
+        trusted: True if the provider's site may get traffic, which normally means that it is Active.
+        base: The score without locality.
+        external: True if the provider is outside the grid. None for a stored candidate that does not say.
+        residence: The location in which requests to the provider are known to stay, if that is not `place`.
+        load_percent, max_concurrency, learned_concurrency, overflow: As in a Candidate.
+        former_cluster, api_clusters: As in a Candidate.
+        older_site: True if the provider's site runs an operator of 0.2.0 or earlier.
+        is_last_resort: True if the provider is healthy and the network sets `lastResort: healthy`. The offer
+            is then opened, whatever its metrics say, if no other offer is open. An own server that is not
+            overloaded may also be opened so that a paid API does not get its traffic.
     """
 
     kind: str
@@ -84,7 +87,7 @@ class Offer:
 class GatewayView:
     """A gateway's location, site labels and profile. Without a GridSite, location and labels are empty.
 
-    site_error: why its sovereignty zone is unknown, or "".
+    site_error: why the gateway's sovereignty zone is unknown, or "". With an error, it gets no candidates.
     """
 
     place: SiteLocation

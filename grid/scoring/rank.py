@@ -87,7 +87,8 @@ class Ranking:
     """One capability's eligible offers, best first, and the excluded ones.
 
     refused: offers rejected by a constraint, sorted by stable id.
-    duplicates: offers with the same stable id as a ranked one. The most open wins, then the first by name.
+    duplicates: offers left out because a ranked one has the same stable id. The most open offer is kept, then
+        a fresh one, then one that takes overflow, then the first by provider name.
 
     Sort keys are not stored: for ten gateways they would take a tenth of the operator's memory.
     """

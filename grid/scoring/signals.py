@@ -49,7 +49,8 @@ LOCALITY: dict[BackendKind, dict[Tier, float]] = {
 class Signals:
     """A provider's load, latency and cost. None means not measured.
 
-    queue, kv_cache, prefix_hit: ratios in 0..1.
+    queue, kv_cache, prefix_hit: the used share of the queue and of the KV cache, and the prefix cache hit
+    ratio. Scoring clamps each to 0..1.
     cost_usd_per_1k: the price of 1,000 input tokens; 0 is free.
     """
 

@@ -29,7 +29,7 @@ class CaIdentity:
 
 @functools.lru_cache(maxsize=64)
 def authorities(bundle: str) -> tuple[x509.Certificate, ...]:
-    """Parse a CA bundle. It is empty if the text is malformed or may contain a private key."""
+    """Return a PEM bundle's certificates, or () if it is malformed, too large or may hold a private key."""
     pem = bundle.encode(errors="replace")
     if isinstance(parse_leaf(pem), CertificateRejection):
         return ()
@@ -56,7 +56,8 @@ def has_name(certificate: x509.Certificate, dns_name: str) -> bool:
 def trusted_until(pem: bytes, identity: CaIdentity) -> float:
     """Return the Unix time until which a PEM chain, leaf first, proves *identity*; 0 if it never does.
 
-    The chain is checked as of its start, because a renewed certificate can arrive before our clock agrees.
+    The chain is checked as of the start of its validity, because a renewed certificate can arrive before our
+    clock agrees.
     """
     return _path_end(_longest_lasting_path(pem, identity))
 

@@ -77,7 +77,7 @@ def parse_leaf(pem: bytes) -> LeafCertificate | CertificateRejection:
 
 
 def is_pinned(found: Fingerprint, pins: Iterable[str]) -> bool:
-    """Check a fingerprint against the pins, ignoring malformed ones."""
+    """Return whether a certificate fingerprint equals one of the first two well-formed *pins*."""
     parsed = [pin for text in pins if (pin := parse_fingerprint(text)) is not None]
     return any(hmac.compare_digest(found, pin) for pin in parsed[:MAX_PINS])
 

@@ -35,7 +35,7 @@ class Fact:
     """A versioned payload that one site (`origin`) published on one gossip channel (`lane`).
 
     revision: counts the origin's writes to the lane.
-    age_s: the sum of the times that nodes have stored it, excluding transit.
+    age_s: the seconds since it was published, counting only the time that nodes held it, not transit.
     payload: None if only the digest is announced.
     """
 
@@ -148,7 +148,10 @@ class MemberForgotten:
 
 @dataclass(frozen=True, slots=True)
 class FactReceived:
-    """A newer revision of another site's fact arrived. `changed` is False for a refresh of the same bytes."""
+    """An event: a newer revision of a value (fact) that another site gossips has arrived.
+
+    `changed` is False if the payload has the same bytes as before.
+    """
 
     lane: Lane
     origin: str

@@ -110,7 +110,7 @@ class SwimNode:
         return self._finish(now)
 
     def leave(self, now: float) -> list[Output]:
-        """Announce a voluntary leave. Later calls produce no output."""
+        """Announce to some members that this site leaves. The node then ignores messages and timers."""
         if self.has_left:
             return []
         me = self.view.me
@@ -155,7 +155,7 @@ class SwimNode:
     def offer(self, now: float, *, whole: bool = False) -> bytes:
         """Build a push/pull request with all members, this site's facts, and digests of other sites' facts.
 
-        With *whole*, this site's large payloads replace their digests, if the request then still fits
+        This site's large facts are sent as digests too, unless *whole* is set and the request then still fits
         MAX_OFFER.
         """
         return self._sender.offer(now, whole=whole)

@@ -54,7 +54,8 @@ class MembershipView:
     agreed_at: when a peer's digest last matched ours, if ever.
     revisions: this node's last revision on each lane.
     counts: event counters for metrics.
-    young_until: until then no tombstone can have expired, so those of unknown members are accepted.
+    young_until: the time until which this node records dead or departed members that it never knew. Before
+        then, none of its own tombstones can have expired.
     """
 
     def __init__(

@@ -21,7 +21,7 @@ def read(path: Path) -> bytes | None:
 
 
 def replace(path: Path, data: bytes) -> None:
-    """Replace the file, creating its directory. Raises OSError, leaving the old content."""
+    """Replace a file atomically, creating its directory if needed. Raises OSError."""
     _must_be_file(path)
     path.parent.mkdir(parents=True, exist_ok=True)
     atomic.write(path, data, 0o644)  # the gateway runs as another user, and overlays contain no secrets

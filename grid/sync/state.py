@@ -28,8 +28,8 @@ class SyncOutcome(StrEnum):
 class SyncState:
     """The syncer's state: the last valid overlay, and any current problem with the ConfigMap.
 
-    good, overlay: its bytes and parsed form; None before the first.
-    accepted_at: when it was accepted.
+    good, overlay: the bytes and parsed form of the last valid overlay; None before the first.
+    accepted_at: when that overlay was accepted.
     refreshed_at: when the ConfigMap last confirmed it.
     problem: the current error with the ConfigMap, or "".
     """

@@ -68,7 +68,10 @@ class OverlaySyncer:
         file.sweep(self.output, self.now())
 
     async def sync_once(self) -> SyncStep:
-        """Fetch the ConfigMap once and write its overlay if valid. Raises KubeError or OSError."""
+        """Fetch the ConfigMap once and write its overlay to the file if it is valid. Raises KubeError.
+
+        A failed write raises nothing, and sets `write_error`.
+        """
         document = await self.kube.get(CONFIG_MAP, self.source.configmap, self.source.namespace)
         return await self._handle_document(document)
 
@@ -133,7 +136,10 @@ class OverlaySyncer:
                 await self._check()
 
     async def _check(self) -> None:
-        """Restore the output file to the last good overlay if it was changed or deleted. Hold the lock."""
+        """Restore the output file to the last good overlay if it was changed or deleted.
+
+        The caller must hold the lock.
+        """
         try:
             found = await asyncio.to_thread(file.read, self.output)
         except OSError:

@@ -39,7 +39,7 @@ class AdminRoute:
     """An admin endpoint. `answer` receives the request body, and must do no I/O.
 
     refresh: awaited before each answer, to fetch state from another process.
-    takes_query: `answer` receives the query string instead of the body.
+    takes_query: if True, `answer` receives the query string instead of the body.
     """
 
     path: str

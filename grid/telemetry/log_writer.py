@@ -29,7 +29,7 @@ class Output(Protocol):
 
 
 class BackgroundLogWriter:
-    """A non-blocking log stream. *on_drop* is told how many lines were not written.
+    """A non-blocking log stream. *on_drop* is called with the number of lines that get dropped.
 
     The thread starts with the first write.
     """

@@ -78,7 +78,10 @@ async def _fill(snapshot: Snapshot, kube: KubeApi, namespace: str, now: datetime
 
 
 async def _public_url(gateway: GatewayView, kube: KubeApi) -> str:
-    """Return the https URL of the Service with the gateway's name, as in the charts, or "" if none."""
+    """Return the https URL of the Service that has the gateway's name, as in the Helm charts.
+
+    Returns "" if the Service is missing, may not be read, or has no external address.
+    """
     try:
         service = await kube.get(SERVICE, gateway.name, gateway.namespace)
     except KubeError as error:

@@ -64,7 +64,10 @@ async def _read_workloads(gateway: GatewayView, kube: KubeApi) -> _Workloads:
 
 
 def _with_pods(gateway: GatewayView, workloads: _Workloads) -> GatewayView:
-    """Return *gateway*, marked as not running if it has neither a status report nor a ready pod."""
+    """Return *gateway*, marked as not running if it has no status report and its workloads no ready pod.
+
+    If neither a Deployment nor a StatefulSet could be read, *gateway* is returned unchanged.
+    """
     if gateway.report is not None:
         return gateway
     why = ""
@@ -78,7 +81,7 @@ def _with_pods(gateway: GatewayView, workloads: _Workloads) -> GatewayView:
 async def _add_public_side(
     snapshot: Snapshot, gateway: GatewayView, workloads: _Workloads, kube: KubeApi, now: datetime
 ) -> None:
-    """Add the findings about the gateway's certificates and keys, or a remark on why there are none."""
+    """Add the findings about the gateway's certificates and keys, or a remark on why the check failed."""
     unknown = f"Public certificate of {gateway.name}: not checked"
     try:
         configmap = await kube.get(CONFIG_MAP, gateway.name, gateway.namespace)

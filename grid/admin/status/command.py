@@ -85,7 +85,8 @@ def _sources(options: StatusOptions, now: Callable[[], datetime]) -> list[_Sourc
 def _probed(source: _Source, options: StatusOptions) -> Snapshot:
     """Send a probe request for each model in use, and return the site's snapshot with the results.
 
-    It waits a short while for the operator to record their outcomes.
+    It waits up to 10 s for the requests' outcomes to show in the snapshot. If the edge cannot be used, the
+    snapshot gets a "not probed" problem instead.
     """
     snapshot = source.read()
     models = models_to_probe(snapshot)

@@ -40,7 +40,7 @@ def model_rows(snapshot: Snapshot, sites: Mapping[str, Verdict]) -> Iterator[Mod
 
 
 def models_to_probe(snapshot: Snapshot) -> list[str]:
-    """List the models that clients may ask this site for, except those that are drained everywhere."""
+    """List the models that clients may ask this site for, except those whose providers are all drained."""
     offered: set[str] = set()
     for gateway in snapshot.gateways:
         offered.update(each.name for each in gateway.overlay.candidates if each.kind == INFERENCE_MODEL)
@@ -142,7 +142,10 @@ def _verdict(offer: Offer, snapshot: Snapshot, site: Verdict | None) -> Verdict:
 
 
 def _precedence(verdict: Verdict) -> tuple[bool, bool, bool, bool]:
-    """Return the sort key for picking among the gateways' verdicts: failures first, then answers."""
+    """Return the sort key for picking one gateway's verdict on a model, where the lowest key is shown.
+
+    Faults sort first, then `ok` after a request, `ok` but untried, other states, and `excluded`.
+    """
     return not verdict.is_wrong, verdict.state == "excluded", verdict.state != "ok", _is_untried(verdict)
 
 

@@ -19,10 +19,10 @@ class Offer:
     """A model, tool or agent of one provider, as `grid-admin status` lists it.
 
     Attributes:
-        verdict: The state by the provider's settings and health alone. If it is `ok`, its cause is a remark.
+        verdict: The state by the provider's settings and health alone. The cause of an `ok` is a remark.
         why_closed: Why gateways may send the provider no new sessions.
         unlisted: A message if the server does not list this model. The server may still know it by an alias.
-        not_routed: Why no request can name this offer, or "".
+        not_routed: Why gateways do not route to this entry, such as for an agent, or "" if they do.
         provider: The name of the InferenceProvider, if that is known.
     """
 

@@ -67,10 +67,12 @@ class ProbeFailure(NamedTuple):
     """The error that a probe request got instead of an answer.
 
     Attributes:
-        text: The status and the error's message.
-        is_callers_fault: The probe's key or address was refused, which says nothing about the model.
-        is_held_back: A limit or a rule kept the edge from asking the one provider that the probe named.
-        other_api: The path of an API that the model has, and for which there is no probe.
+        text: The HTTP status and the error's message, or a description of a timeout or broken connection.
+        is_callers_fault: True if the edge refused the probe's API key or address, or the key is at a limit.
+            That says nothing about the model.
+        is_held_back: True if the probe named one provider, and the edge did not ask that provider because of
+            a spending cap or a routing rule.
+        other_api: The path of an audio or image API that the model has and that cannot be probed, or "".
     """
 
     text: str
@@ -88,9 +90,9 @@ class ProbeResults:
     """The results of all probe requests. A result of None means that the request succeeded.
 
     Attributes:
-        models: By model, the result of a request that the edge routed as any other.
-        offers: The result for each provider that was asked.
-        skipped: Why a provider that takes new sessions was not asked.
+        models: By model, the result of a request for which the edge chose the provider, as for any client.
+        offers: By model, site and upstream cluster, the result for each provider that was asked.
+        skipped: By the same key, why a provider that takes new sessions was not asked.
         first_names: For each `MODEL:latest` alias that was skipped, the name that was probed instead.
     """
 
@@ -102,11 +104,12 @@ class ProbeResults:
 
 @dataclass(frozen=True, slots=True)
 class EdgeClient:
-    """A client of one edge.
+    """An HTTP client that sends the requests of `grid-admin status --probe` to one edge gateway.
 
     Attributes:
         certificate: The edge's own certificate in DER, which is trusted under any host name.
-        affinity_key: Signs the tickets that name a candidate; empty if it is not at hand.
+        affinity_key: The key that signs probe tickets, which are headers that make the edge use one given
+            provider. It is empty if the site's folder has no readable key.
     """
 
     url: str

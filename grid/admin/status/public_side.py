@@ -30,7 +30,7 @@ def certificate_paths(config: Mapping[str, Any]) -> list[str]:
 
 
 def add_certificate(snapshot: Snapshot, where: str, pem: bytes, now: datetime) -> None:
-    """Check a public certificate, and add a problem to *snapshot* if it is invalid or expires soon.
+    """Check a public certificate, and add a problem to *snapshot* if it is not PEM or expires soon.
 
     If the grid has other edges, also add a remark with its fingerprint, for comparing between sites.
     """

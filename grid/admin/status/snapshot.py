@@ -25,7 +25,7 @@ class GatewayView:
 
     Attributes:
         report: The gateway's reported status, or None if it has no status page.
-        if_silent: The message to show if that page does not answer.
+        if_silent: The message to show if the gateway's status page does not answer.
     """
 
     name: str
@@ -61,7 +61,7 @@ class Snapshot:
     Attributes:
         problems: The problems that no resource's status shows.
         remarks: Facts that are no fault, such as those to compare with other sites.
-        edge_url: Where clients reach its edge, or "".
+        edge_url: The URL at which clients reach the site's edge, or "" if it is unknown.
         probes: The results of the `--probe` requests; None if there were none.
     """
 

@@ -49,8 +49,8 @@ class ActionApplier:
     now: monotonic Unix seconds; adding `clock_offset` gives wall-clock time.
     random: returns 0..1, for jitter.
     on_result: called with each action's verb and outcome, for metrics.
-    round_s: the time after which a batch starts no more objects.
-    write_errors: the last error of each failed overlay write, by (namespace, name).
+    round_s: the seconds after which one `apply` call starts writing no further objects.
+    write_errors: the last error of each failed overlay or topology write, by (namespace, name).
     """
 
     kube: KubeApi

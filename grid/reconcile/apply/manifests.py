@@ -30,7 +30,10 @@ def configmap(action: WriteOverlay) -> Document:
 
 
 def topology_configmap(action: WriteTopology) -> Document:
-    """Build a topology's ConfigMap, with a label that marks it as one and selects it alone."""
+    """Build a gateway's topology ConfigMap, owned by its GridNetwork.
+
+    Its topology label has the ConfigMap's name as its value, so a label selector can match this one alone.
+    """
     metadata = _metadata(action)
     metadata["labels"][LABEL_TOPOLOGY] = label_value(action.name)
     return {"metadata": metadata, "data": dict(action.data)}

@@ -9,7 +9,10 @@ from grid.reconcile.apply.manifests import configmap
 
 
 async def apply_overlay(kube: KubeApi, action: WriteOverlay) -> Document:
-    """Write the ConfigMap, unless its name belongs to one with a user's data. Raises KubeError."""
+    """Write a gateway's overlay ConfigMap, and return it. Raises KubeError.
+
+    The write is refused if a ConfigMap of that name has data and was not created by the operator.
+    """
     if not action.known:
         for existing in (await kube.list(CONFIG_MAP, action.namespace, name=action.name)).items:
             if (existing.get("data") or existing.get("binaryData")) and not _is_ours(existing["metadata"]):

@@ -16,7 +16,10 @@ _REFRESH_AFTER_S = (0, 2, 10)
 
 
 async def apply_topology(kube: KubeApi, action: WriteTopology) -> Document:
-    """Write the ConfigMap, unless its name belongs to one that a user made. Raises KubeError."""
+    """Write a gateway's topology ConfigMap, and return it. Raises KubeError.
+
+    The write is refused if a ConfigMap of that name exists and was not created by the operator.
+    """
     for existing in (await kube.list(CONFIG_MAP, action.namespace, name=action.name)).items:
         if LABEL_TOPOLOGY not in existing["metadata"].get("labels", {}):
             why = f"the operator did not create ConfigMap {action.name}; delete it or set configMapName"

@@ -129,8 +129,9 @@ def _resume(stored: Admission | None, now: float) -> AdmissionState:
 def _stored_overloads(context: NetworkContext) -> set[tuple[str, ...]]:
     """Return the providers that the stored overlays and statuses show as closed only by overload.
 
-    Each is a (site, provider) or a (site, cluster, name). Both sources are needed: an overlay shows a model's
-    last provider as open, and an older operator's overlay gives no reason.
+    Each entry is a (site, provider) from a status, or a (site, cluster, model or tool) from an overlay. Both
+    sources are needed: an overlay shows a model's last provider as open even when it is overloaded, and an
+    older operator's overlay gives no reason.
     """
     found: set[tuple[str, ...]] = {
         (candidate.site, candidate.cluster, candidate.name)

@@ -17,7 +17,8 @@ def candidates_bounded(
 ) -> ConditionUpdate:
     """Build the CandidatesBounded condition, which says whether gateways get all their candidates.
 
-    A gateway counts as too old for packed candidates only if its status shows that.
+    It is false if an overlay is full, or if a gateway's status shows that it is too old to read the overlay's
+    compressed candidates.
     """
     full, old, unknown = [], [], []
     for outcome in outcomes:

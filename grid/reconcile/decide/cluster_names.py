@@ -46,7 +46,8 @@ def cluster_claims(
 def cluster_owner(name: str, claimants: set[str], before: Upstream | None, context: NetworkContext) -> str:
     """Return the site that a cluster name leads to, or "" if no single site can claim the name.
 
-    A site's reserved name and an existing owner take precedence, so no site can take over another's traffic.
+    `gateway-SITE` always leads to SITE, and any other name stays with its previous owner for as long as that
+    site claims it. So no site can take over another's traffic.
     """
     site = _site_in_name(name, context.sites)
     if site:
@@ -82,8 +83,9 @@ def settle_names(
 ) -> Offers:
     """Return a gateway's offers without those whose shared cluster name leads to another site.
 
-    If the operator does not render a name's address, the name may lead to any of its users. Each of its
-    offers then gets the constraints of them all. *stored* has the candidates that stand in for silent sites.
+    If the operator does not render a name's address, the name may lead to any site that uses it. Each offer
+    under that name then gets the access and residency constraints of all of them. *stored* has the candidates
+    from the previous overlay for sites that have not reported since a restart.
     """
     if not contested:
         return offers

@@ -41,7 +41,11 @@ TOMBSTONE_TTL_S = 3600.0
 
 
 def site_writes(observed: ObservedState) -> Iterator[WriteSite]:
-    """Yield writes for newly discovered sites and changed gateway addresses."""
+    """Yield the GridSite writes for newly discovered sites, and for changes to known ones.
+
+    A discovered site's role, location, labels and gateway endpoint follow its gossip and its grant. For the
+    local site and for a manually created GridSite, only the endpoint is updated.
+    """
     sites = {site.metadata.name: site for site in observed.sites}
     yield from _update_local_site(sites.get(observed.site), observed.gateway)
     open_networks = {
@@ -117,7 +121,10 @@ def _holds_only_record(site: GridSite, observed: ObservedState) -> bool:
 
 
 def _is_gone(site: GridSite, networks: set[str], observed: ObservedState, now: float) -> bool:
-    """Check whether a site left, expired from the mesh, or belongs to a deleted network."""
+    """Return whether a site has left, belongs to a deleted network, or has been unknown to the mesh.
+
+    An unknown site counts as gone only once the operator has run for an hour and its mesh has synced.
+    """
     network = site.spec.grid_network_ref
     if network not in networks:
         return f"GridNetwork {network}" not in observed.unreadable

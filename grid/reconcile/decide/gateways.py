@@ -29,13 +29,15 @@ GatewayKey = tuple[str, str, str]
 
 @dataclass(frozen=True, slots=True)
 class OverlayState:
-    """One gateway's last overlay, text and rankings, kept between reconciles.
+    """One gateway's last overlay, with its text and rankings, kept between reconciles.
 
-    distributed: the last revision seen in its ConfigMap, or "".
-    last_revision: the revision to continue from if the overlay was lost, else 0.
-    settled: the ConfigMap matched `text` at the last reconcile.
-    retained: candidates found at start-up that gossip has not confirmed yet.
-    reads_packed: the gateway uses packed candidates; None until its status shows whether it does.
+    Attributes:
+        distributed: The last revision seen in the gateway's ConfigMap, or "".
+        last_revision: The revision to continue from if the overlay was lost, and otherwise 0.
+        settled: True if the ConfigMap held `text` at the last reconcile.
+        retained: The candidates found in the ConfigMap at start-up that gossip has not confirmed yet.
+        reads_packed: True if the gateway reads an overlay's compressed candidates, False if it is too old,
+            and None until its status shows which.
     """
 
     overlay: Overlay | None = None

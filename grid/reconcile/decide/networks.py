@@ -23,12 +23,15 @@ from grid.scoring.rank import RankingPolicy
 class NetworkContext:
     """A network's sites, providers, gateways and policy for one reconcile.
 
-    sites: the network's own. `site_states` covers all networks.
-    unserved: a message for each gatewayRef that gets no overlay.
-    withheld: a message for each candidate that is left out of `remote`.
-    stored: the overlay ConfigMaps by (namespace, name).
-    grace: the start-up grace period is running.
-    awaited: the sites that had retained candidates when this reconcile began.
+    Attributes:
+        sites: The GridSites of this network, by name.
+        site_states: The state of every GridSite, in any network.
+        unserved: A message for each gatewayRef that gets no overlay.
+        withheld: A message for each model or tool of another site that is left out of `remote`.
+        stored: The overlay ConfigMaps by (namespace, name).
+        grace: True during the operator's start-up grace period.
+        awaited: The sites whose candidates from before a restart were still unconfirmed when this reconcile
+            began.
     """
 
     observed: ObservedState

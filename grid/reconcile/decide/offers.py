@@ -69,9 +69,10 @@ class AdmissionRules:
 class SiteContext:
     """The state of a provider's site, as an input to admission.
 
-    remote: the provider was learned through gossip.
+    remote: True if the provider was learned through gossip.
     member: the site's mesh membership, if any.
-    grace: the start-up grace period applies, so only a manual drain limits admission.
+    grace: True during the operator's start-up grace period, in which ill health and stale reports do not
+        close the provider. A drain still does.
     """
 
     place: SiteLocation
@@ -197,7 +198,7 @@ def limit(
 ) -> AdmissionLimit | None:
     """Return the strictest limit that drain, health or staleness puts on admission, or None.
 
-    Only manual drains apply during the start-up grace period.
+    During the operator's start-up grace period, only `trafficPolicy.drain` sets a limit.
     """
     if capacity.drain is _ALL:
         return _DRAINED

@@ -38,14 +38,15 @@ _LONGEST_LABEL = 80
 class OverlayResult:
     """The result of reconciling one gateway's overlay.
 
-    overlay_state: carried to the next reconcile.
-    phase: the last confirmed rollout step.
-    write: the ConfigMap write, if one is needed.
-    failed: the error of the last write attempt, or "".
-    accepted, serving: the revisions that the gateway reports, or "".
-    refused: why the gateway rejected its latest document, or "".
-    unroutable: the capabilities with a candidate whose cluster the gateway lacks.
-    resource_version: that of the ConfigMap, or "".
+    Attributes:
+        overlay_state: The state to carry to the next reconcile.
+        phase: The last confirmed rollout step: Rendered, Distributed, Accepted or Serving.
+        write: The ConfigMap write, if one is needed.
+        failed: The error of the last attempt to write the ConfigMap, or "".
+        accepted, serving: The revisions that the gateway reports, or "".
+        refused: Why the gateway rejected the latest overlay, or "".
+        unroutable: The models and tools with a candidate whose upstream cluster the gateway lacks.
+        resource_version: The ConfigMap's resourceVersion, or "".
     """
 
     gateway: Gateway
@@ -76,7 +77,6 @@ def render_overlays(
         # expire. Providers that are confirmed need a valid overlay, so the unconfirmed candidates are dropped
         # instead.
         if previous.retained.overdue and _any_eligible(offers, gateway.target.view):
-            # Local providers need a valid overlay, so only the unconfirmed candidates expire.
             previous = replace(previous, retained=RetainedCandidates())
         stored = _unconfirmed(previous, context)
         if stored:
@@ -107,8 +107,8 @@ def orphaned_overlays(observed: ObservedState, in_use: Container[tuple[str, str]
 def _off_site_offers(offers: Offers, context: NetworkContext) -> Offers:
     """Return the offers for gateways at other sites.
 
-    Those reach this site's providers through its provider gateway, so these offers are marked untrusted while
-    that is unreachable.
+    Such gateways reach this site's providers through its provider gateway, so this site's offers are marked
+    untrusted while the provider gateway is unreachable.
     """
     own = context.observed.site
     if own not in context.site_states or context.site_states[own].reason != GATEWAY_UNREACHABLE:
@@ -129,7 +129,10 @@ def _unconfirmed(previous: OverlayState, context: NetworkContext) -> tuple[Candi
 def _with_unconfirmed(
     offers: Offers, previous: OverlayState, view: GatewayView, context: NetworkContext
 ) -> Offers:
-    """Add the stored candidates that retention or the start-up grace period keeps routable."""
+    """Return *offers* plus the previous overlay's candidates whose providers have not reported yet.
+
+    This keeps those routes alive after the operator restarts.
+    """
     sites, ranking = context.sites, context.ranking
     if previous.retained.candidates:
         routable = routable_sites(previous.retained, context.site_states) & sites.keys()

@@ -42,7 +42,8 @@ class ReconcileState:
     """State carried from one reconcile to the next. A new leader starts with an empty one.
 
     configmaps: the (namespace, name) of each overlay in `overlays`.
-    spend: by network and grid ID. It outlasts an API outage, and a GridNetwork that is deleted and recreated.
+    spend: the tenants' spend by (network, grid ID). It outlasts an API outage, and a GridNetwork that is
+        deleted and recreated.
     """
 
     providers: Mapping[ProviderKey, ProviderAdmission] = field(default_factory=dict)
@@ -71,7 +72,10 @@ class Decision:
 
 
 def decide(observed: ObservedState, previous: ReconcileState, now: float) -> Decision:
-    """Run the pipeline. *now* is monotonic Unix seconds."""
+    """Return the Kubernetes writes and the gossip that one reconcile of the *observed* state calls for.
+
+    It does no I/O. *now* is monotonic Unix seconds.
+    """
     wall_time = now + observed.clock_offset_s
     sites = evaluate_sites(observed)
     providers = evaluate_providers(observed)

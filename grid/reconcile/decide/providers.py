@@ -38,15 +38,17 @@ _PER_1K = 1 / 1000  # the CRD prices per million tokens, scoring per thousand
 class ProviderState:
     """The evaluated state of a local InferenceProvider.
 
-    reason: empty if Available.
-    sites: the names of the sites that host it.
-    read: whether scrapes succeed; None before the first or without metricsConfig.
-    scrape_error: why scrapes fail.
-    warnings: spec problems that depend on its network.
-    scrape_note: what its last sample lacks.
-    served_models: the names that its server lists; None if they are unknown.
-    discovered: None without modelDiscovery.
-    metrics_error: why its metricsConfig is ignored.
+    Attributes:
+        reason: Why the provider is not Available, or "" if it is.
+        sites: The names of the sites that host the provider.
+        read: True if metrics scrapes succeed and False if they fail. None before the first scrape or without
+            metricsConfig.
+        scrape_error: Why metrics scrapes fail, or "".
+        warnings: The spec problems that depend on the provider's network or site.
+        scrape_note: A message about the signals that the last metrics sample lacks, or "".
+        served_models: The model names that the provider's server lists, or None if they are unknown.
+        discovered: The models that modelDiscovery found, or None if it is not enabled.
+        metrics_error: Why the provider's metricsConfig is ignored, or None.
     """
 
     provider: InferenceProvider
@@ -243,7 +245,8 @@ _BY_METRICS = {
 def _health_phase(provider: InferenceProvider, observed: ObservedState) -> tuple[ProviderPhase, str, str]:
     """Return a provider's phase, reason and message from its probes.
 
-    Until the probes decide, the stored status of the same generation is reused.
+    Until the probes decide, the stored status of the same generation is reused. A provider with neither a
+    healthCheck nor a metricsConfig is always Available.
     """
     if provider.spec.health_check is None and provider.spec.metrics_config is None:
         return _BY_HEALTH_CHECK[ProviderPhase.AVAILABLE]

@@ -29,8 +29,8 @@ class RetainedCandidates:
 
     Attributes:
         contact_at: When the first peer was heard, or None before that.
-        overdue: No peer was heard before a report would have expired, so the overlay's validity is no longer
-            extended.
+        overdue: True if no peer has been heard for as long as a provider's report takes to expire. The
+            overlay's validity is then not extended.
     """
 
     candidates: tuple[Candidate, ...] = ()

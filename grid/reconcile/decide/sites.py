@@ -49,7 +49,10 @@ TRANSITIONS: dict[str, frozenset[str]] = {
 
 @dataclass(frozen=True, slots=True)
 class SiteState:
-    """A site's phase and reason. Only verified sites get traffic; they may still have an error message."""
+    """A GridSite's phase, with its reason and any error message.
+
+    Only an Active site gets traffic. Even an Active site may have an error message.
+    """
 
     phase: str
     reason: str
@@ -169,7 +172,7 @@ def _is_local_gateway_down(site: GridSite, probe: SiteProbe | None) -> bool:
 def _check_endpoint(site: GridSite, member: SiteMember | None) -> SiteState | None:
     """Return the not-Active state of a site whose gateway endpoint is missing, malformed or plaintext.
 
-    Returns None if the endpoint is no obstacle to probing the site.
+    Returns None if the endpoint is usable, or if an edge site has none.
     """
     endpoint = site.endpoint
     if endpoint is None and site.spec.role != "edge":
@@ -218,7 +221,7 @@ _AMBIGUOUS = frozenset({TlsResult.UNTRUSTED_ISSUER, TlsResult.TLS_PROTOCOL_ERROR
 
 
 def _is_local_failure(probe: SiteProbe, identity: IdentityCheck | None) -> bool:
-    """Check whether our own TLS material failed the probe. A broken Secret must not close other sites."""
+    """Return whether our own certificate may have failed a probe, which must not close the probed site."""
     is_broken = identity is not None and identity.found is not TlsResult.VERIFIED
     return probe.found is TlsResult.TRUST_MATERIAL_MISSING or (is_broken and probe.found in _AMBIGUOUS)
 

@@ -40,14 +40,16 @@ _MAX_EXHAUSTED_BYTES: Final = 64_000
 
 @dataclass(frozen=True, slots=True)
 class NetworkSpend:
-    """One network's spend after a reconcile.
+    """One network's tenant spend after a reconcile.
 
-    ledger: None if spend was never tracked.
-    micro_usd: the lower bound by tenant, over all sites, in its current period if it has `periods`.
-    exhausted: the tenants that gateways must refuse, as far as their names fit in an overlay.
-    recovering_until: the monotonic time until which a site with a new ledger asks its peers what it had
-        spent. Infinite until it hears a peer, and None if it is not recovering.
-    recovered_micro_usd: this site's own spend that peers returned in this reconcile.
+    Attributes:
+        ledger: The record to store in the GridNetwork's status, or None if spend was never tracked.
+        micro_usd: A lower bound of each tenant's spend over all sites, in millionths of a dollar. It covers
+            the tenant's current period in `periods`, or all time if it has none.
+        exhausted: The tenants that gateways must refuse, as far as their names fit in an overlay.
+        recovering_until: The monotonic time until which a site with a new ledger asks its peers what it had
+            spent. It is infinite until a peer is heard, and None if the site is not recovering.
+        recovered_micro_usd: The part of this site's own spend that peers sent back in this reconcile.
     """
 
     ledger: SpendLedger | None = None
@@ -79,7 +81,7 @@ class _Budgets:
     periods: Mapping[str, Period]
 
     def capped_counter(self, tenant: str) -> SpendKey:
-        """Return the counter that the tenant's cap applies to."""
+        """Return the (period, tenant) key of the spend total that the tenant's cap applies to."""
         period = self.periods.get(tenant)
         return (period.name if period else ALL_TIME, tenant)
 
@@ -286,7 +288,7 @@ def _close(ledger: _OpenLedger, reports: list[SpendReport], *, is_recovering: bo
 
 
 def _total(table: SlotTable, counter: SpendKey) -> int:
-    """Return a counter's sum over all sites."""
+    """Return one (period, tenant)'s spend summed over all sites, in millionths of a dollar."""
     by_site = {site: slots[counter] for site, slots in table.slots.items() if counter in slots}
     return GCounter(by_site).value
 

@@ -49,8 +49,9 @@ class ProbeTarget:
 
     Attributes:
         name: The expected DNS name. If it is empty, host name verification is skipped.
-        proves: The result determines the site's phase. At most one target per site does.
-        gateway: The (namespace, name) of the gateway whose status is read at `path`; None for a handshake
+        proves: True if this probe's result determines the site's phase. That holds for at most one target per
+            site.
+        gateway: The (namespace, name) of the gateway whose status is read at `path`, or None for a handshake
             only.
         ca: The CA and DNS name that the certificate must match, if there are no pins.
     """
@@ -139,7 +140,7 @@ class GatewayProber:
         self._tasks = PeriodicTasks(self._probe, lambda _: self.every_s, self.random, self._schedule.sleep)
 
     def sync(self, group: asyncio.TaskGroup, wanted: Mapping[TargetKey, ProbeTarget]) -> None:
-        """Probe exactly the *wanted* targets, and discard the results of others."""
+        """Probe exactly the *wanted* targets, and discard the results of removed or changed targets."""
         for key, old in self._tasks.plans().items():
             if wanted.get(key) != old:
                 self._verifications.pop(key, None)

@@ -119,7 +119,7 @@ class SiteIdentity:
         return self._key
 
     def expiries(self) -> tuple[Expiry, ...]:
-        """Return when the certificate and its CA expire; nothing while the files are unusable."""
+        """Return when the site's certificate and its CA expire, or () while the files are unusable."""
         self._refresh()
         return self._expiries
 

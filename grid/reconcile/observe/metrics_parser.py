@@ -57,16 +57,19 @@ class ScrapeRejected(Exception):
 
 @dataclass(frozen=True, slots=True)
 class ScrapeResult:
-    """The values extracted from one metrics page.
+    """The values extracted from one Prometheus metrics page of a provider.
 
-    signals: everything except cost, which comes from the spec.
-    healthy: None if the page has no health signal.
-    buckets: the latency histogram in milliseconds, if there is no P99 gauge.
-    sampled_at: the newest sample timestamp in Unix seconds, if any.
-    prefix_counts: lifetime cache (hits, lookups), if there is no ratio gauge.
-    reports_unhealthy: a configured signal or an empty pool shows a failure, which overrides health checks.
-    waiting, running: the requests of the whole server or pool, if the page counts them.
-    is_pool: the page is an endpoint picker's, so each of its replicas describes the same servers.
+    Attributes:
+        signals: The load signals, without the cost, which comes from the provider's spec.
+        healthy: True if the page's health signal shows no failure, or None if the page has no such signal.
+        buckets: The latency histogram in milliseconds, if the page has no P99 gauge.
+        sampled_at: The newest sample timestamp in Unix seconds, if there is any.
+        prefix_counts: The prefix cache's lifetime (hits, lookups), if the page has no ratio gauge.
+        reports_unhealthy: True if a metric from `signalNames` or a pool without ready endpoints shows a
+            failure. That overrides passing health checks.
+        waiting, running: The request counts of the whole server or pool, or None if the page has none.
+        is_pool: True if the page comes from an endpoint picker, each of whose replicas describes the same
+            pool of servers.
     """
 
     signals: Signals

@@ -83,10 +83,10 @@ class ProviderScraper:
     """Runs health checks and scrapes, and stores their results by provider name.
 
     now: monotonic Unix seconds; adding `clock_offset` gives wall-clock time.
-    on_change: called when a result changes.
+    on_change: called after a probe's first run, and for a new sample, health phase or run of failed scrapes.
     on_scrape: called with each scrape's outcome, for metrics.
-    credentials: without them, probes that need a token or TLS material fail.
-    replicas: without it, a Service is scraped like a single server.
+    credentials: loads tokens and TLS files. If it is None, the probes that need them fail.
+    replicas: finds the pods behind a Service. If it is None, a Service is scraped like a single server.
     failing: each provider's last scrape error and consecutive failure count.
     health_errors: each provider's last failed health check, in words.
     """

@@ -108,7 +108,8 @@ class ModelDiscoverer:
     def _refusal(self, provider: InferenceProvider, own_secrets: set[tuple[str, str]]) -> str:
         """Return why a provider's model list must not be read, or "" if it may be.
 
-        Whoever creates a provider chooses its endpoint, so the grid's own Secrets must never be sent there.
+        Whoever creates a provider chooses its endpoint, so the site's TLS Secret and the gossip key must
+        never be sent there.
         """
         if error := discovery_error(provider, self.namespace):
             return error.message

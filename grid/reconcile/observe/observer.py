@@ -214,7 +214,11 @@ class Observer:
     def snapshot(
         self, write_errors: Mapping[tuple[str, str], str], tracked: Container[tuple[str, str]] = ()
     ) -> ObservedState:
-        """Return the observed state. *tracked* names the overlay ConfigMaps that need no parsing."""
+        """Return the current resources, probe results and gossip as one ObservedState.
+
+        *tracked* has the (namespace, name) of the overlay ConfigMaps that this process already tracks, which
+        are not parsed.
+        """
         self._refresh()
         readable = [reflector for reflector in self.configmaps.values() if not reflector.forbidden]
         configmaps = [document for reflector in readable for document in reflector.objects.values()]

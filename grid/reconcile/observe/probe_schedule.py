@@ -22,7 +22,7 @@ from grid.seal.chain import authorities
 
 TIMEOUT_S = 5.0
 REVERIFY_S = 300.0
-"""How often a gateway with unchanged certificates has to prove that it holds their key."""
+"""The most seconds between full TLS handshakes with a gateway whose certificates are unchanged."""
 _SLOTS = 8
 _HANDSHAKE_GAP_S = 0.002
 

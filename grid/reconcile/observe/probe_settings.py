@@ -24,7 +24,7 @@ class ProviderProbe:
 
     config: set for a scrape, None for a health check.
     tls: the CA to trust and an optional client certificate. None uses the system CAs.
-    empty_is_idle: the engine publishes no metrics until its first request.
+    empty_is_idle: True if an empty metrics page means an idle server, as TGI shows before its first request.
     """
 
     url: str

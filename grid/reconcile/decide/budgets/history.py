@@ -23,11 +23,14 @@ MAX_AMOUNTS: Final = 4_096
 
 @dataclass(slots=True)
 class SpendHistory:
-    """This site's recent spend, while one reconcile updates it. Times are Unix seconds.
+    """This site's recent tenant spend by time, as one reconcile updates it. Times are Unix seconds.
 
-    spent: millionths of a dollar, by the earliest time at which they can have been spent.
-    read_since: for each source, the start of the last leader that read it.
-    latest_start: the latest time that the stored history or a gateway's report contains, or `leader_since`.
+    Attributes:
+        leader_since: When the current leader among the operator's replicas started.
+        spent: Amounts in millionths of a dollar, keyed by the earliest time at which they can have been
+            spent.
+        read_since: For each gateway process, the start time of the last leader that read its spend report.
+        latest_start: The latest start time in the stored history, in a gateway's report or in `leader_since`.
     """
 
     leader_since: int

@@ -19,7 +19,7 @@ LAG_S: Final = 15.0
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """One period. `start` and `end` are Unix seconds."""
+    """One budget period (a UTC day, week or month), from `start` up to `end` in Unix seconds."""
 
     name: str
     start: int

@@ -30,7 +30,7 @@ def usable_answers(
 ) -> Answers:
     """Collect the copies of *site*'s earlier spend that *peers* have sent back.
 
-    A peer that has just heard from a second leader of this site is skipped.
+    Unless *is_recovering* is set, a peer that has just heard from a second leader of this site is skipped.
 
     A leader that is cut off from the API goes on counting until it notices its successor. Its total may
     include spend that our next read of a gateway will add. We therefore ignore such a peer for LAG_S, by when
@@ -61,7 +61,7 @@ def take_back(
     all-time spend, in millionths of a dollar.
 
     Args:
-        is_recovering: This leader has gossiped no spend yet.
+        is_recovering: True if this leader has a new ledger, and has gossiped no spend yet.
     """
     before = dict(table.slots[table.site])
     # Echoes come first: a slot that a receipt has raised could hide that an echo is not our own.

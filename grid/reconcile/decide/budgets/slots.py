@@ -25,8 +25,8 @@ class SlotTable:
     Attributes:
         site: The local site's name.
         current: The current budget period of each tenant that has one.
-        keys: The counters in use, as (period, tenant).
-        slots: The totals, by site and counter.
+        keys: The (period, tenant) of each spend total that the budget policy tracks.
+        slots: The totals, by site and then by (period, tenant).
         marks: For a site that gossips no periods, its first all-time total in each period.
     """
 

@@ -45,7 +45,8 @@ class SourceTable:
     def collect(self, reports: Sequence[SpendReport]) -> dict[str, Counter[SpendKey]]:
         """Record the gateways' reports, and return the new spend in each, by source ID.
 
-        A report that does not fit in the ledger is left out.
+        A report that does not fit in the ledger is left out. The first report of a process that the ledger
+        may have dropped earlier counts as no new spend.
         """
         added: dict[str, Counter[SpendKey]] = {}
         live = {report.source for report in reports}

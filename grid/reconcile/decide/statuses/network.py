@@ -40,7 +40,7 @@ _NO_TCP = (
 class NetworkSummary:
     """The inputs to a GridNetwork's status, apart from its overlays.
 
-    site_states: the states of its provider sites.
+    site_states: the states of the network's provider sites.
     remote: the number of providers at other sites.
     unserved: a message for each gateway that gets no overlay.
     problems: spec warnings and parse errors.
@@ -88,7 +88,10 @@ def network_status(
     summary: NetworkSummary,
     now: float,
 ) -> Iterator[WriteStatus | Emit]:
-    """Yield a changed GridNetwork status, and Events for phase changes and restored overlays."""
+    """Yield a GridNetwork's status write if the status has changed, and its Events.
+
+    The Events report a phase change, spend recovered from peers, and overlays restored after an outside edit.
+    """
     before = network.status or NetworkStatus()
     site_states = summary.site_states
     phase = network_phase(site_states)
@@ -142,7 +145,11 @@ def _has_changed(status: NetworkStatus, stored: NetworkStatus) -> bool:
 
 
 def network_phase(site_states: Mapping[str, SiteState]) -> str:
-    """Derive the phase: Pending without sites, Initializing until one is Active, Degraded if one is lost."""
+    """Return a GridNetwork's phase from the states of its provider sites.
+
+    It is Pending without sites, Degraded if any is Unreachable, Active if any is Active, and otherwise
+    Initializing.
+    """
     phases = {site_state.phase for site_state in site_states.values()}
     if not phases:
         return "Pending"

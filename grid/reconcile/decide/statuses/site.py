@@ -31,16 +31,18 @@ _EXPIRES = {
 
 @dataclass(frozen=True, slots=True)
 class SiteGossip:
-    """The gossip-derived inputs to a GridSite's status.
+    """The inputs to a GridSite's status other than its phase, which come mostly from gossip.
 
-    member: None if the site is not in the mesh.
-    synced: the mesh has synced; until then the stored MemberAlive condition is kept.
-    certificate: the gossiped PEM, or empty.
-    offers, tools, agents: the site offers models, MCP tools, agents. `offers=None` keeps the stored values.
-    by_ca: its network's CA vouches for the site.
-    expiring: for the local site, a warning that its certificate or CA soon expires; or "".
-    faults: false conditions that explain missing traffic, and do not affect the phase.
-    providers: those that another site gossips.
+    Attributes:
+        member: The site's mesh membership, or None if it is not in the mesh.
+        synced: True once the mesh has synced. Until then the stored MemberAlive condition is kept.
+        certificate: The site's gossiped certificate in PEM, or empty.
+        offers, tools, agents: True if the site offers models, MCP tools and agents, respectively. If `offers`
+            is None, the stored values are kept.
+        by_ca: True if the site is identified by its network's CA, and not by pinned certificates.
+        expiring: For the local site, a warning that its certificate or CA soon expires, or "".
+        faults: The false conditions that explain missing traffic, and do not affect the phase.
+        providers: The providers that the site gossips. Empty for the local site.
     """
 
     member: SiteMember | None = None
@@ -142,7 +144,10 @@ def site_status(
     *,
     force: bool = False,
 ) -> Iterator[WriteStatus | Emit]:
-    """Yield a changed GridSite status, and an Event if its phase or reason changed."""
+    """Yield a GridSite's status write if the status has changed or *force* is set, and its Events.
+
+    The Events report a changed phase or reason, and a certificate that newly expires soon.
+    """
     before = site.status or SiteStatus()
     pem = gossip.certificate.decode("ascii", "replace") or before.public_cert_pem
     ready = site_state.verified and not site_state.message

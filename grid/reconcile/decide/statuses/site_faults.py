@@ -10,7 +10,7 @@ from grid.scoring.health import ProviderPhase
 
 
 def site_faults(observed: ObservedState) -> dict[str, tuple[ConditionUpdate, ...]]:
-    """Return, by site name, the false conditions for unhealthy providers or an unreachable gateway."""
+    """Return false conditions by site: other sites' unhealthy providers, and our unreachable gateway."""
     unhealthy: dict[str, set[str]] = {}
     for capacity in observed.capacities:
         is_unhealthy = capacity.phase in (ProviderPhase.UNAVAILABLE, ProviderPhase.DEGRADED)

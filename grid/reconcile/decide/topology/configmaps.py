@@ -128,8 +128,9 @@ def render_topologies(
 def _is_scoped(target: TopologyTarget, observed: ObservedState) -> bool:
     """Return whether a provider gateway's routes must be restricted to their network's grid id.
 
-    They need not be for a single network without gossip, which may use several ids. Once restricted, they
-    stay so after the other networks are deleted, because those networks' edges may keep their overlays.
+    They are restricted if the network gossips or there are other networks. A single network without gossip
+    may use several ids. Once restricted, the routes stay so after the other networks are deleted, because
+    those networks' edges may keep their overlays.
     """
     stored = observed.topologies.get(target.configmap)
     has_others = len(observed.networks) > 1 or any(
@@ -139,7 +140,10 @@ def _is_scoped(target: TopologyTarget, observed: ObservedState) -> bool:
 
 
 def orphaned_topologies(observed: ObservedState) -> Iterator[RemoveOverlay]:
-    """Yield deletions for unreferenced ConfigMaps, except those of networks that failed to parse."""
+    """Yield deletions for the topology ConfigMaps that no gateway uses.
+
+    Those of networks that failed to parse are kept.
+    """
     in_use = {target.configmap for target in _targets(observed)}
     unreadable = {label_value(name.removeprefix("GridNetwork ")) for name in observed.unreadable}
     for configmap, stored in observed.topologies.items():

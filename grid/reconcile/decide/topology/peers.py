@@ -13,16 +13,20 @@ from grid.seal.chain import authorities
 
 
 def trusted_peers(context: NetworkContext) -> Iterator[Peer]:
-    """Yield the certificate identities of all sites of a network that has `trust`.
+    """Yield the certificate identities of the sites that may call this site's provider gateway.
 
-    A site's phase does not matter, because a caller proves its identity in the TLS handshake.
+    These are the network's sites, except revoked ones and those being deleted. A network without `trust`
+    yields none. A site's phase does not matter, because a caller proves its identity in the TLS handshake.
     """
     if context.network.spec.trust is not None:
         yield from site_identities(context, context.sites)
 
 
 def allowed_sites(context: NetworkContext, provider: InferenceProvider) -> tuple[str, ...] | None:
-    """Return the sites that a provider's accessPolicy selects in this cluster, or None if it has none."""
+    """Return the sites whose labels match a provider's accessPolicy, or None if it allows every site.
+
+    Sites that are revoked or being deleted are left out.
+    """
     selector = provider.spec.access_policy.site_selector
     if not selector.match_labels:
         return None
@@ -34,7 +38,10 @@ def allowed_sites(context: NetworkContext, provider: InferenceProvider) -> tuple
 
 
 def site_identities(context: NetworkContext, names: Iterable[str]) -> Iterator[Peer]:
-    """Yield the identity that each named site must prove: a DNS name, or its pinned certificates."""
+    """Yield the identity that each named site must prove: a DNS name, or its pinned certificates.
+
+    A site that is revoked, is being deleted or has no usable trust settings yields nothing.
+    """
     for name in sorted(names):
         site = context.sites[name]
         if not _is_member(site, context):
