@@ -38,9 +38,8 @@ class Traffic:
     that fails is unknown, unless it returned False or raised one of the *no_effect* exceptions.
 
     No assertion passes without evidence. Each assertion also fails if a fault during the traffic met no
-    request or lost
-    its effect, if a service crashed, or if the function has a mistake such as a NameError. The assertions on
-    failures, successes and latency also fail if less than 80% of the rate was sent.
+    request or lost its effect, if a service crashed, or if the function has a mistake such as a NameError.
+    The assertions on failures, successes and latency also fail if less than 80% of the rate was sent.
     """
 
     def __init__(  # noqa: PLR0913 - all but one are optional

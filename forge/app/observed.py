@@ -90,8 +90,7 @@ def observe_lab(
     The adapters' raw facts are then completed for the planner. Fingerprints are hashed with the lab's secret
     key, as the desired ones are. A server that has exited counts as failed, even with code 0. Images in a
     registry are taken from their records, and each named volume is marked with whether `down` keeps it. A
-    cluster does not count as changed only because its
-    fingerprint was made with a key that has been lost.
+    cluster does not count as changed only because its fingerprint was made with a key that has been lost.
     """
     recorded = {k: r for k, r in live_state.recorded.items() if not partial or k in desired}
     found: dict[Key, Observed] = {}

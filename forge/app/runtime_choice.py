@@ -25,8 +25,8 @@ def choose_runtime(
     """Choose the runtime from the flag, the file, the state or auto-detection, in that order.
 
     *spec* is None if the file is unreadable. If *pull* is given, auto-detection pulls missing kind node
-    images, and setting *pull* cancels that.
-    Raises UsageError FG0403 if the lab is up on another runtime, and FG0128 if an engine cannot run it.
+    images, and setting *pull* cancels that. Raises UsageError FG0403 if the lab is up on another runtime, and
+    FG0128 if an engine cannot run it.
     """
     asked = lab.options.runtime or (spec.runtime.provider if spec is not None else "auto")
     current = state.runtime if state is not None and state.resources else ""

@@ -117,8 +117,7 @@ def status(
     """Return the readiness of each object that the selected stacks applied. Needs no forge.yaml.
 
     A workload that those objects own, such as an operator's, is listed too if it is not ready or has a
-    warning.
-    Raises UsageError FG0401 if the lab is not up, or OperationFailed if a cluster is unreachable.
+    warning. Raises UsageError FG0401 if the lab is not up, or OperationFailed if a cluster is unreachable.
     """
     state = lab.state()
     factories = request.factories(lab, state.owner)

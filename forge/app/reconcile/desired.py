@@ -76,8 +76,7 @@ def load_desired_state(
     """Load forge.yaml, choose the runtime, allocate addresses, and return the desired state and the host.
 
     The host's networks are surveyed only if new addresses are needed. *pull* is passed on to
-    `choose_runtime`.
-    Raises ConfigErrors, UsageError or OperationFailed.
+    `choose_runtime`. Raises ConfigErrors, UsageError or OperationFailed.
     """
     lab.refuse_attachment("plan or apply a change")
     loaded = lab.load()

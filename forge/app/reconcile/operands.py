@@ -65,9 +65,8 @@ class Operands:
 
         A resource's operator gets *reaction_s* seconds to act after the resource is written, and again after
         a changed workload has come up, since that workload may be the operator itself. It gets the same time
-        after each workload that it has made, since it may
-        work in stages: a database, a migration, then a server. A resource that is unchanged and owns nothing
-        needs no such time.
+        after each workload that it has made, since it may work in stages: a database, a migration, then a
+        server. A resource that is unchanged and owns nothing needs no such time.
         """
         # An operator may keep creating Jobs for ever, so its extra time is capped at the timeout.
         timeout_at = time.time() + timeout_s
