@@ -114,7 +114,7 @@ class DiskMaterial:
         self._prune()
 
     def _prune(self) -> None:
-        """Remove the store's empty directories."""
+        """Remove the key store's empty directories."""
         index_dir = self._layout.index_dir
         disk.remove_empty([*(index_dir / kind for kind in ("authority", "certificate", "secret")), index_dir])
         disk.remove_empty([self._layout.secrets])

@@ -17,7 +17,8 @@ A larger folder counts as written, because it would be listed again for each rou
 class MountWatch:
     """Detects whether a file or folder has changed since the watch was created.
 
-    A path that cannot be listed completely counts as written.
+    A path that cannot be listed completely counts as written. Changes in .git, .forge and __pycache__ are
+    ignored.
     """
 
     def __init__(self, path: Path) -> None:
@@ -35,7 +36,7 @@ class MountWatch:
 def changed_files(path: Path, since: float) -> list[Path]:
     """List the files at or below *path* whose ctime is later than the Unix time *since*.
 
-    Unreadable folders are skipped, and so is the rest of a very large tree.
+    Unreadable folders, .git, .forge and __pycache__ are skipped, and so is the rest of a very large tree.
     """
     return sorted(file for file, at in _Listing(path).changed_at.items() if at > since)
 

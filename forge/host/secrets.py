@@ -38,7 +38,7 @@ class SecretStore:
         return replace(live, kept=not is_generated)
 
     def would_replace(self, wanted: SecretResource) -> bool:
-        """Return whether `ensure` would discard a generated value, as it does when settings change."""
+        """Return whether `ensure` would discard a generated secret, because its size or encoding changed."""
         record = self._layout.secret_records.read(wanted.name)
         if record is None or not record.made or disk.sha256(Path(wanted.path)) != record.sha256:
             return False

@@ -13,7 +13,7 @@ _SCRATCH_SUFFIXES = (".pid", ".lock", ".sock", ".log", ".pyc")
 
 
 def is_scratch(path: str) -> bool:
-    """Whether a path lies in a folder whose contents nobody expects to last."""
+    """Whether a path in a container lies in a folder for temporary files, such as /tmp, /run or /var/log."""
     return any(map(PurePosixPath(path).is_relative_to, _SCRATCH))
 
 
@@ -24,7 +24,8 @@ def with_data(
 
     Args:
         changed: The paths that a service wrote. They may include directories and mount points.
-        with_temporary: Include files in /tmp, where some servers keep their state by default.
+        with_temporary: If true, include files in /tmp and /var/tmp, where some servers keep their state by
+            default.
     """
     paths = set(map(PurePosixPath, changed))
     directories: set[PurePosixPath] = set()

@@ -9,7 +9,7 @@ _FILES_SHOWN = 10
 
 
 def edit_lines(files_by_service: Mapping[str, Sequence[str]]) -> list[str]:
-    """Return a sentence for each set of edited files, with the services that started before the edit."""
+    """Return a phrase such as `app.py changed after web started` for each distinct set of edited files."""
     services_by_files: dict[tuple[str, ...], list[str]] = {}
     for service, files in sorted(files_by_service.items()):
         services_by_files.setdefault(tuple(files), []).append(service)

@@ -48,7 +48,7 @@ def _details(fault: Fault, now: float) -> str:
 
 
 def ending(fault: Fault, now: float) -> str:
-    """Return a phrase such as `ends in 5s` for a timed fault, or "" if it has no time limit."""
+    """Return `ends in 5s`, `ending` or `overdue by 5s` for a timed fault, and "" for any other."""
     if fault.until is None:
         return ""
     if fault.is_overdue(now):

@@ -33,7 +33,10 @@ def log_line(line: LogLine, layout: LogStyle, style: Style) -> str:
 
 
 class LogFormatter:
-    """Formats many lines as `log_line` does. A longer name widens the prefix from then on."""
+    """Formats a stream of log lines like `log_line`, and caches each service's prefix.
+
+    A service with a longer name than the earlier ones widens the prefix from then on.
+    """
 
     def __init__(self, layout: LogStyle, style: Style) -> None:
         self._layout = layout

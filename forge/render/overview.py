@@ -87,7 +87,10 @@ def _rows(status: LabStatus) -> Iterator[_Row]:
 
 
 def _contents(resources: Sequence[ResourceStatus], faults: dict[str, Fault]) -> Iterator[_Row]:
-    """Yield a cluster's workloads, and the steps with a problem that no workload's row shows."""
+    """Yield the `status` rows below a cluster: its workloads, and its other resources with a problem.
+
+    A step whose problem already shows in a workload's row gets no row.
+    """
     workloads: dict[FaultTarget, WorkloadStatus] = {}
     for resource in resources:
         for one in resource.workloads:

@@ -36,7 +36,8 @@ _COLOURS: Final = {
 def plan_lines(plan: Plan, style: Style, *, with_kept: bool = True) -> tuple[str, ...]:
     """Format one line per change, followed by the totals.
 
-    Unchanged resources are left out if there are so many that they would bury a change.
+    Unchanged resources get a line too, unless *with_kept* is false or there are so many that they would bury
+    a change.
     """
     changes = [action.change for action in plan.actions]
     if with_kept and (not changes or len(plan.kept) <= _MAX_KEPT):
@@ -47,7 +48,8 @@ def plan_lines(plan: Plan, style: Style, *, with_kept: bool = True) -> tuple[str
 def changed_lines(plan: Plan, style: Style) -> tuple[str, ...]:
     """Format the changes that lose data or whose cause is not obvious, and then the totals.
 
-    New resources are left out, because a run's progress lists them.
+    Other changes, such as the creation of a missing resource, are left out, because a run's progress lists
+    them.
     """
     changes = [action.change for action in plan.actions]
     explained = [change for change in changes if change.data_loss or change.cause not in _SELF_EVIDENT]

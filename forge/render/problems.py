@@ -77,7 +77,10 @@ def count_summary(problems: Sequence[Problem]) -> str:
 
 
 def problem_json(problem: Problem) -> dict[str, object]:
-    """Encode a problem. `line` and `column` are 0 for the whole file, and `excerpt` may be None."""
+    """Return a configuration problem as a dict for JSON output.
+
+    `line` and `column` are 0 if it is about the whole file, and `excerpt` may be None.
+    """
     shown = problem.excerpt
     return {
         "code": problem.code,

@@ -69,7 +69,8 @@ class ProgressLog:
 def _is_news(event: ActionEvent) -> bool:
     """Whether a progress event is worth printing at once.
 
-    A script's output always is. A new step's other progress, and messages about waiting or pulling, are not.
+    The output of an `exec` step is. Other progress of a step that is being created is not, and neither are
+    messages about waiting or a pull's byte counts.
     """
     if event.type is not ActionEventType.PROGRESS or event.text == UNCHANGED:
         return False

@@ -76,7 +76,8 @@ def summary_lines(
 ) -> tuple[str, ...]:
     """Format the summary of a run.
 
-    *verbose* adds the timings, the critical path and the actions that a failure has held up.
+    *verbose* adds the timings and the critical path. The skipped actions are listed with *verbose*, or if the
+    run was cut short without a failure.
     """
     lines = [*_timing_lines(outcome, style)] if verbose and len(outcome.timings) > 1 else []
     if outcome.is_complete:

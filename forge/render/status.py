@@ -125,9 +125,9 @@ def _status_tables(rows: Sequence[ResourceStatus], now: float, style: Style, wid
 
 
 def _drop_columns(cells: Sequence[Sequence[str]], width: int) -> list[tuple[str, ...]]:
-    """Add the heading, then drop optional columns, empty ones first, until the rows fit.
+    """Return the rows of `status --wide` with their heading, dropping optional columns until they fit.
 
-    The RESTARTS column stays if anything has restarted.
+    Empty columns go first. The RESTARTS column stays if anything has restarted.
     """
     columns = {column[0]: column for column in zip(_HEADING, *cells, strict=True)}
     for name in sorted(_DROP_ORDER, key=lambda name: set(columns[name][1:]) != {"-"}):

@@ -48,9 +48,13 @@ class Unknown(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Expression:
-    """One {{ }} expression: a path in `words`, or else a `literal`.
+    """One `{{ }}` expression of a template: a dotted path, or a quoted literal.
 
-    A key keeps its brackets in `words`. start, end: offsets of the braces.
+    Attributes:
+        words: The segments of the path, or none for a literal. A key such as `[cluster.name]` keeps its
+            brackets.
+        literal: The text between the quotes of a literal.
+        start, end: The offsets of the expression in the template, including its braces.
     """
 
     words: tuple[str, ...]
@@ -76,7 +80,11 @@ class TemplateSyntaxError(ValueError):
 
 
 class UndefinedPath(LookupError):
-    """A template path does not exist. depth: segments resolved. known: the keys available there."""
+    """A template path does not exist.
+
+    `depth` is the number of its segments that were found, and `known` lists the keys that exist at that
+    point.
+    """
 
     def __init__(self, reason: str, depth: int, known: tuple[str, ...] = ()) -> None:
         super().__init__(reason)
@@ -155,9 +163,9 @@ def bind(words: tuple[str, ...], scope: Mapping[str, object]) -> tuple[str, ...]
 
 
 def look_up(words: tuple[str, ...], scope: Mapping[str, object]) -> object:
-    """Resolve a path in *scope*, returning LATER for a runtime value.
+    """Return the value of a template path in *scope*, or Unknown.LATER if it exists only at run time.
 
-    Raises UndefinedPath, or ValueError if a key is a list or mapping.
+    Raises UndefinedPath, or ValueError if a key in brackets is a list, a mapping or null.
     """
     keys = [_walk(key, scope) if (key := _key(word)) else word for word in words]
     return Unknown.LATER if Unknown.LATER in keys else _walk(tuple(map(as_text, keys)), scope)

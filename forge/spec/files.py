@@ -47,7 +47,10 @@ class NoFiles:
 
 @dataclass(frozen=True, slots=True)
 class FolderFiles:
-    """Files on disk, relative to the directory of forge.yaml. on_read: called before each is read."""
+    """Finds and reads the files that forge.yaml references on disk, relative to its *folder*.
+
+    `on_read` is called with each file's path before it is read.
+    """
 
     folder: Path
     on_read: Callable[[Path], None] = lambda _: None

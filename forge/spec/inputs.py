@@ -107,7 +107,7 @@ def _names(node: ScalarNode) -> list[str]:
 
 
 def _is_public(path: Path) -> bool:
-    """Whether the field at *path* holds a name, and so appears in plans, labels and the state."""
+    """Whether the forge.yaml field at *path* holds a name, and so appears in plans, labels and the state."""
     return bool(path) and path[-1] in _NAMING_FIELDS and _FREE_FORM.isdisjoint(path)
 
 

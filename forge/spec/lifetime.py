@@ -14,7 +14,8 @@ class Lifetime(StrEnum):
     Attributes:
         JOB: It has `job: true`, or another service waits for its completion.
         SERVER: It has `job: false`, a port, a health check, or a policy that always restarts it.
-        SERVER_OR_SETUP: A Compose service with only a health check, which set-up containers have too.
+        SERVER_OR_SETUP: A Compose service whose only sign of being a server is a health check. A container
+            that sets something up and exits may have one too.
         UNKNOWN: forge.yaml gives no sign either way.
     """
 

@@ -38,10 +38,14 @@ from forge.spec.validate import validate
 
 @dataclass(frozen=True, slots=True)
 class Loaded:
-    """A validated configuration.
+    """A forge.yaml that was loaded and validated.
 
-    file: its name as given. digest: hex SHA-256 of its bytes and its included files, as written. warnings:
-    in source order. source: maps model paths to locations. inputs: the variables used and their values.
+    Attributes:
+        file: The file's name, as the user gave it.
+        digest: The hex SHA-256 of the file and of the files that it includes, before inputs are substituted.
+        warnings: The warnings about the file, in source order.
+        source: Finds the file and line for a path in the model.
+        inputs: The values of the `${env:NAME}` inputs and the non-empty Compose variables in use, by name.
     """
 
     environment: Environment
@@ -87,7 +91,7 @@ class Loaded:
 
     @property
     def private_inputs(self) -> dict[str, str]:
-        """The names and values of the `${env:NAME}` inputs in use, except those with `secret: false`."""
+        """The values of the inputs and Compose variables in use, except inputs with `secret: false`."""
         public = {entry.name for entry in self.environment.spec.inputs if entry.secret is False}
         return {name: value for name, value in self.inputs.items() if name not in public}
 
@@ -118,7 +122,7 @@ def load_text(
     environ: Mapping[str, str] | None = None,
     files: Files | None = None,
 ) -> Loaded:
-    """Load a configuration from a string. See `load_bytes`."""
+    """Load and validate a forge.yaml from a string. Raises ConfigErrors. See `load_bytes`."""
     return load_bytes(text.encode("utf-8", "surrogatepass"), file, environ, files)
 
 
@@ -132,7 +136,11 @@ def load_bytes(
     read_compose: ComposeReader | None = None,
     choice: ComposeChoice = NO_CHOICE,
 ) -> Loaded:
-    """Load a configuration, called `file` in messages. Without `files`, referenced files are not checked."""
+    """Load and validate the content of a forge.yaml, which messages call *file*.
+
+    Without *files*, the files that it references are not checked. Raises ConfigErrors with every problem
+    found.
+    """
     root, documents, faults = read_tree(data, file, files or NoFiles(), read_compose, choice, environ=environ)
     inputs, unfilled = substitute_inputs(root, environ or {})
     quote_env_values(root)

@@ -1,6 +1,7 @@
 """Configuration problems, each with a code, a location and a hint.
 
-A Problem is always safe to print: its message names only keys, and its excerpt is already masked.
+A Problem is meant to be safe to print: its message quotes only keys and values that are not secret, such as
+names, and its excerpt is already masked.
 """
 
 from __future__ import annotations
@@ -32,10 +33,13 @@ class Excerpt:
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """One error or warning in the configuration.
+    """One error or warning about forge.yaml or a file that it includes.
 
-    code: `FG01xx`, documented by `explain`. message: one line without a full stop. path: such as
-    `spec.services[0].ports[1].host`. help: the suggested fix.
+    Attributes:
+        code: The error code, such as FG0104, which `praxis-forge explain` documents.
+        message: One line without a full stop.
+        path: The field that it is about, such as `spec.services[0].ports[1].host`.
+        help: The suggested fix.
     """
 
     code: str

@@ -57,7 +57,11 @@ def is_procfile_name(name: str) -> bool:
 def procfile_services(
     commands: dict[str, str], first_port: int, env_file: str | None
 ) -> list[dict[str, Any]]:
-    """Return the entries for spec.services, given the shell line of each service."""
+    """Return the entries of spec.services for a Procfile, given each process's shell line by name.
+
+    The processes get a PORT that counts up from *first_port* in steps of 100. Their start order and restart
+    policy are guessed from their names and commands.
+    """
     others = [name for name in commands if name != _RELEASE and not is_application(name)]
     servers = [name for name in others if is_named_like_a_server(name) or runs_a_server(commands[name])]
     retried = set()
@@ -106,12 +110,12 @@ def order_note(services: list[dict[str, Any]]) -> str:
 
 
 def is_application(name: str) -> bool:
-    """Return True for a name such as `web` or `mail-worker`, which stands for the user's own code."""
+    """Return True if a Procfile process's name, like `web` or `mail-worker`, suggests the user's code."""
     return _last_word(name) in _APPLICATION
 
 
 def is_named_like_a_server(name: str) -> bool:
-    """Return True for a name such as `db` or `redis`."""
+    """Return True if a Procfile process's name, like `db` or `redis`, suggests a database or broker."""
     return _last_word(name) in _SERVER_NAMES
 
 

@@ -49,11 +49,14 @@ _EXPECTED_TYPES = {
 
 @dataclass(frozen=True, slots=True)
 class SchemaViolation:
-    """A schema error at a path in the file.
+    """A schema error at a path in forge.yaml.
 
-    on_key: it concerns the key itself. unknown, missing: the key is unknown or missing. hides: paths to
-    mask in excerpts. echo: it only results from another error, such as a list that is too short because its
-    items are invalid.
+    Attributes:
+        on_key: True if the error is about the key itself, and not about its value.
+        unknown, missing: True if the error reports an unknown key, or a missing one.
+        hides: The paths of values that may be secret, and must be masked in error excerpts.
+        echo: True if it only results from another error, such as a list that is too short because its items
+            are invalid.
     """
 
     code: str
@@ -99,7 +102,10 @@ def translate_error(error: ErrorDetails, source: Source) -> SchemaViolation:
 
 
 def _path(loc: tuple[int | str, ...]) -> tuple[Path, bool]:
-    """Strip pydantic's step-type tags and `[key]` marker from a location. Also return whether it is a key."""
+    """Convert a pydantic error location to a path in forge.yaml, and say whether the error is about a key.
+
+    pydantic's step-type tags and its `[key]` marker are removed.
+    """
     path: list[str | int] = []
     tag_read = False
     for step in loc:
@@ -139,7 +145,10 @@ def _unknown_key(path: Path, root: Node) -> SchemaViolation:
 
 
 def _may_be_secret(key: str | int, path: Path, root: Node) -> bool:
-    """Whether to mask a misplaced value that was meant for *key*, which is empty if that is unknown."""
+    """Whether the misplaced value at *path* may be secret, and must be masked in its error's excerpt.
+
+    *key* is the key that the user probably meant, or "" if that is unknown.
+    """
     node = at(root, path)
     if node is None or not key or isinstance(key, int) or "build" in path:
         return True
@@ -154,7 +163,7 @@ def _missing(path: Path) -> SchemaViolation:
 
 
 def _sibling_keys(path: Path, root: Node) -> tuple[Path, ...]:
-    """Return the other keys of a step of unknown type, whose values may be secret."""
+    """Return the paths of all keys but `type` in a step of unknown type, whose values may be secret."""
     node = at(root, path)
     keys = node.entries if isinstance(node, MapNode) else {}
     return tuple((*path, key) for key in keys if key != "type")

@@ -381,7 +381,11 @@ class Service(ContainerSettings, _CommonSettings):
 
     @property
     def is_server(self) -> bool:
-        """Whether the service is expected to keep running, so that even an exit with 0 is a problem."""
+        """Whether the service's own fields show that it keeps running, so that an exit with 0 is a problem.
+
+        This ignores that another service may wait for its completion, which `EnvironmentSpec.servers`
+        considers.
+        """
         return self.lifetime(is_awaited=False) in (Lifetime.SERVER, Lifetime.SERVER_OR_SETUP)
 
     @property
@@ -404,7 +408,11 @@ class Service(ContainerSettings, _CommonSettings):
         return Lifetime.SERVER_OR_SETUP if self.compose_defaults else Lifetime.SERVER
 
     def condition_for(self, dependency: Dependency, target: Service) -> Condition:
-        """Return the dependency's condition, or the default one for *target*."""
+        """Return the state that this service waits for in its dependency *target*.
+
+        It is the dependency's own condition. The default is `healthy` if *target* has a health check and
+        `healthGate`, and otherwise `started`.
+        """
         if dependency.condition:
             return dependency.condition
         return "healthy" if target.health_check and target.health_gate else "started"

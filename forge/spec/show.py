@@ -18,7 +18,10 @@ from forge.spec.rules.mounts import CERTIFICATE_FOLDER
 
 
 def show(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> str:
-    """Return loadable YAML. `resolved` adds defaults and derived names; `reveal` unmasks secrets."""
+    """Return the configuration as `config show` prints it: as YAML, with possible secrets masked.
+
+    *resolved* adds the defaults and the derived names, and *reveal* turns the masking off.
+    """
     text = yaml_text(config(loaded, resolved=resolved, reveal=reveal))
     if resolved:
         names = yaml_text(derived_names(loaded.environment)).splitlines()

@@ -39,10 +39,10 @@ class Source:
     """A parsed configuration, which maps model paths to source positions and builds problems.
 
     Attributes:
-        hides: The paths that are masked in excerpts.
+        hides: The paths of further values to mask in error excerpts, such as those under unknown keys.
         removed: By the path of a list, the sorted indices of the invalid entries that were dropped from the
             model.
-        damaged: All dropped paths, except unknown keys.
+        damaged: The paths of everything that validation dropped as invalid, except unknown keys.
         documents: The files that `root` was expanded from, by `Span.file`.
     """
 

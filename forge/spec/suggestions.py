@@ -16,7 +16,10 @@ def nearest(word: str, options: Collection[str]) -> str:
 
 
 def did_you_mean(word: str, options: Collection[str]) -> str:
-    """Build a hint that suggests the closest option, or lists up to 25 of them."""
+    """Return a hint that suggests the option closest to a mistyped *word*, or else lists all options.
+
+    The hint is empty if no option is close and there are none, or more than 25.
+    """
     near = nearest(word, options)
     if near:
         return f'did you mean "{near}"?'

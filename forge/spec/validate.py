@@ -81,7 +81,7 @@ def _attempt(data: object) -> tuple[Environment | None, list[ErrorDetails]]:
 
 
 def _is_follow_on(found: SchemaViolation, gone: Mapping[Path, SchemaViolation]) -> bool:
-    """Whether the violation only reports an element that an earlier round removed."""
+    """Whether a schema violation only reports the absence of an element that was dropped as invalid."""
     # A model's own check reports a missing field in words such as "needs either file or value".
     is_absence = found.missing or "needs" in found.message.split()
     return is_absence and any(path[: len(found.path)] == found.path for path in gone)
@@ -116,7 +116,7 @@ def _without(
 def _source(
     read: Source, findings: Collection[SchemaViolation], gone: Mapping[Path, SchemaViolation]
 ) -> Source:
-    """Add the masked and removed paths to the source map."""
+    """Return the source map *read* with the paths to mask in excerpts and the paths dropped as invalid."""
     hides = frozenset(path for found in findings for path in found.hides)
     damaged = frozenset(path for path, found in gone.items() if not found.unknown)
     return replace(read, hides=hides, damaged=damaged)

@@ -21,8 +21,8 @@ class FaultButton:
     """A button on the page that injects or restores a fault.
 
     Attributes:
-        action: Unique among an item's offers.
-        arguments: Those after `praxis-forge fault`.
+        action: The button's id, such as `stop`, which is unique among the buttons of one item.
+        arguments: The words after `praxis-forge fault` in the command line that does the same.
     """
 
     action: str
@@ -35,7 +35,7 @@ class FaultButton:
 class Choice:
     """A setting of the fault buttons, such as their duration.
 
-    values: pairs of a value and its label; the first is the default.
+    `values` holds the pairs of a value and its label that the user can choose from. The first is the default.
     """
 
     name: str
@@ -84,7 +84,8 @@ def offers(lab: Snapshot, item_id: str, chosen: Mapping[str, str]) -> list[Group
 def _modes(item: Item) -> tuple[str, ...]:
     """Return the kinds of fault that act on an item as a whole, such as `stop` or `kill`.
 
-    A cluster gets them only if it is attached to the lab's network.
+    Only a running service, scalable workload or cluster gets them, and a cluster only if it is on the lab's
+    network.
     """
     is_scalable = item.kind == "workload" and item.caption in _SCALABLE
     is_own_cluster = item.kind == "cluster" and item.attached
@@ -146,7 +147,8 @@ def _injection(mode: str, target: str, **settings: str) -> FaultButton:
     """Return the button that injects one kind of fault into a target.
 
     Args:
-        settings: By their names in `Faults`; empty for the default.
+        settings: The keyword arguments of `Faults.inject`, such as `duration`. An empty value means the
+            default.
     """
     given = {name: value for name, value in settings.items() if value}
     flags = (word for name, value in given.items() for word in (_FLAGS.get(name, f"--{name}"), value))

@@ -40,7 +40,7 @@ class _FaultRequest(msgspec.Struct):
 async def serving(lab: Lab, port: int = 0, hint: Callable[[str], str] = str) -> AsyncIterator[str]:
     """Serve the page, and yield its address with a new token. Raises OperationFailed FG0950.
 
-    hint: completes the `praxis-forge` commands in a text, so that they select this lab.
+    *hint* adds options to the `praxis-forge` commands in a text, so that they select this lab.
     """
     try:
         listener = socket.create_server((guards.ADDRESS, port))

@@ -112,9 +112,11 @@ class RunningContainers:
 
 
 def _copy_script(layer: Sequence[LayerEntry], signals: Collection[str]) -> str:
-    """Return the script that unpacks its input in each container whose id is an argument.
+    """Return a script for a KIND node that applies a live update to the containers given as arguments.
 
-    It refuses to write through a symbolic link, which on the node would lead out of the container.
+    For each container id, it deletes the removed files, unpacks the tar archive from stdin and sends
+    *signals*. It fails if a path to write is a symbolic link, which on the node could lead out of the
+    container.
     """
     written = shlex.join(f".{entry.path}" for entry in layer if not entry.deletes)
     deleted = shlex.join(f".{entry.deletes}" for entry in layer if entry.deletes)

@@ -21,8 +21,8 @@ class KeyStoreLayout:
 
     Attributes:
         state_dir: The lab's state directory, as an absolute path.
-        now: Returns Unix seconds.
-        folder_lock: Guards directory creation.
+        now: Returns the current Unix time in seconds.
+        folder_lock: The lock that threads hold while they create certificate directories.
     """
 
     state_dir: Path
@@ -55,7 +55,10 @@ class KeyStoreLayout:
 
 
 def observation(owner: Owner, key: Key, fingerprint: str | None, identity: str, detail: str) -> Observed:
-    """Build an observation that is BROKEN if *detail* describes a problem, else PRESENT."""
+    """Return the observed state of a CA, certificate or secret: BROKEN if *detail* is set, else PRESENT.
+
+    *detail* describes what is wrong with the resource's files.
+    """
     return Observed(
         key, owner, fingerprint, Phase.BROKEN if detail else Phase.PRESENT, identity, detail=detail
     )

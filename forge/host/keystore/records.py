@@ -29,7 +29,8 @@ class AuthorityRecord:
         pem, key: The SHA-256 of the certificate file, and of the key file.
         made_at, not_after: The times of issue and of expiry, in Unix seconds.
         directory: The folder in which ca.crt is published.
-        parent, parent_pem: The authority that signed an intermediate, and its `pem` at that time.
+        parent, parent_pem: For an intermediate CA, the name of the authority that signed it, and the SHA-256
+            of that authority's certificate file at the time.
     """
 
     fingerprint: str
@@ -56,12 +57,13 @@ class LeafRecord:
 
     Attributes:
         key_id: The SHA-256 of the public key of the authority that signed it.
-        previous: The SHA-256 of the preceding DER certificate.
+        previous: The SHA-256 of the DER certificate that this one replaced, if any.
         files: The SHA-256 of each file, by name.
-        folders: The directories on its path that Forge created.
+        folders: The directories that Forge created on the way to the certificate's files.
         done: False while the files are being written.
-        left: Former directories that still need cleaning.
-        chain: The `pem` of its authority, if that is an intermediate.
+        left: The directories in which the certificate was before it moved, and whose files must still be
+            deleted.
+        chain: The SHA-256 of the signing authority's certificate file, if that is an intermediate CA.
     """
 
     fingerprint: str
@@ -96,7 +98,7 @@ class SecretRecord:
 
     Attributes:
         sha256: The SHA-256 of the value.
-        made: Forge generated the value, as opposed to the user supplying it.
+        made: True if Forge generated the value, and False if the user supplied it.
     """
 
     fingerprint: str

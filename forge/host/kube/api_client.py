@@ -130,7 +130,8 @@ def _tls_context(configuration: Configuration) -> ssl.SSLContext:
 def _configure_proxy(configuration: Configuration, proxy: str | None) -> None:
     """Set the client's proxy, by kubectl's rules.
 
-    *proxy*, the kubeconfig's `proxy-url`, is always used. Without it, HTTPS_PROXY is used, unless NO_PROXY
+    *proxy*, the kubeconfig's `proxy-url`, is always used. Without it, HTTPS_PROXY (HTTP_PROXY for an http://
+    server) is used, unless NO_PROXY
     matches or the server is on this machine.
     """
     server = urlsplit(configuration.host)

@@ -16,9 +16,10 @@ CRD = "CustomResourceDefinition"
 
 @dataclass(frozen=True, slots=True)
 class ApiResource:
-    """One kind in one API version. DynamicClient accepts it in place of its own Resource.
+    """A Kubernetes resource type: one kind in one API version, with its names and URL paths.
 
-    group: empty for the core group. listable: false for create-only kinds such as TokenReview.
+    DynamicClient accepts it in place of its own Resource. `group` is empty for the core group, and `listable`
+    is false for create-only kinds such as TokenReview.
     """
 
     group: str
@@ -125,4 +126,4 @@ def _builtin() -> tuple[ApiResource, ...]:
 
 
 BUILTIN = ResourceIndex(_builtin())
-"""The API resources that every Kubernetes cluster serves, so that looking them up needs no request."""
+"""The common API resources that every Kubernetes cluster serves, so that a lookup needs no request."""

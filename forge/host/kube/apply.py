@@ -225,7 +225,11 @@ def patch_body(manifest: Object, namespace: str) -> dict[str, Any]:
 
 
 def object_ref(live: Object, resource: ApiResource) -> ObjectRef:
-    """Build the reference that Forge records for a live object."""
+    """Return the reference that Forge records for a live Kubernetes object.
+
+    Besides its identity, it has the uid, the generation, and the fields that Forge's field manager owns,
+    which reveal later drift.
+    """
     metadata = live.get("metadata") or {}
     owned = [
         entry.get("fieldsV1")

@@ -93,7 +93,10 @@ class DeleteOperation:
 def wait_until_deleted(
     session: ApiSession, resource: ApiResource, ref: ObjectRef, budget: RetryBudget
 ) -> Object | None:
-    """Wait until the object with the ref's uid is gone, and return its successor if any. Raises FG0750."""
+    """Wait until the Kubernetes object with *ref*'s uid is gone.
+
+    Returns the metadata of a new object that has taken its name, or None. Raises FG0750 on timeout.
+    """
     live = None
     for _ in session.poll(f"delete {errors.describe(ref)}", _TIMEOUT_S, budget.cancel):
         live = _read_metadata(session, resource, ref, budget)
@@ -110,9 +113,11 @@ def _read_metadata(
 
 
 def _propagation_policy(ref: ObjectRef) -> str:
-    """Use foreground deletion for workloads and custom resources, so that waiting includes their pods.
+    """Return the `propagationPolicy` with which to delete a Kubernetes object.
 
-    Nothing waits for other dependents, and a controller could keep recreating them.
+    It is Foreground for workloads other than Pods and for custom resources, so that waiting includes their
+    pods. Other kinds get Background: nothing waits for their dependents, and a controller could keep
+    recreating them.
     """
     if ref.kind == "Pod":
         return "Background"  # no need to wait for the garbage collector

@@ -65,7 +65,11 @@ def rejected(
 
 
 def request_failed(cluster: str, action: str, failure: ApiFailure, source: str = "") -> OperationFailed:
-    """Choose the error for a request that will not be retried."""
+    """Return the Forge error for a failed Kubernetes API request that will not be retried.
+
+    It is FG0730 without a response, FG0755 for a 401 or a 403 that means a missing permission, and otherwise
+    FG0735.
+    """
     if failure.status == 0:
         return unreachable(cluster, failure.message)
     forbidden = failure.status == 403 and not failure.is_transient and "admission" not in failure.message
@@ -104,7 +108,10 @@ def still_terminating(what: str, live: Object, after_s: float) -> OperationFaile
 
 
 def combine(errors: list[OperationFailed], total: int, changed: bool) -> OperationFailed:
-    """Merge apply errors into one with the first one's code. It is retryable only if all are."""
+    """Merge the errors of several objects' applies into one error, which has the first one's code.
+
+    The result is transient only if all of them are.
+    """
     first = errors[0]
     if len(errors) == 1:
         first.changed = changed

@@ -37,7 +37,10 @@ _MIN_SECRET_LENGTH = 4
 
 @dataclass(frozen=True, slots=True)
 class ExecCredential:
-    """A plugin's result as kubeconfig user fields. expires_at: Unix seconds."""
+    """The credential that a kubeconfig's `exec` plugin printed, as the fields of a kubeconfig user.
+
+    `expires_at` is a Unix time in seconds, or infinity if the plugin gave none.
+    """
 
     user: Mapping[str, str] = field(repr=False)
     expires_at: float
@@ -52,9 +55,10 @@ _locks: dict[str, threading.Lock] = {}
 
 
 def get_credential(context: KubeContext, rejected: ExecCredential | None = None) -> ExecCredential | None:
-    """Return the cached credential, or run the plugin if it has expired or is the *rejected* one.
+    """Return the credential from a context's `exec` plugin, which runs only if none is cached.
 
-    Returns None without a plugin, or if the user has a static credential, which kubectl prefers too.
+    The plugin runs again if the cached credential has expired or is the *rejected* one. Returns None without
+    a plugin, or if the user has a static credential, which kubectl prefers too.
     Raises InvalidKubeconfig, ToolMissing FG0741, OperationFailed FG0753.
     """
     plugin = context.user.get("exec")

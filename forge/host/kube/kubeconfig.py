@@ -105,7 +105,10 @@ for _tag in ("timestamp", "binary", "value"):
 
 
 def parse(text: str | bytes) -> dict[str, Any]:
-    """Parse JSON or the first YAML document. Raises ValueError, which never quotes the text."""
+    """Parse a kubeconfig from JSON or from the first YAML document.
+
+    Raises ValueError, which never quotes the text, because that holds credentials.
+    """
     try:
         document = json.loads(text)
     except ValueError:
@@ -120,7 +123,7 @@ def parse(text: str | bytes) -> dict[str, Any]:
 
 
 def _load(path: Path) -> dict[str, Any]:
-    """Parse a file and make the paths in it absolute."""
+    """Parse a kubeconfig file, and make the paths in it absolute. Raises InvalidKubeconfig."""
     try:
         document = parse(_read_bytes(path))
     except ValueError as error:
@@ -138,7 +141,10 @@ def _load(path: Path) -> dict[str, Any]:
 
 
 def pick(document: Mapping[str, Any], context: str, source: str) -> KubeContext:
-    """Select a context and embed its certificates and key. Raises InvalidKubeconfig."""
+    """Return one context of a parsed kubeconfig, with its certificate and key files embedded as data.
+
+    *source* names the kubeconfig in errors. Raises InvalidKubeconfig.
+    """
     selected = _lookup(document, "context", context)
     if selected is None:
         raise InvalidKubeconfig(f"{source} has no context {context!r}")

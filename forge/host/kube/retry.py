@@ -37,7 +37,13 @@ They are made even if the retry budget is spent, because a single timeout can us
 
 @dataclass(frozen=True, slots=True)
 class ApiFailure:
-    """A failed request. status: 0 without a response. reason: from the Status object, such as `Conflict`."""
+    """A failed request to the Kubernetes API.
+
+    Attributes:
+        status: The HTTP status, or 0 if there was no response.
+        reason: The `reason` of the API's Status object, such as `Conflict`.
+        connected: False if no connection to the server could be made.
+    """
 
     status: int
     message: str

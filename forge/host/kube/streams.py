@@ -91,7 +91,8 @@ def _lines(
 ) -> Iterator[str]:
     """Yield the lines of a streamed GET response until it ends or breaks.
 
-    Status 400 and 404 yield nothing, because the API answers so for a container that has no log.
+    Status 400 and 404 yield nothing, because the API answers so for a container that has no log. A broken
+    connection raises OperationFailed FG0730, except for a watch or a followed log, which the caller resumes.
     """
 
     def send(client: DynamicClient) -> Any:

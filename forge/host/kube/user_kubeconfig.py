@@ -23,7 +23,7 @@ from forge.host.kube import kubeconfig
 from forge.plan.kubeconfigs import KubeconfigDocument, is_empty
 
 LOCK_S = 10.0
-"""How long to wait for the lock. kubectl holds it for milliseconds."""
+"""How many seconds to wait for a kubeconfig's lock file. kubectl holds it for milliseconds."""
 
 
 def users_file(environ: Mapping[str, str], home: Path) -> Path:
@@ -37,9 +37,10 @@ def users_file(environ: Mapping[str, str], home: Path) -> Path:
 def change(
     file: Path, transform: Callable[[KubeconfigDocument], KubeconfigDocument], *, wait_s: float = LOCK_S
 ) -> None:
-    """Apply *transform* to the file under its lock. An emptied file is deleted; a new one gets mode 0600.
+    """Rewrite a kubeconfig file with *transform*, while holding kubectl's lock on it.
 
-    Raises OperationFailed FG0778 if locked, FG0786 if unreadable or unwritable. Errors leave it unchanged.
+    A file that becomes empty is deleted, and a new one gets mode 0600. Raises OperationFailed FG0778 if the
+    file stays locked, and FG0786 if it is unreadable or unwritable. Errors leave it unchanged.
     """
     path = Path(os.path.realpath(file))  # keep a symlink intact
     try:

@@ -33,7 +33,7 @@ class Applied:
     """The traffic classes that were last set in one container.
 
     Attributes:
-        run: The container's id and start time when they were set; empty while they change.
+        run: The container's id and start time when the classes were set, or "" while they are being changed.
         shown: A hash of the rules that `tc` printed afterwards. It reveals drift on nodes.
     """
 
@@ -150,9 +150,10 @@ class ContainerLinks:
         ]
 
     def _is_intact(self, member: Member) -> bool:
-        """Return whether the container still has the rules that were last applied.
+        """Return whether a container still has the `tc` rules that were last applied.
 
-        A service counts as intact unless it has restarted, because reading its rules would start a container.
+        A service counts as intact unless it has restarted, because reading its rules would start a helper
+        container.
         """
         if member.run != member.applied.run:
             return False
@@ -166,7 +167,11 @@ class ContainerLinks:
         return Applied() if shown is None else Applied(member.run, shown, member.classes)
 
     def _execute(self, member: Member, script: str) -> str | None:
-        """Run a script and return a hash of the resulting rules, or None if the container has just ended."""
+        """Run a `tc` script for a container, and return a hash of the rules that it has afterwards.
+
+        Returns None if the script failed because the container has just ended. Raises OperationFailed FG0827
+        for any other failure.
+        """
         container = member.container
         output, error = self._run(member, f"set -e\n{script}{tc.SHOW}")
         if not error:
@@ -182,7 +187,11 @@ class ContainerLinks:
         )
 
     def _run(self, member: Member, script: str) -> tuple[str, str]:
-        """Return a script's output and error. It runs in a node, or in a container beside a service."""
+        """Run a shell script in a container's network namespace, and return its output and error message.
+
+        The message is "" on success. The script runs in a KIND node itself, or in a helper container beside a
+        service.
+        """
         container = member.container
         if member.end.kind == "cluster":
             done = self._engine.exec(container.id, ("sh", "-c", script))

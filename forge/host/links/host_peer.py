@@ -42,7 +42,11 @@ def _gateways(container: ContainerInfo) -> Iterator[tuple[str, str]]:
 
 
 def require_local_bridge(engine: Engine, service: Key, container: ContainerInfo | None) -> None:
-    """Raise UsageError FG0990 unless the container's rules can tell this machine's packets from others."""
+    """Raise UsageError FG0990 unless a fault can be put between this machine and a service's container.
+
+    The container must be running, this machine must be on its bridge so that `tc` can recognize this
+    machine's packets, and the source ports of Forge's health checks must be reserved.
+    """
     hint = "use `fault pause`, or run the client as a service of the lab and name that as the peer"
     if container is None:
         why = "it is not running, so Forge cannot check how this machine reaches it"

@@ -77,9 +77,9 @@ class TrafficClass:
 def classes(
     own: Key, paths: Paths, interfaces: Mapping[Key, Sequence[Interface]], before: Sequence[TrafficClass] = ()
 ) -> tuple[TrafficClass, ...]:
-    """Return the traffic classes that a container of the cluster or service *own* needs.
+    """Return the `tc` traffic classes that a container of the cluster or service *own* needs.
 
-    Classes that it had *before* keep their numbers.
+    Classes that it had *before* keep their numbers. A peer whose addresses are unknown gets no class.
     """
     numbers = {(tc_class.device, tc_class.peer): tc_class.number for tc_class in before}
     taken = set(numbers.values())

@@ -93,7 +93,7 @@ class MetalLB:
         progress: Progress,
         cancel: Cancel,
     ) -> str:
-        """Apply the manifest and wait for its pods. Returns the controller's namespace."""
+        """Apply MetalLB's manifest and wait for its workloads. Returns the controller's namespace."""
         controller = startup.workload(objects, "controller")
         ref = None if controller is None else ObjectRef.of(controller, kube.namespace)
         live = None if ref is None else kube.get(*ref.address)
@@ -259,14 +259,20 @@ def _name(document: Object) -> Any:
 
 
 def is_available(workload: Object) -> bool:
-    """Return whether enough pods of the workload's current generation are available."""
+    """Return whether a MetalLB workload's latest spec was observed, and enough of its pods are available.
+
+    A Deployment needs all of its replicas, and a DaemonSet one pod.
+    """
     observed = (workload.get("status") or {}).get("observedGeneration", 0)
     available, needed = _pods(workload)
     return bool(observed >= workload["metadata"].get("generation", 0) and available >= needed)
 
 
 def _pods(workload: Object) -> tuple[int, int]:
-    """Count the available pods and the needed ones. One speaker can announce every address."""
+    """Return a workload's number of available pods, and the number that it needs.
+
+    A DaemonSet needs only one, because one MetalLB speaker can announce every address.
+    """
     spec, status = workload.get("spec") or {}, workload.get("status") or {}
     if workload.get("kind") == "DaemonSet":
         return status.get("numberAvailable") or 0, min(1, status.get("desiredNumberScheduled", 1))

@@ -21,7 +21,10 @@ _TIMEOUT_S = 30.0
 
 
 def read(file: PinnedFile, environ: Mapping[str, str], progress: Progress) -> bytes:
-    """Return the content. Raises OperationFailed FG0714 if unavailable, FG0715 on a checksum mismatch."""
+    """Return the content of MetalLB's manifest, from its path, the download cache or its URL.
+
+    Raises OperationFailed FG0714 if it is unavailable, and FG0715 on a checksum mismatch.
+    """
     if file.path is not None:
         return _verify(_local(Path(file.path)), file, file.path)
     cached = cache(environ) / f"{(file.sha256 or '').lower()}.yaml"

@@ -55,9 +55,10 @@ def has_startup_probe(controller: Object) -> bool:
 
 
 def with_startup_probes(objects: Sequence[Object]) -> list[Object]:
-    """Replace the readiness probes' initial delay with a startup probe that runs every second.
+    """Return MetalLB's objects with each readiness probe's initial delay replaced by a startup probe.
 
-    The kubelet checks readiness as soon as that passes, and liveness not before.
+    The startup probe runs every second. The kubelet checks readiness as soon as that passes, and liveness not
+    before.
     """
     changed = deepcopy(list(objects))
     for component in _WORKLOADS:
@@ -71,7 +72,10 @@ def with_startup_probes(objects: Sequence[Object]) -> list[Object]:
 
 
 def with_cpu_requests(objects: Sequence[Object]) -> list[Object]:
-    """Add a CPU request to containers without resources, which get almost no CPU on a busy node."""
+    """Return MetalLB's objects with a CPU request for the controller and speaker, if they set no resources.
+
+    Without a request, they get almost no CPU on a busy node.
+    """
     changed = deepcopy(list(objects))
     for component in _WORKLOADS:
         if (container := _container(workload(changed, component), component)) and not container.get(

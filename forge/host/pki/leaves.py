@@ -148,7 +148,11 @@ class CertificateStore:
         self._layout.leaves.write(name, replace(record, done=True, left=()))
 
     def _created_folders(self, folder: Path, before: LeafRecord | None) -> tuple[str, ...]:
-        """Return the directories on this path that Forge creates now or created for any leaf."""
+        """Return the directories that Forge creates or has created for a certificate, for later removal.
+
+        They are the missing directories on the way to *folder*, those on that way that Forge made for any
+        certificate, and those in the certificate's previous record *before*.
+        """
         made = set(map(str, disk.missing_folders(folder)))
         known = {f for record in self._layout.leaves.all().values() for f in record.folders}
         known &= set(_with_parents(str(folder)))
@@ -210,7 +214,10 @@ def _with_parents(folder: str) -> tuple[str, ...]:
 
 
 def _last_published(before: LeafRecord | None) -> str | None:
-    """Return the hash of the last certificate that was completely written."""
+    """Return the SHA-256 of the last version of a leaf certificate that was completely written.
+
+    *before* is the certificate's index record from before a reissue. Without one, the result is None.
+    """
     if before is None:
         return None
     written = before.done or _hashes(Path(before.directory)) == before.files

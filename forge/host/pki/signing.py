@@ -38,7 +38,11 @@ _USAGES: Final = {"server": ExtendedKeyUsageOID.SERVER_AUTH, "client": ExtendedK
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """A parsed certificate. key_id: SHA-256 of its public key. made_at, not_after: Unix seconds."""
+    """A parsed X.509 certificate.
+
+    `key_id` is the SHA-256 of its public key. `made_at` and `not_after` are the Unix times of its issue and
+    expiry.
+    """
 
     pem: bytes
     sha256: str

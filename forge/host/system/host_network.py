@@ -23,7 +23,11 @@ _REJECT = 0x0200
 
 
 def host_routes() -> Mapping[str, str]:
-    """Map each routed CIDR to a description. Without /proc, only the interfaces' own subnets are known."""
+    """Map each CIDR that this machine has a route to, to a description that names the interface.
+
+    Default and single-host routes are left out. Without /proc, only the interfaces' own IPv4 subnets are
+    known.
+    """
     if table := _read_proc("net/route"):
         return {**ipv4_routes(table), **ipv6_routes(_read_proc("net/ipv6_route"))}
     subnets = {
@@ -96,7 +100,7 @@ def loopback_listeners() -> Iterator[str]:
 
 
 def port_holder(bind: str, port: int) -> PortHolder | None:
-    """Return the holder of bind:port, or None if it is free or the address is not local.
+    """Return the process that holds the TCP port bind:port, or None if it is free or *bind* is not local.
 
     The test binds with SO_REUSEADDR as servers do, so connections in TIME_WAIT do not count.
     """

@@ -60,13 +60,19 @@ def cgroup_version() -> int | None:
 
 
 def missing_programs(wanted: Iterable[tuple[str, str]], extra_path: str = "") -> dict[str, str]:
-    """Return the (program, required by) pairs whose program is neither on PATH nor in *extra_path*."""
+    """Return the *wanted* programs that are neither on PATH nor in *extra_path*.
+
+    *wanted* has (program, what requires it) pairs, and the result maps each missing program to the latter.
+    """
     path = os.pathsep.join(filter(None, (extra_path, os.environ.get("PATH", os.defpath))))
     return {program: who for program, who in wanted if shutil.which(program, path=path) is None}
 
 
 def not_writable(paths: Iterable[Path]) -> str | None:
-    """Describe the first unwritable directory. For a missing one, its nearest existing parent is tested."""
+    """Describe the first of these directories that cannot be written, or return None if all can.
+
+    For a missing directory, its nearest existing parent is tested.
+    """
     for path in paths:
         folder = next((p for p in (path, *path.parents) if p.exists()), path)
         try:

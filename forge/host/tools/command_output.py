@@ -16,7 +16,10 @@ KEPT_LINES = 40
 """How many of a command's last output lines are kept for an error message; enough for a traceback."""
 MAX_LINE = 2000
 MAX_OUTPUT = 64 * 1024 * 1024
-"""The most bytes of stdout that are kept. The output of `kubectl kustomize` is needed in full."""
+"""The number of bytes after which the rest of a step command's stdout is dropped.
+
+It is large because the output of `kubectl kustomize` is needed in full.
+"""
 _GRACE_S = 5.0
 
 

@@ -18,7 +18,10 @@ class _InsecureRedirect(Exception):
 
 
 def download(url: str, sha256: str, cache: Path, cancel: Cancel) -> bytes:
-    """Return the verified content. Raises OperationFailed FG0738 or FG0739, Interrupted."""
+    """Return the content of a URL after checking its SHA-256, from the *cache* folder if it is there.
+
+    Raises OperationFailed FG0738 if the download fails, FG0739 for a wrong checksum, or Interrupted.
+    """
     expected = sha256.lower()
     cached = cache / expected
     with suppress(OSError):

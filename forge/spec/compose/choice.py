@@ -20,8 +20,10 @@ class ComposeChoice:
     """The command-line options that change which Compose files and services a lab includes.
 
     Attributes:
-        flags: `--compose-file`, `--profile` and `--env-file`, for the lab's first project.
-        services: Names to look up in the inactive profiles too.
+        flags: The values of `--compose-file`, `--profile` and `--env-file`, for the lab's first Compose
+            project.
+        services: The service names on the command line, which are also looked up in inactive Compose
+            profiles.
     """
 
     flags: ComposeRequest = NO_FLAGS

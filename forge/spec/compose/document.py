@@ -117,7 +117,7 @@ def _restarted_with(project: Project) -> dict[str, tuple[str, ...]]:
 
 
 def _is_hidden(name: str, value: str) -> bool:
-    """Whether `config show` prints the variable instead of its value."""
+    """Whether `config show` prints `${NAME}` in place of a Compose variable's value, which may be secret."""
     return len(value) >= (1 if is_secret_name(name) else _SHORT)
 
 

@@ -15,8 +15,8 @@ _MAX_RETRIES = 300
 def health_check(name: str, project: Project) -> Fields | None:
     """Return a Compose service's `healthCheck` field, or None if it has no check.
 
-    The image's own check is used if the file sets its timings, or if another service waits for this one to be
-    healthy.
+    Without a `test`, the image's own HEALTHCHECK is used if the Compose file sets timings for it, or if
+    another service waits for this one to be healthy.
     """
     check = project.section("services")[name].get("healthcheck") or {}
     form, *words = check.get("test") or [""]

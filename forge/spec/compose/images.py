@@ -21,7 +21,10 @@ def image_name(name: str, project: Project) -> str:
 
 
 def images(project: Project) -> dict[str, Fields]:
-    """Return the entries of spec.images, keyed by the name of the first service that needs each."""
+    """Return a Compose project's entries for spec.images, each keyed by the first service that needs it.
+
+    Only an image with a build, a platform or the pull policy `never` gets an entry.
+    """
     entries: dict[str, Fields] = {}
     first_users: dict[str, str] = {}
     for name in project.section("services"):

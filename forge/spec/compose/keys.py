@@ -92,7 +92,11 @@ IGNORED = {
     "secrets.*": "labels name",
     "volumes.*": "external labels",
 }
-"""The Compose keys that are accepted without a warning and change nothing in a lab."""
+"""The Compose keys that are accepted, but not translated into a field of forge.yaml.
+
+Most have no effect on a lab. The exceptions are a volume's `external`, which causes a warning, and `restart`
+under `depends_on`, which is kept in the project's `ProjectIdentity`.
+"""
 NOT_APPLIED = {
     "services.*.networks.*": "driver_opts interface_name ipv6_address link_local_ips mac_address",
     "networks.*": "driver_opts enable_ipv4 enable_ipv6 external ipam.config.aux_addresses ipam.options",

@@ -14,7 +14,8 @@ _FOLDERS = {"secrets": "/run/secrets", "configs": "/"}
 def named_volume(name: str, project: Project) -> Fields:
     """Return the entry of spec.volumes for a Compose volume.
 
-    It gets the suffix `forge`, because it could otherwise have the name of Compose's own volume.
+    Its `suffix` field is `forge`, because its name on the engine could otherwise equal that of Compose's own
+    volume.
     """
     if project.section("volumes")[name].get("driver", "local") != "local":
         project.refuse(("volumes", name, "driver"), "a lab's volumes are local")
@@ -31,7 +32,7 @@ def named_volume(name: str, project: Project) -> Fields:
 
 
 def volume_name(name: str, project: Project) -> str:
-    """Return the lab's name for a volume.
+    """Return the lab's name for a Compose volume.
 
     A tmpfs gets the suffix `-tmpfs`, so that it never takes the place of a volume that has data.
     """

@@ -23,7 +23,8 @@ _OPEN_VALUES = {
 def lab_subnet(project: Project) -> str | None:
     """Record the problems of a project's networks, and return the subnet for the lab, or None.
 
-    It is the subnet of the only network, or of the network that has fixed addresses.
+    It is the IPv4 subnet that the Compose file declares for its only network, or for the network that has
+    fixed addresses.
     """
     networks = project.section("networks")
     if len(networks) > 1:

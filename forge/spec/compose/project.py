@@ -18,10 +18,11 @@ USE_ATTACH = "to test the project as it is, start it with Compose and run `praxi
 
 @dataclass(frozen=True, slots=True)
 class ComposeRequest:
-    """The flags of `docker compose`. Paths are relative to forge.yaml.
+    """The arguments of one `docker compose config` call. Paths are relative to forge.yaml.
 
     Attributes:
-        service: Asks only for this service and what it needs, whatever its profile.
+        service: If set, Compose prints only this service and its dependencies, even if its profile is
+            inactive.
     """
 
     files: tuple[str, ...]
@@ -36,14 +37,15 @@ class ProjectIdentity:
 
     Attributes:
         name, folder: The project's name and the folder of its first file, as in the labels that Compose puts
-        on containers.
+            on containers.
         external_volumes: The lab's names of the volumes that are `external`.
         on_demand: Compose's names of the services of inactive profiles that a command has asked for.
         services: Compose's names of all its services.
         volume_names: By the lab's name of a volume, the name that Compose would give it on the engine.
-        volumes_with_name: The lab's names of the volumes that have a `name` of their own.
+        volumes_with_name: The lab's names of the volumes whose Docker name is not Compose's default,
+            PROJECT_KEY.
         replicas: By the lab's name of each Compose service, the names of its replicas.
-        restarted_with: By the lab's name of a service, those that depend on it with `restart: true`.
+        restarted_with: By the lab's name of a service, the services that depend on it with `restart: true`.
     """
 
     name: str
@@ -60,7 +62,7 @@ class ProjectIdentity:
 class ComposeFailed(Exception):
     """`docker compose` is not installed, or it rejected the Compose files.
 
-    The message never contains the value of a variable.
+    The values of the project's variables are masked in the message, because they may be secret.
     """
 
     def __init__(self, message: str, help_: str) -> None:
@@ -89,8 +91,8 @@ class Project:
         lab_folder: The directory of forge.yaml.
         variables: The variables that the files refer to. An unset one is empty.
         on_demand: The services of inactive profiles that a command has asked for.
-        separate_volumes: The volumes that Compose keeps apart from the usual project's volumes of the same
-            key.
+        separate_volumes: If command-line flags chose these Compose files, the keys of the volumes that must
+            not share data with the project that forge.yaml includes.
         file_variable: The value of COMPOSE_FILE, from the shell or from .env.
     """
 

@@ -32,7 +32,10 @@ _VARIABLE = re.compile(r"\$\{?([A-Za-z_][A-Za-z0-9_]*)")
 
 
 def outline(text: str, file: str = "") -> Node | None:
-    """Return the YAML nodes of a file, or None if only Compose can read it."""
+    """Parse a Compose file into YAML nodes with positions, or return None if Forge's parser cannot.
+
+    Compose's `!reset` and `!override` tags are ignored.
+    """
     without_tags = re.sub(r"!(reset|override)\b", lambda tag: " " * len(tag[0]), text)
     return parse_yaml(without_tags.removeprefix("\ufeff"), file).root
 
@@ -65,7 +68,7 @@ def secret_variables(root: Node) -> Iterator[str]:
 
 
 def compose_files(root: Node) -> Iterator[str]:
-    """Yield the paths under `include` and `extends`."""
+    """Yield the paths of the other Compose files that a Compose file names under `include` and `extends`."""
     yield from _paths(child(root, "include"))
     for service in _members(child(root, "services")):
         yield from _paths(at(service, ("extends", "file")))

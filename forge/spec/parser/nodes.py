@@ -19,8 +19,8 @@ class Span:
 
     Attributes:
         file: The name of the included file that holds the node, or "" for forge.yaml.
-        is_compose: The value comes from a Compose file or a Procfile. It is plain text, and a path in it is
-            relative to forge.yaml.
+        is_compose: True if the value was translated from a Compose file or a Procfile. Inputs are not
+            substituted in it, and a path in it is already relative to forge.yaml.
     """
 
     line: int
@@ -36,8 +36,8 @@ class ScalarNode:
     """A YAML scalar with its source position.
 
     Attributes:
-        plain: It was unquoted, so its type was inferred from `text`.
-        written: Its text before inputs were substituted, if any were.
+        plain: True if the scalar was unquoted, so that its type was inferred from `text`.
+        written: The scalar's text before `${env:NAME}` inputs were substituted, or None if it had none.
     """
 
     span: Span
@@ -50,7 +50,7 @@ class ScalarNode:
 
 @dataclass(slots=True, eq=False)
 class ListNode:
-    """A sequence. `weight` is its node count after alias expansion."""
+    """A YAML sequence with its source position. `weight` is its node count after alias expansion."""
 
     span: Span
     items: list[Node] = field(default_factory=list)
@@ -63,7 +63,8 @@ class MapNode:
 
     Attributes:
         keys: The position of each key.
-        lost: The nodes under a duplicate, invalid or overridden key.
+        lost: The values that were dropped, because their key is a duplicate, invalid or overridden. They are
+            kept so that error excerpts can mask them.
     """
 
     span: Span
@@ -108,7 +109,7 @@ def child(node: Node, step: str | int) -> Node | None:
 
 
 def at(node: Node, path: Path) -> Node | None:
-    """Return the node at a path, or None."""
+    """Return the YAML node at a path of keys and indices below *node*, or None if there is none."""
     found: Node | None = node
     for step in path:
         if found is None:
@@ -127,5 +128,5 @@ def dotted(path: Path) -> str:
 
 
 def display_key(key: str) -> str:
-    """Return the key for messages, masked if it looks like a misplaced value."""
+    """Return a mapping key for use in messages, or `***` if it looks like a misplaced, secret value."""
     return key if re.fullmatch(r"[\w./@-]{1,64}", key) else "***"

@@ -1,7 +1,7 @@
 """Resolve unquoted scalars by the YAML 1.2 core schema (YAML 1.2.2, section 10.3.2).
 
 `no`, `on`, `yes`, `2024-01-01` and `1:30` are strings. To preserve their spelling, so are numbers with a
-leading zero (`0755`) and integers beyond 64 bits.
+leading zero (`0755`) and integers of more than 19 digits.
 """
 
 from __future__ import annotations

@@ -32,8 +32,9 @@ class ExcerptMasker:
     Spans and masked lines are cached, because a file may be a single 4 MiB line.
 
     Args:
-        hides: Further paths whose values are masked entirely.
-        written: The file's own tree, if *root* is an expanded one. A value that is secret in either tree is
+        hides: The paths of further fields, such as unknown keys, whose values are masked entirely.
+        written: The file's YAML tree as written, if *root* is the tree after `include` and `repeat` were
+            expanded. A value that is secret in either tree is
             masked.
     """
 
@@ -88,7 +89,10 @@ _COMMENT = re.compile(r"(?:^|[\s}\]\"'])#(.*)")  # libyaml also allows one right
 
 
 def _mask_line(text: str, line: int, secret: Iterable[Span]) -> _MaskedLine:
-    """Mask the spans and anything that looks like a comment, which may hold a commented-out secret."""
+    """Return a source line with the *secret* spans, any comment and any URL's login masked.
+
+    A comment is masked because it may hold a commented-out secret.
+    """
     pieces: list[str] = []
     cuts: list[tuple[int, int, int]] = []
     done = now = 1

@@ -50,8 +50,8 @@ class LogRedactor:
     """Masks secrets in log text and in documents.
 
     Args:
-        words: Short values, which are masked only where no letter adjoins them.
-        names: Public texts to leave intact, such as images.
+        words: Short values that may be secret, which are masked only where no letter adjoins them.
+        names: Public names, such as image references, inside which a secret's text is not masked.
     """
 
     def __init__(
@@ -68,7 +68,8 @@ class LogRedactor:
     def text(self, text: str, *, patterns: bool = True) -> str:
         """Mask the known secrets in a text and, with *patterns*, anything that looks like a credential.
 
-        Turn *patterns* off if another redactor, which knows more values, follows.
+        Secrets shorter than 4 characters, `true` and `false` are not masked. Turn *patterns* off if another
+        redactor, which knows more values, follows.
         """
         spans = [*self._outside_names(text, self._known(text))]
         if patterns:
@@ -82,7 +83,7 @@ class LogRedactor:
         return "".join(pieces) + text[done:]
 
     def document(self, value: object) -> object:
-        """Mask the strings of a JSON value."""
+        """Return a copy of a JSON value with the secrets in its strings masked. Keys are left as they are."""
         if isinstance(value, Mapping):
             return {key: self.document(inner) for key, inner in value.items()}
         if isinstance(value, (list, tuple)):

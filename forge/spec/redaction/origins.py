@@ -70,7 +70,10 @@ class KnownValues:
             self.secret.update(_encode(part) for part in parts if "{{" not in part)
 
     def texts(self, *, only_secret: bool = False) -> set[str]:
-        """Return the values to mask."""
+        """Return the values to mask: the secrets, and the unclassified values that are not public.
+
+        With *only_secret*, the unclassified values are left out.
+        """
         secrets = {value.decode("utf-8", "replace").strip() for value in self.secret}
         return secrets if only_secret else secrets | (self.unclassified - self.public - self.names)
 
@@ -84,7 +87,7 @@ class KnownValues:
 
 
 def _known_inputs(loaded: Loaded) -> KnownValues:
-    """Classify the inputs in use."""
+    """Classify the `${env:NAME}` inputs and Compose variables in use as secret, public or unclassified."""
     spec = loaded.environment.spec
     private, marked = loaded.private_inputs, {entry.name for entry in spec.inputs if entry.secret}
     known = KnownValues(public=set(loaded.inputs.values()) - set(private.values()))

@@ -44,7 +44,10 @@ def doubtful_parts(node: Node) -> list[Node]:
 
 
 def secret_spans(root: Node, hides: Collection[Path] = (), file: str = "") -> dict[int, list[Span]]:
-    """Map each line of *file* to the spans to mask on it. `hides` adds paths to mask entirely."""
+    """Map each line number of *file* to the spans on it that may hold secrets and must be masked.
+
+    *hides* has the paths of further fields whose values are masked entirely.
+    """
     search = _SpanFinder(frozenset(hides), file)
     search.visit(root, (), secret=False)
     return search.spans

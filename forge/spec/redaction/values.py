@@ -44,7 +44,11 @@ _PUBLIC = (("spec", "secrets"), ("spec", "certificates"))  # they hold names, ne
 
 
 def without_secrets(value: object, path: Path = (), *, secret: bool = False) -> object:
-    """Copy the value at `path` with secrets replaced by `***`. With `secret`, mask all of it."""
+    """Return a copy of a part of the configuration, with the values that may be secret replaced by `***`.
+
+    *path* is the part's place in forge.yaml. With *secret*, every string and number in it is masked, except
+    an empty string or a lone template.
+    """
     if isinstance(value, Mapping):
         is_secret_step = value.get("type") == "secret"
         below = {key: secret or _is_secret(key, path, is_secret_step=is_secret_step) for key in value}
@@ -109,7 +113,7 @@ def _is_secret(key: str, path: Path, *, is_secret_step: bool) -> bool:
 
 
 def _list(items: list[object], path: Path, *, secret: bool) -> list[object]:
-    """Mask list items, including the argument after a flag such as `--token`."""
+    """Return a list with its secrets masked, including the argument after a flag such as `--token`."""
     shown: list[object] = []
     behind_flag = False
     for index, item in enumerate(items):

@@ -17,7 +17,7 @@ _LISTS = ("spec", "lists")
 
 
 def uses_reuse(root: MapNode) -> bool:
-    """Whether a file uses `include`, lists, `extends`, `remove` or a `kindConfig` path."""
+    """Whether a forge.yaml uses `include`, `spec.lists`, `extends`, `remove` or a `kindConfig` path."""
     if "include" in root.entries or at(root, _LISTS) or any(kind_config_paths(root)):
         return True
     return any(child(entry, "extends") or child(entry, "remove") for entry in entries_of(root))

@@ -57,8 +57,9 @@ class Merger:
         """Return the result of merging *over* into *base*.
 
         Args:
-            path: The nodes' path. It is None inside an entry or a stack, where lists do not merge by name.
-            hide: Mask the replaced values in error excerpts.
+            path: The nodes' place in forge.yaml. It is None inside a list entry or a stack, where lists do
+                not merge by name.
+            hide: If true, the values that are replaced are remembered, so that error excerpts mask them.
         """
         if isinstance(over, ScalarNode) and over.value is None:
             return _Removed(over.span, None)

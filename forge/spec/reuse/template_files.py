@@ -29,7 +29,7 @@ For example, `zone` may map to the words of `cluster.properties.zones.0`.
 def pieces(text: str, scope: Mapping[str, object]) -> list[tuple[int, str]]:
     """Expand the `repeat` entries of a template file, and return the text in pieces.
 
-    Each piece comes with the number of lines above its source in the file. Raises TemplateSyntaxError if the
+    Each piece is (number of lines above its source in the file, text). Raises TemplateSyntaxError if the
     text grows too large.
     """
     return list(_Expander(scope).pieces(text, 0, {})) if "repeat:" in text else [(0, text)]

@@ -24,7 +24,10 @@ Node = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class CaptureUse:
-    """A reference to captures.CLUSTER.KEY, its offset in the text, and the steps that capture it."""
+    """A template's reference to `captures.CLUSTER.KEY`, with the steps that capture that value.
+
+    `offset` is the reference's position in the template's text.
+    """
 
     use: TemplateUse
     name: str
@@ -137,9 +140,9 @@ def _node(instance: StackInstance | None) -> Node | None:
 
 
 def _same_stack(names: dict[Node, str], one: Node, other: Node) -> bool:
-    """Whether two entries are the same stack, listed twice on the same cluster.
+    """Whether two entries of clusters' `stacks` lists name the same stack on the same cluster.
 
-    The first run of such a stack must not wait for the captures of the second.
+    If a stack is listed twice, its first run must not wait for the captures of the second.
     """
     return names[one] == names[other]
 

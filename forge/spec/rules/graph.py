@@ -43,7 +43,10 @@ def without_cycles(needs: Mapping[N, Collection[N]], wanted: Iterable[tuple[N, N
 
 
 def _drop_acyclic(needs: Mapping[N, Collection[N]]) -> dict[N, list[N]]:
-    """Repeatedly remove nodes without dependencies, leaving those that lead into a cycle."""
+    """Return the part of a dependency graph whose nodes are on a cycle or depend on one.
+
+    It repeatedly removes the nodes without dependencies.
+    """
     waiting = {node: sum(n in needs for n in below) for node, below in needs.items()}
     needed_by: dict[N, list[N]] = {}
     for node, below in needs.items():
@@ -59,7 +62,10 @@ def _drop_acyclic(needs: Mapping[N, Collection[N]]) -> dict[N, list[N]]:
 
 
 def _walk(needs: Mapping[N, Collection[N]]) -> tuple[N, ...]:
-    """Follow first dependencies until a node repeats. Every node must have one."""
+    """Return a cycle of a dependency graph, found by following each node's first dependency.
+
+    Every node must have a dependency.
+    """
     order = {node: position for position, node in enumerate(needs)}
     trail: list[N] = []
     at = next(iter(needs))

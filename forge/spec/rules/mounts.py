@@ -35,10 +35,11 @@ def renamed_files_are_mounted_by_folder(environment: Environment, source: Source
 
 @dataclass(frozen=True, slots=True)
 class _FileWriters:
-    """The known writers of a lab's files.
+    """The parts of a lab that write its files, and so may replace a mounted file by rename.
 
-    written: pairs of a path pattern and a description of the part of Forge that writes it.
-    writable: the services that can write each directory.
+    Attributes:
+        written: Pairs of a path pattern and a description of the step or certificate that writes such a file.
+        writable: The names of the services that mount a directory writably, by directory.
     """
 
     written: tuple[tuple[re.Pattern[str], str], ...]

@@ -28,10 +28,10 @@ class PathReference:
     """A file path that forge.yaml refers to.
 
     Attributes:
-        at: Where it stands in the configuration.
-        made: The lab itself writes it.
-        text: It must be a file, not a directory.
-        is_created: The engine creates it as a directory if it is missing.
+        at: The place in forge.yaml of the field that holds the path.
+        made: True if the lab writes to this path, as with a step's output or a certificate's directory.
+        text: True if the path must be a file, not a directory.
+        is_created: True for a mount source that the container engine creates as a directory if it is missing.
     """
 
     at: Path
@@ -87,7 +87,11 @@ def files_exist(environment: Environment, source: Source, files: Files) -> Itera
 
 
 def used_paths(environment: Environment) -> Iterator[PathReference]:
-    """Yield every file path in the configuration, with its location."""
+    """Yield the paths of the files and folders that forge.yaml refers to, each with its location.
+
+    The absolute paths of mounts, watched files, build secrets and SSH keys are left out, since they may lie
+    anywhere.
+    """
     spec = environment.spec
     for index, service in enumerate(spec.services):
         yield from _service_paths(service, ("spec", "services", index))
@@ -117,7 +121,10 @@ def used_paths(environment: Environment) -> Iterator[PathReference]:
 
 
 def _further_build_paths(build: Build, path: Path) -> Iterator[PathReference]:
-    """Yield the additional contexts, secret files and SSH keys. An absolute path may lie anywhere."""
+    """Yield the paths of a build's additional contexts, secret files and SSH keys.
+
+    An absolute path of a secret or key is left out, because it may lie outside spec.root.
+    """
     for name, folder in build.context_folders.items():
         yield PathReference((*path, "additionalContexts", name, "path"), folder)
     for index, secret in enumerate(build.secrets):

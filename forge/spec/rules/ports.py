@@ -18,7 +18,11 @@ from forge.spec.source import Source
 
 @dataclass(frozen=True, slots=True)
 class _Listener:
-    """A host port in use. bind: None for all addresses. published: False if inferred from a health check."""
+    """A host port that a service, cluster or forward in forge.yaml listens on.
+
+    `bind` is None for all addresses. `published` is False if the port is only inferred from the health check
+    of a service on the host network.
+    """
 
     service: str
     bind: str | None

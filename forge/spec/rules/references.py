@@ -84,7 +84,7 @@ def secrets_exist(environment: Environment, source: Source) -> Iterator[Problem]
 
 
 def generated_files_are_declared(environment: Environment, source: Source) -> Iterator[Problem]:
-    """Report paths under .forge/secrets or .forge/runtime/certs that no declared resource creates."""
+    """Report paths under .forge/secrets or .forge/runtime/certs that name no secret or certificate."""
     secrets = source.names(("spec", "secrets"))
     certificates = source.names(("spec", "certificates", "leaves"))
     certificates |= source.names(("spec", "certificates", "authorities"))

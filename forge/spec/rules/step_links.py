@@ -78,7 +78,7 @@ class _NoFiles:
 
 
 def after_links(environment: Environment) -> Iterator[Link]:
-    """Yield the dependencies from `after`: a stack's first step waits for each named stack's last."""
+    """Yield the dependencies from stacks' `after`: the first step waits for each named stack's last step."""
     stacks = environment.spec.stacks
     ends: dict[str, dict[str, StepId]] = {}
     for cluster in environment.spec.clusters:
@@ -109,7 +109,7 @@ def file_writers(leaves: Iterable[LeafUse]) -> Writers:
 def file_links(leaves: Iterable[LeafUse], writers: Writers) -> Iterator[Link]:
     """Yield a link from each step to the steps that write the files that it reads.
 
-    If the step's own cluster writes a file, only that cluster's earlier steps count.
+    If a step on the reader's own cluster writes the file, only that cluster's earlier steps count.
     """
     inside: dict[str, list[str]] = {}
     for file in writers:

@@ -50,7 +50,10 @@ def stacks_run_after_applied_ones(environment: Environment, source: Source) -> I
 def steps_have_no_cycles(
     environment: Environment, source: Source, found: TemplateAnalysis
 ) -> Iterator[Problem]:
-    """Report the cycles that involve `after` or a file. `stacks_have_no_cycles` reports the others."""
+    """Report steps that wait for each other in a cycle that involves `after`, a file or a kubeconfig.
+
+    `stacks_have_no_cycles` reports the cycles that consist only of captures.
+    """
     links = {(link.step, link.source): link for link in _links(environment, found) if link.is_certain}
     if not links:
         return

@@ -42,7 +42,11 @@ _BUNDLE = {"pem": Unknown.LATER, "base64": Unknown.LATER}
 
 @dataclass(frozen=True, slots=True)
 class StackInstance:
-    """A stack on a cluster. position: in the cluster's list. cluster: None for a stack no cluster uses."""
+    """One stack as it is applied to one cluster.
+
+    `position` is its index in the cluster's `stacks` list. `cluster` is None for a stack that no cluster
+    uses.
+    """
 
     cluster: str | None
     position: int
@@ -51,10 +55,14 @@ class StackInstance:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class TemplateUse:
-    """A template string and its scope.
+    """A text with `{{ }}` templates, and the variables that those can read.
 
-    instance: None outside a stack. order: its step's position in the stack, from 0. file: the template file
-    it comes from, or None for forge.yaml. lines_above: in that file, if the text is a part of it.
+    Attributes:
+        path: The field in forge.yaml that holds the text, or that names its file.
+        instance: The stack and cluster that it is rendered for, or None outside a stack.
+        order: The position of its step in the stack, from 0, with for-each steps expanded.
+        file: The template file that it comes from, or None for forge.yaml.
+        lines_above: The number of lines above it in that file, if the text is only a part of the file.
     """
 
     path: Path
@@ -78,7 +86,11 @@ class Capture:
 
 @dataclass(frozen=True, slots=True)
 class FileWrite:
-    """A file that a step writes. `content` identifies its inputs, as far as they are known statically."""
+    """A file that a step writes on behalf of one cluster.
+
+    Two writes with equal `content` are known to write the same text. It holds the names of the step's
+    template files, and the cluster's name if the text may depend on the cluster.
+    """
 
     instance: StackInstance
     path: Path
@@ -113,10 +125,12 @@ class ForEachProblem:
 
 @dataclass(slots=True)
 class TemplateAnalysis:
-    """The template uses, captures and file writes of a configuration.
+    """The template uses, captures and file writes that validation finds in a configuration.
 
-    texts: template file -> its text, None if unreadable. steps: number analysed. complete: False if
-    MAX_STEPS was exceeded.
+    Attributes:
+        texts: The text of each template file by path, or None if the file is unreadable.
+        steps: The number of steps analysed, counting each cluster and for-each item.
+        complete: False if the analysis stopped at MAX_STEPS.
     """
 
     uses: list[TemplateUse] = field(default_factory=list)
@@ -191,7 +205,11 @@ def _cluster(cluster: Cluster) -> dict[str, object]:
 
 
 def _shared_scope(environment: Environment, source: Source, found: TemplateAnalysis) -> dict[str, object]:
-    """Build the variables common to all scopes. Elements dropped as invalid count as present."""
+    """Return the template variables that every stack and service can read, such as `network`.
+
+    A cluster, service, certificate or secret that validation dropped as invalid still gets its variables, so
+    that one mistake does not cause further errors.
+    """
     spec = environment.spec
     zone = spec.network.dns_zone if spec.network else None
     leaves = source.names(("spec", "certificates", "leaves"))

@@ -36,10 +36,13 @@ from forge.spec.suggestions import did_you_mean
 
 @dataclass(frozen=True, slots=True)
 class _TemplateProblem:
-    """An error in one template.
+    """An error in one `{{ }}` expression of a template.
 
-    help: may vary by cluster; the first is shown. offset: of the braces. shown: the template's text.
-    about_cluster: prefix the message with the affected clusters.
+    Attributes:
+        help: The suggested fix. It may vary by cluster, and the first cluster's is shown.
+        offset: The position of the opening braces in the template's text.
+        shown: The expression as the error's excerpt prints it.
+        about_cluster: True if *what* continues a sentence that begins with the affected clusters' names.
     """
 
     code: str
@@ -145,7 +148,7 @@ def _check_path(
 def _undefined_path(
     expression: Expression, absent: UndefinedPath, use: TemplateUse, environment: Environment
 ) -> _TemplateProblem:
-    """Explain an undefined path, according to its root and the segment that failed."""
+    """Return the error for a template path that does not exist, worded for the segment that is missing."""
     words, shown, depth = expression.words, f"{{{{ {expression} }}}}", absent.depth
     word, help_ = words[depth], did_you_mean(words[depth], absent.known)
     code, what, about_cluster = "FG0131", f'{shown}: there is no "{word}"', False
