@@ -43,11 +43,11 @@ SERVICE_CIDR = "127.96.0.0/16"
 class ClusterSettings:
     """Configuration of a cluster daemon.
 
-    port: 0 picks a free port.
-    pods, services: CIDRs.
+    port: the API server's port; 0 picks a free one.
+    pods, services: the CIDRs of pod addresses and of Services' cluster IPs.
     pool: load-balancer addresses, if any.
     images: a file that maps image references to argv.
-    node: whether to run pods.
+    node: if true, the daemon runs pods and Service networking; if false, only the API.
     interface: the network interface for load-balancer addresses; empty for loopback.
     lab_services: the folder with the records of the lab's standalone services.
     """

@@ -1,6 +1,7 @@
 """An in-process API client for controllers and the kubelet, without HTTP or authentication.
 
-Returned objects are copies that the caller may modify. Failures raise ApiError.
+Returned objects are copies that the caller may modify, except for those in watch events. Failures raise
+ApiError.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ class LocalClient:
         return views.view(record, resource).copy() if record else None
 
     def list(self, resource: Resource, namespace: str = "", labels: str = "") -> tuple[tuple[Json, ...], int]:
-        """Return the objects sorted by name, and the resource version to watch from."""
+        """Return the objects sorted by namespace and name, and the resource version to watch from."""
         page = reads.list_page(self._cluster, resource, namespace, ListOptions(labels=labels))
         return tuple(record.copy() for record in page.records), page.version
 

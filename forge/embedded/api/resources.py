@@ -30,7 +30,10 @@ class ScalePaths:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class CustomVersion:
-    """One served version of a CRD. `warning` is sent with every response if the version is deprecated."""
+    """One served version of a CRD.
+
+    If the version is deprecated, `warning` is sent as a Warning header with every successful response.
+    """
 
     definition: str
     schema: Schema

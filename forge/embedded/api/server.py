@@ -111,9 +111,10 @@ class ApiServer:
         return user
 
     async def _await_version(self, api_request: ApiRequest) -> None:
-        """Wait briefly if a get or list asks for a resource version that does not exist yet.
+        """Wait up to 3 s if a get or list asks for a resource version that does not exist yet.
 
-        Raises 504 if the version does not arrive in time.
+        Watches and requests for an exact version do not wait. Raises 504 if the version does not arrive in
+        time.
         """
         value = api_request.query.get("resourceVersion", "")
         store = self._dispatcher.cluster.store

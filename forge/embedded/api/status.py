@@ -1,6 +1,6 @@
 """API errors and Status objects, worded exactly as kube-apiserver words them.
 
-Raising ApiError always means that nothing was changed.
+A write of one object that raises ApiError has changed nothing.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ class StatusCause(Protocol):
 class ApiError(Exception):
     """A failed request, sent to the client as a Status.
 
-    details: omitted from the Status if None.
+    details: the Status's `details`, omitted if None.
     retry_after: seconds for the Retry-After header.
-    text: respond with plain text instead of a Status.
+    text: if true, the response is the plain message instead of a Status.
     """
 
     def __init__(

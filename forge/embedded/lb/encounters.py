@@ -1,6 +1,7 @@
 """Record when a partition or an impaired link last affected a connection to an embedded cluster.
 
-This is the evidence that a network fault met traffic. The partition and each link have a file in the
+This is the evidence that a network fault affected real traffic. The partition and each link have a file in
+the
 cluster's directory, which holds that Unix time.
 """
 
@@ -17,7 +18,7 @@ def record(folder: Path, cause: str) -> None:
     """Save the current time as the last at which a partition or an impaired link affected a connection.
 
     Args:
-        cause: PARTITION, or the peer of a link.
+        cause: PARTITION, or the name of the peer at the other end of the impaired link.
     """
     # The relay that calls this must keep forwarding traffic, even on a full disk.
     with suppress(OSError):

@@ -29,7 +29,7 @@ class _Peer:
 
     Attributes:
         records: The folder with the records of the peer's supervised processes.
-        process: The name of one service in *records*, or empty for all of them.
+        process: The name of the one process in *records* that is the peer, or empty if all of them are.
     """
 
     records: Path

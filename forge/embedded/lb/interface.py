@@ -29,7 +29,10 @@ class NetworkInterface:
     held: set[str] = field(default_factory=set)
 
     def hold(self, wanted: Iterable[str]) -> dict[str, str]:
-        """Add and remove our addresses to match *wanted*. Returns errors by address."""
+        """Add the *wanted* IP addresses to the interface, and remove others that this object added.
+
+        Returns an error message for each address that could not be added. Errors in removal are ignored.
+        """
         kept, failed = set(wanted), {}
         for address in sorted(self.held - kept):
             self.held.discard(address)

@@ -73,7 +73,7 @@ class Partition:
     def blocks(self, protocol: str, client: tuple[str, int], service: tuple[str, int]) -> bool:
         """Whether the partition lies between a client and this cluster's Service address.
 
-        If so, the time is recorded, as evidence that the partition met traffic.
+        If so, the time is recorded, as evidence that the partition blocked traffic.
         """
         if not self._isolated:
             return False

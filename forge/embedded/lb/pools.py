@@ -25,11 +25,11 @@ _ADDRESSES = ("metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs
 class AddressPool:
     """A load-balancer address pool.
 
-    ranges: inclusive integer ranges.
-    automatic: usable without being requested by name.
+    ranges: the first and last IPv4 address of each range, as integers.
+    automatic: if True, a Service may get an address without naming this pool.
     advertised: if False, addresses are assigned but unreachable.
     namespaces: the namespaces served, or None for all.
-    priority: lower values are tried first.
+    priority: pools with lower values are tried first.
     """
 
     name: str
@@ -81,7 +81,11 @@ def parse_pool(text: str) -> AddressPool | None:
 
 
 def of_objects(objects: Sequence[Json], advertisements: Sequence[Json]) -> tuple[AddressPool, ...]:
-    """Convert IPAddressPool objects, skipping invalid ranges that MetalLB's webhook would reject."""
+    """Convert MetalLB IPAddressPool objects to pools, leaving out those that are being deleted.
+
+    A pool is advertised if one of the L2Advertisements covers it. Invalid ranges, which MetalLB's webhook
+    would reject, are skipped.
+    """
     return tuple(
         _pool(one, advertisements) for one in objects if not dig(one, "metadata", "deletionTimestamp")
     )

@@ -96,7 +96,10 @@ class ServiceProxy:
             log.warning("address not put on the interface", extra={"address": address, "reason": why})
 
     def _route(self, frontend: Frontend, backends: tuple[Address, ...], service: Json) -> bool:
-        """Point a frontend's relay at its backends. Returns False if the relay cannot listen."""
+        """Point the relay of one Service address at its *backends*, creating the relay if needed.
+
+        Returns False if the relay cannot listen, which is also reported once as an event on the Service.
+        """
         if self._backends.get(frontend) == backends:
             return True
         relay = self._relays.get(frontend)

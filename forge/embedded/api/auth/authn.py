@@ -1,6 +1,7 @@
 """Authentication by client certificate or bearer token, and impersonation.
 
-An invalid token is rejected even on paths that allow anonymous access.
+An invalid token is rejected even on paths that allow anonymous access. If a request has a client certificate,
+its token is ignored.
 """
 
 from __future__ import annotations
@@ -31,7 +32,10 @@ def user_from_certificate(subject: Any, der: bytes) -> User:
 
 
 class TokenAuthenticator:
-    """Authenticate service account tokens whose account and bound object still exist."""
+    """Authenticate service account tokens that have not expired and whose account still exists.
+
+    A token that is bound to a Pod or Secret also needs that object to exist. A bound Node is not checked.
+    """
 
     def __init__(self, cluster: Cluster, signer: TokenSigner) -> None:
         self._cluster = cluster
@@ -56,7 +60,10 @@ class TokenAuthenticator:
         return User(account, groups, claims.uid, tuple(extra))
 
     def claims(self, token: str) -> TokenClaims | None:
-        """Return a token's claims, or None if the token is invalid. Only the signature check is cached."""
+        """Return a token's claims, or None if it is forged, expired, or its account, Pod or Secret is gone.
+
+        The audience is not checked here. Only the result of the signature check is cached.
+        """
         claims = self._claims.get(token)
         if claims is None:
             claims = self._signer.read(token)

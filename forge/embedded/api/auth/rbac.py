@@ -112,7 +112,7 @@ class Authorizer:
             index.setdefault(name, []).append(grant)
 
     def role_rules(self, ref: Json, namespace: str) -> list[Json]:
-        """Return the rules of the referenced role, or [] if it does not exist."""
+        """Return the rules of the role that a binding's roleRef *ref* names, or [] if it is missing."""
         name = ref.get("name", "")
         key = (
             ObjectKey(ROLES, namespace, name)
@@ -197,7 +197,9 @@ def covers(rules: list[Json], wanted: Json) -> bool:
 def check_escalation(authorizer: Authorizer, user: User, target: str, document: Json) -> None:
     """Raise 403 if a role or binding would grant permissions that *user* lacks.
 
-    *target* is the storage name of the resource being written. Non-RBAC resources always pass.
+    A user with the `escalate` verb on the role, or the `bind` verb on a binding's role, may grant anything.
+    *target* is the storage name of the resource being written, such as `roles.rbac.authorization.k8s.io`.
+    Non-RBAC resources always pass.
     """
     if user.is_admin or target not in _WATCHED:
         return

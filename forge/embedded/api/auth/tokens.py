@@ -36,7 +36,7 @@ class TokenClaims:
 
 
 class TokenSigner:
-    """Sign and verify tokens with one key."""
+    """Sign and verify service account tokens (JWTs) with the cluster's signing key."""
 
     def __init__(self, key: ec.EllipticCurvePrivateKey) -> None:
         self._key = key

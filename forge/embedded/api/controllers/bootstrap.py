@@ -1,6 +1,7 @@
 """Create the system namespaces, default RBAC roles and the `kubernetes` Service.
 
-Every start recreates missing objects and leaves modified ones alone.
+Every start recreates missing objects and leaves modified ones alone, except that the `kubernetes`
+EndpointSlice is pointed at the server's current address.
 """
 
 from __future__ import annotations

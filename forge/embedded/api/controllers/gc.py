@@ -71,7 +71,8 @@ class GarbageCollector:
     def _collect(self, graph: _OwnerGraph, record: Record) -> float | None:
         """Delete a dependent whose owners are all gone or waiting for its deletion.
 
-        A dependent that still has a live owner only loses its references to the others. Returns the seconds
+        A dependent that still has a live owner only loses its references to the others. One with an owner of
+        a kind that is not served is kept too. Returns the seconds
         to wait if a missing owner may yet be created, and otherwise None.
         """
         if dig(record.object, "metadata", "deletionTimestamp"):
@@ -93,7 +94,11 @@ class GarbageCollector:
         return None
 
     def _remaining_grace(self, record: Record) -> float:
-        """Return the remaining grace period for missing owners, or 0 if an owner's deletion was observed."""
+        """Return the seconds left before an object whose owners are all missing may be deleted.
+
+        The wait starts at the first call for that object. The result is 0 or less once the wait is over, and
+        0 if the deletion of an owner was observed.
+        """
         now = self.cluster.clock().timestamp()
         uid = _uid(record.object)
         since = self._missing.setdefault((record.key, uid), now)
@@ -102,7 +107,10 @@ class GarbageCollector:
     def _drop_dangling(
         self, graph: _OwnerGraph, record: Record, references: list[Json], states: list[str]
     ) -> None:
-        """Remove the references to absent and waiting owners from an object that still has a live owner."""
+        """Remove an object's references to owners that are gone or in foreground deletion.
+
+        Does nothing unless the object still has a live owner.
+        """
         kept = [r for r, state in zip(references, states, strict=True) if state not in ("absent", "waiting")]
         if "present" in states and kept != references:
             self._patch(graph, record, {"ownerReferences": kept})

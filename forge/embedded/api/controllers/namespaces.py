@@ -171,7 +171,10 @@ def _finalizers(left: list[Json]) -> str:
 
 
 def finalize(cluster: Cluster, name: str, finalizers: list[str]) -> None:
-    """Set a namespace's finalizers, and remove it if it is terminating and none remain."""
+    """Set a namespace's `spec.finalizers` to *finalizers*.
+
+    A terminating namespace is removed if it then has no finalizers in either its spec or its metadata.
+    """
     key = ObjectKey("namespaces", "", name)
     found = cluster.store.get(key)
     if found is None:

@@ -30,7 +30,10 @@ class Controller(Protocol):
         ...
 
     def step(self) -> float | None:
-        """Reconcile once. Return the seconds until a requeue, or None to wait for an event."""
+        """Reconcile once.
+
+        Returns the seconds after which to run again even without an event, or None to wait for an event.
+        """
         ...
 
 

@@ -117,7 +117,10 @@ def _in_object(text: str, end: int) -> bool:
 
 
 def duplicate_paths(value: Any, path: str = "") -> list[str]:
-    """List the dotted paths of all duplicate keys, outermost first."""
+    """List the dotted paths of the keys that were repeated in JSON decoded by `parse`.
+
+    An object's own duplicates come before those of its children.
+    """
     found: list[str] = []
     if isinstance(value, dict):
         if isinstance(value, DuplicateKeyDict):

@@ -202,7 +202,10 @@ def _struct(name: str) -> Decoder:
 
 
 def _marshal(members: dict[str, tuple[str, bool]], given: dict[str, Any]) -> Json:
-    """Serialize fields in struct order, honouring omitempty."""
+    """Build a Go struct's JSON object from the *given* field values, in the struct's field order.
+
+    An empty `omitempty` field is left out. Any other missing field gets its zero value.
+    """
     found = {}
     for key, (go_type, omit) in members.items():
         if key in given:
@@ -272,7 +275,7 @@ def _anything(value: Any, _reading: _DecodeState, _path: str) -> Any:
 
 
 def _props_or_list(value: Any, state: _DecodeState, path: str) -> Any:
-    """Decode a JSONSchemaProps or a list of them. Like Go, treat anything else as null."""
+    """Decode a CRD schema (JSONSchemaProps) or a list of schemas. Like Go, treat anything else as null."""
     if isinstance(value, list):
         return _list(f"[]{_PROPS}")(value, state, path)
     return _struct(_PROPS)(value, state, path) if isinstance(value, dict) else None

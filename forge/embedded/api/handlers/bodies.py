@@ -213,7 +213,7 @@ def apply_field_validation(strict_errors: list[str], validation: str, expected: 
 
 
 def validate_type_meta(document: Json, expected: ExpectedKind) -> list[Cause]:
-    """Report a patch's illegal changes to apiVersion or kind."""
+    """Return a validation error for each of a patched object's apiVersion and kind that has changed."""
     found = []
     if document.get("apiVersion") != expected.api_version:
         why = f"must be {expected.api_version}"

@@ -109,5 +109,8 @@ def check_crd_active(context: RequestContext) -> None:
 
 
 def check_escalation(context: RequestContext, document: Json) -> None:
-    """Raise 403 if *document* grants permissions that the user lacks. Call before writing it."""
+    """Raise 403 if *document* is an RBAC role or binding that grants permissions the user lacks.
+
+    A user with the `escalate` or `bind` verb is exempt. Call this before writing the document.
+    """
     rbac.check_escalation(context.auth.authorizer, context.request.user, context.resource.storage, document)

@@ -51,7 +51,10 @@ class ApiResponse:
 
 @dataclass(slots=True)
 class StreamingResponse:
-    """A streaming response that ends on timeout, client disconnect or hub shutdown."""
+    """The response to a watch or to a followed pod log, which streams what `watcher` queues.
+
+    It ends when the timeout passes, the client disconnects or the watcher is closed.
+    """
 
     watcher: Watcher
     resource: Resource

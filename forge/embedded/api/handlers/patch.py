@@ -134,7 +134,7 @@ class _Patcher:
         return strict_errors if self._options.validation == "Warn" else []
 
     def _invalid_patch(self, patched: Json, reason: str) -> status.ApiError:
-        """Build the 422 error for a patch with an invalid result. The message quotes the whole result."""
+        """Build the 422 error for a patch that yields an invalid object. The message quotes that object."""
         text = documents.go_json(patched, custom=self._context.resource.custom is not None)
         message = f"Invalid value: {status.quote(text)}: {reason}"
         return status.invalid("", "", "", [Cause("patch", "FieldValueInvalid", message)])

@@ -1,8 +1,8 @@
 """The watch handler.
 
 With no resourceVersion, or 0, a watch starts with an ADDED event per object. With a version, it replays later
-events. With `sendInitialEvents`, a bookmark ends the initial events. These are queued atomically with joining
-the hub, so no event is lost or repeated.
+events. With `sendInitialEvents`, a bookmark ends the initial events. The initial events are queued and the
+watcher is registered for new events in one synchronous step, so no event is lost or repeated.
 """
 
 from __future__ import annotations
@@ -43,7 +43,11 @@ class ConvertingEncoder:
 
 
 def open_watch(context: RequestContext, form: ResponseFormat, opts: ListOptions) -> StreamingResponse:
-    """Queue a watcher's initial events and register it with the hub. Raises 400 for a bad selector."""
+    """Start a watch: queue its initial or replayed events, and subscribe it to new ones.
+
+    If the requested resourceVersion is too old, the stream holds only a 410 ERROR event. Raises 400 for a bad
+    selector.
+    """
     cluster, resource, request = context.cluster, context.resource, context.request
     if opts.send_initial:
         # Like Kubernetes 1.32, ignore Table and metadata transforms for a WatchList.
@@ -79,7 +83,7 @@ def open_watch(context: RequestContext, form: ResponseFormat, opts: ListOptions)
 def select_name(opts: ListOptions, name: str) -> ListOptions:
     """Return list options that also select `metadata.name`, for a watch on a single object.
 
-    An empty *name* leaves *opts* unchanged.
+    The result keeps only the label and field selectors of *opts*. An empty *name* returns *opts* unchanged.
     """
     if not name:
         return opts

@@ -149,6 +149,6 @@ NAME_RULES: dict[str, NameValidator] = {
 
 
 def rule_for(kind: str, group: str) -> NameValidator:
-    """Return the name validator for a kind. Custom resources always use subdomain names."""
+    """Return the function that validates the names of a kind. The default is an RFC 1123 subdomain."""
     builtin = group in ("", "rbac.authorization.k8s.io")
     return NAME_RULES.get(kind, subdomain) if builtin else subdomain

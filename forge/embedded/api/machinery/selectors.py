@@ -56,7 +56,7 @@ class Requirement:
 
 @dataclass(frozen=True, slots=True)
 class LabelSelector:
-    """A conjunction of label requirements. An empty selector matches everything."""
+    """Label requirements that must all hold. An empty selector matches everything."""
 
     requirements: tuple[Requirement, ...] = ()
 

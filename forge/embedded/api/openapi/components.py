@@ -123,7 +123,10 @@ def _property(entry: Mapping[str, Any], description: str) -> JSON:
 
 
 def _type_schema(go_type: str, *, zero: bool) -> JSON:
-    """Build the schema of a type expression. With *zero*, its zero value becomes the default."""
+    """Build the OpenAPI schema of a Go type expression such as `[]string`.
+
+    With *zero*, a primitive type gets its Go zero value as the default.
+    """
     if go_type == "[]byte":
         return {"type": "string", "format": "byte"}
     if go_type.startswith("*"):

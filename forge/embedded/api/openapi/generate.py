@@ -126,7 +126,11 @@ def leaf(full: str) -> str:
 
 
 def reachable_types(source: GoSources, roots: Mapping[str, str]) -> Iterator[GoType]:
-    """Yield each struct reachable from *roots* (type names by package) and their List types once."""
+    """Yield, once each, the Go structs in *roots*, their List types, and every struct that they refer to.
+
+    *roots* maps a package path to space-separated type names. Types with custom JSON marshalling, such as
+    Time, are left out.
+    """
     waiting = [f"{path}.{name}" for path, names in roots.items() for name in names.split()]
     waiting += [f"{name}List" for name in waiting if f"{name}List".rsplit(".", 1)[1] in _types(source, name)]
     seen = set(waiting)

@@ -54,7 +54,7 @@ def _members(schema: Mapping[str, Any]) -> Iterator[bytes]:
 
 
 def _named_message(number: int, name: str, value: bytes) -> bytes:
-    """Encode a name and message pair."""
+    """Encode a (name, message) pair, gnostic's form of a map entry, as the protobuf field *number*."""
     return _message(number, _text(1, name) + _message(2, value))
 
 

@@ -94,7 +94,7 @@ def group_path(group: str, version: str) -> JSON:
 
 
 def _tag_and_stem(domain: str, version: str) -> tuple[str, str]:
-    """Return the tag and operationId stem, such as `demo_v1` and `DemoV1`."""
+    """Return the OpenAPI tag and operationId stem of an API group version: `demo_v1` and `DemoV1`."""
     words = domain.replace("-", ".").split(".")
     tag = words[0] + "".join(w.capitalize() for w in words[1:])
     return f"{tag}_{version}", "".join(w.capitalize() for w in words) + version.capitalize()

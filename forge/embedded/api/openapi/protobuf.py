@@ -1,8 +1,8 @@
 """Decode kubectl's protobuf request bodies to JSON.
 
 A body is the `k8s` magic followed by a runtime.Unknown message. Field numbers come from the packaged
-definitions, so no generated code is needed. Inlined structs are flattened and zero values dropped to match
-the JSON form.
+definitions, so no generated code is needed. Inlined structs are flattened, and the zero values of `omitempty`
+fields are dropped, to match the JSON form.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ Values = list[int | bytes]
 
 
 class ProtobufRejected(ValueError):
-    """The body is not valid protobuf for a served kind."""
+    """A request body is not valid protobuf, or holds a kind that has no bundled type definition."""
 
 
 def decode(body: bytes, *, group: str = "", version: str = "", kind: str = "") -> JSON:

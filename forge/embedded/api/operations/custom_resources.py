@@ -14,7 +14,7 @@ from forge.embedded.api.tables.printers import Cell, Column, age, name_column, p
 
 
 def resources_of(definition: Json) -> tuple[Resource, ...]:
-    """Build the resources of an established CRD, in version order."""
+    """Build a Resource for each served version of an established CRD, in the order of `spec.versions`."""
     spec, names = definition["spec"], dig(definition, "status", "acceptedNames") or {}
     storage = next(v["name"] for v in spec["versions"] if v.get("storage"))
     return tuple(_resource(definition, spec, names, v, storage) for v in spec["versions"] if v.get("served"))

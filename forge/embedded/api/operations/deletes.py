@@ -45,7 +45,11 @@ class DeleteResult:
 
 
 def delete_options(body: Json | None, query: Query) -> DeleteOptions:
-    """Parse DeleteOptions from the body or, without one, from the query. Raises 422."""
+    """Parse DeleteOptions from the request body or, without a body, from the query.
+
+    `dryRun` in the query applies in both cases. Raises 400 for a grace period that is not a number, and 422
+    for an invalid option.
+    """
     given: dict[str, Any] = dict(body or {})
     if body is None:
         for name in ("propagationPolicy", "orphanDependents"):
@@ -88,7 +92,11 @@ def _policy(given: Json) -> str:
 
 
 def delete(cluster: Cluster, resource: Resource, key: ObjectKey, opts: DeleteOptions) -> DeleteResult:
-    """Delete an object or mark it for deletion. Raises 404 or 409."""
+    """Delete an object, or only mark it for deletion if finalizers or a grace period hold it.
+
+    Raises 404 if it does not exist, 409 if a precondition fails, and 403 for the namespaces default,
+    kube-system and kube-public.
+    """
     stored = cluster.store.get(key)
     if stored is None:
         raise status.not_found(resource.group, resource.plural, key.name)
@@ -235,7 +243,7 @@ def _mark_definition(cluster: Cluster, document: Json) -> bool:
 def delete_collection(
     cluster: Cluster, resource: Resource, namespace: str, opts: DeleteOptions, chosen: ListOptions
 ) -> reads.ListPage:
-    """Delete the objects that match *chosen* and return them as a list."""
+    """Delete the objects that match the list options *chosen*, and return them as they were before."""
     page = reads.list_page(cluster, resource, namespace, chosen)
     for record in page.records:
         delete(cluster, resource, record.key, opts)

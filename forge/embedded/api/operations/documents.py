@@ -85,7 +85,7 @@ def apply_patch(document: Json, patch: Any, media: str, resource: Resource | Non
 
 
 def unknown_patch_fields(patch: Any, media: str) -> list[str]:
-    """Report unknown fields in JSON Patch operations."""
+    """Return a message for each unknown field in a JSON Patch's operations, or [] for other patch types."""
     return json_patch.unknown_fields(patch) if media == "application/json-patch+json" else []
 
 

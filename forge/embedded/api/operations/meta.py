@@ -140,7 +140,11 @@ def _go_owner(owner: Json) -> str:
 
 
 def _finalizer_causes(finalizers: list[str], *, core: bool) -> list[Cause]:
-    """Validate finalizer names. In the *core* group, unqualified names must be standard ones."""
+    """Return the errors in finalizer names.
+
+    For a kind in the *core* API group, a name without a domain prefix must be a standard one, such as
+    `orphan`.
+    """
     found = []
     for name in finalizers:
         error = names.qualified_name(name)

@@ -49,7 +49,11 @@ def matcher(resource: Resource, opts: ListOptions) -> Matches | None:
 
 
 def list_page(cluster: Cluster, resource: Resource, namespace: str, opts: ListOptions) -> ListPage:
-    """List one page. Raises 400 for a bad selector or token, and 410 for a compacted version."""
+    """Return one page of the objects that match the list options.
+
+    Raises 400 for a bad selector or continue token, 410 for a resourceVersion that has been compacted, and
+    500 for an exact version that lies in the future.
+    """
     matches = matcher(resource, opts)
     if opts.continue_token:
         return _next_page(cluster, resource, namespace, opts, matches)

@@ -43,16 +43,20 @@ def _no_warnings(_document: Json) -> list[str]:
 
 @dataclass(frozen=True, slots=True)
 class Strategy:
-    """The write behaviour of one kind.
+    """The hooks and flags that decide how objects of one kind are written.
 
-    default: fills in defaults after decoding.
-    create, update: prepare the object before validation.
-    generation: changes outside metadata and status increment metadata.generation.
-    generation_of_annotations: annotation changes do too.
-    has_status: `status` is written only through its subresource.
-    unconditional: PUT needs no resourceVersion.
-    return_deleted_object: DELETE responds with the object instead of a Status.
-    graceful: returns the object's grace period in seconds, or None to delete it immediately.
+    Attributes:
+        default: Fills in an object's defaults after decoding.
+        create: Prepares a new object before validation.
+        update: Prepares a changed object before validation.
+        generation: If true, changes outside metadata and the status subresource increment
+            metadata.generation.
+        generation_of_annotations: If true, changes to annotations also increment metadata.generation.
+        has_status: If true, `status` is written only through its subresource.
+        unconditional: If true, a PUT needs no resourceVersion.
+        create_on_update: If true, a PUT creates an object that does not exist.
+        return_deleted_object: If true, DELETE responds with the object instead of a Status.
+        graceful: Returns the object's grace period in seconds, or None to delete it immediately.
     """
 
     default: Callable[[Json], None] = _no_defaults
@@ -117,7 +121,11 @@ def bumps_generation(strategy: Strategy, new: Json, old: Json) -> bool:
 
 
 def split_status(strategy: Strategy, new: Json, old: Json | None, subresource: str) -> None:
-    """Discard status changes in writes to the main resource, and all but status in writes to /status."""
+    """Reset the parts of *new* that a write to *subresource* may not change, from *old*.
+
+    A write to the main resource or to /scale cannot change `status`. A write to /status can change only
+    `status` and metadata. Kinds without a status subresource are left alone.
+    """
     if not strategy.has_status:
         return
     if subresource == "status":

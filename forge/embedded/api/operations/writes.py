@@ -239,7 +239,7 @@ def _commit(cluster: Cluster, resource: Resource, stored: Record, new: Json, opt
 
 
 def _is_finalized(document: Json) -> bool:
-    """Return whether a terminating object has no finalizers or grace period left."""
+    """Return whether an object is being deleted and has no finalizers or grace period left."""
     meta_ = document["metadata"]
     if not meta_.get("deletionTimestamp") or meta_.get("finalizers"):
         return False
@@ -249,7 +249,7 @@ def _is_finalized(document: Json) -> bool:
 
 
 def same(new: Json, old: Json) -> bool:
-    """Compare objects, ignoring managedFields timestamps."""
+    """Return whether two objects are equal apart from the timestamps in their managedFields."""
     if new == old:
         return True
     after, before = new["metadata"], old["metadata"]

@@ -1,7 +1,7 @@
 """JSON Patch (RFC 6902) on the jsonpatch library, with kube-apiserver's limits and deviations.
 
-`replace` creates a missing member, negative indexes count from the end, and a missing member or `value`
-counts as null. Every operation that cannot be applied gives the same error.
+`replace` creates a missing member, negative indexes count from the end, a missing `value` counts as null, and
+so does a missing member in `test`. Every operation that cannot be applied gives the same error.
 """
 
 from __future__ import annotations
@@ -111,7 +111,10 @@ def _has_same_booleans(found: Any, wanted: Any) -> bool:
 
 
 def _pointer(doc: JSON, path: str, *, inserting: bool = False) -> JsonPointer:
-    """Parse a non-root path, converting negative list indexes to the standard form."""
+    """Parse a JSON Pointer into *doc*, converting negative list indexes to the standard form.
+
+    Raises PatchRejected for the root path "".
+    """
     pointer = JsonPointer(re.sub("~(?![01])", "~0", path))  # Go takes a stray ~ literally
     parts = list(pointer.parts)
     if not parts:

@@ -49,7 +49,10 @@ def _identity(item: Any, key: str) -> Any:
 
 
 def check_order(patch: list[Any], order: list[Any], key: str) -> None:
-    """Raise PatchRejected unless the patch's items are a subsequence of *order*."""
+    """Raise PatchRejected unless a patch's list items appear in its `$setElementOrder` list, in order.
+
+    Items with a `$patch` directive are ignored, and an empty *order* allows anything.
+    """
     kept = [item for item in patch if not (isinstance(item, dict) and "$patch" in item)]
     if not kept or not order:
         return

@@ -175,7 +175,7 @@ def _apply_list_directives(live: list[JSON], patch: list[JSON], key: str) -> tup
 
 
 def _strip_directives(value: Any) -> Any:
-    """Strip directives from a value that has no live counterpart.
+    """Remove strategic merge directives from a patch value for a field that the object does not have.
 
     A map whose $patch is not `replace` becomes empty, and list items with a $patch are dropped.
     """

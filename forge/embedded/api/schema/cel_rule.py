@@ -30,11 +30,13 @@ COMPARED: Final = (*ORDERED, "_==_", "_!=_")
 
 @dataclass(frozen=True, slots=True)
 class CompiledRule:
-    """A compiled validation rule.
+    """A compiled CEL validation rule of a CRD.
 
-    present, absent: the programs to run with and without an old value.
-    result: the result type.
-    transition: whether the rule references oldSelf.
+    Attributes:
+        present: The program to run when the validated value has an old value.
+        absent: The program to run when it has none, as on create.
+        result: The CEL type of the rule's result, such as `bool`.
+        transition: True if the rule references oldSelf.
     """
 
     present: CelProgram
@@ -90,7 +92,10 @@ def type_errors(node: CelNode, scope: Scope) -> Iterator[tuple[CelNode, str]]:
 
 
 def _children(node: CelNode, scope: Scope) -> Iterator[tuple[CelNode, Scope]]:
-    """Yield each child node with its scope. A comprehension's variable is not bound in its range."""
+    """Yield each child of a CEL syntax node, with the schemas of the variables that it can see.
+
+    The loop variable of a comprehension such as `all` is not visible in the list that it iterates over.
+    """
     if node.kind != "comprehension" or not node.parts:
         yield from ((part, scope) for part in node.parts)
         return

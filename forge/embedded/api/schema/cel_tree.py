@@ -25,8 +25,8 @@ class CelNode:
     kind: ident, select, call, list, struct, comprehension or literal.
     name: the variable, field, function or loop variable, or a literal's type.
     parts: the children; a comprehension's range comes first.
-    tests: whether a select is a `has()` test.
-    at: the source offset, or -1.
+    tests: true if this select node is the argument of `has()`.
+    at: the node's offset in the expression text, or -1 if unknown.
     """
 
     kind: str

@@ -44,10 +44,10 @@ class Schema:
 
     type: an OpenAPI type, or "" for any.
     additional: the schema of additionalProperties.
-    default: ABSENT if there is none.
+    default: the value's default, or ABSENT if there is none.
     preserve, int_or_string, embedded, list_type, list_keys, map_type: the x-kubernetes-* extensions.
     merge, merge_key, retain: the strategic merge patch strategy.
-    omit: Go's omitempty.
+    omit: true if Go's omitempty leaves out the field when it is empty.
     go: the Go type name for messages; empty for custom resources.
     raw: the source OpenAPI, used for value validations.
     """

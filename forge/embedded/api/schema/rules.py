@@ -1,6 +1,7 @@
 """Run and validate x-kubernetes-validations (CEL) rules.
 
-A rule that references `oldSelf` runs only on update. Other rules are skipped for values that an update leaves
+A rule that references `oldSelf` runs only if there is an old value, unless it sets optionalOldSelf. Other
+rules are skipped for values that an update leaves
 unchanged (ratcheting).
 """
 
@@ -34,7 +35,10 @@ class RuleInput:
 
 
 def run_rules(obj: JSON, schema: Schema, old: JSON | None) -> Iterator[Cause]:
-    """Yield rule violations, outermost first. *old* is None on create."""
+    """Yield the violations of a custom resource's CEL rules, outermost first.
+
+    *old* is None on create. Yields nothing if no CEL engine is installed.
+    """
     if cel_support.is_available():
         yield from _run(obj, schema, FieldPath(), ABSENT if old is None else old, root=True)
 
@@ -155,9 +159,10 @@ def _resolve_field_path(location: FieldPath, path: str) -> str:
 
 
 def validate_rules(schema: Schema, path: str, within: str = "") -> Iterator[Cause]:
-    """Check that the rules at *path* in a CRD compile to booleans.
+    """Yield the errors in the CEL rules at *path* in a CRD, such as a rule that does not yield a boolean.
 
-    *within* is the enclosing list, if any, whose items cannot be correlated with their old values.
+    *within* is the path of the enclosing list, if any, whose items cannot be correlated with their old
+    values. Without a CEL engine, the rules are not compiled.
     """
     for index, rule in enumerate(schema.rules):
         where = f"{path}.x-kubernetes-validations[{index}]"

@@ -1,7 +1,8 @@
 """Validate a custom resource against its schema.
 
 The passes follow kube-apiserver: OpenAPI, embedded resources, list uniqueness, then CEL rules unless an
-earlier error blocks them. Values that an update leaves unchanged are not revalidated (ratcheting).
+earlier error blocks them. Values that an update leaves unchanged skip the OpenAPI checks and the CEL rules
+that do not use oldSelf (ratcheting).
 """
 
 from __future__ import annotations
@@ -31,7 +32,10 @@ UNCHECKED: Final = (
 
 
 def validate(obj: JSON, schema: Schema, old: JSON | None = None) -> list[Cause]:
-    """Validate a pruned and defaulted object, except for its metadata. *old* is None on create."""
+    """Return the schema errors of a pruned and defaulted custom resource. *old* is None on create.
+
+    The standard ObjectMeta checks are not part of this.
+    """
     location = FieldPath()
     causes = check(obj, schema.raw, location, ABSENT if old is None else old).causes
     causes += _walk(obj, schema, location, _check_embedded, root=True)

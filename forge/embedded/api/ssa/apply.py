@@ -124,9 +124,10 @@ def _remove_unowned(merged: JSON, last: FieldSet, managers: Managers, schema: Sc
 def _transfer_ownership(
     managers: Managers, me: ManagerId, changed: FieldDiff, *, force: bool
 ) -> Managers | ApplyConflicts:
-    """Return the field managers after *me* has taken the changed and removed fields from the others.
+    """Return the field managers after the others have lost the fields that *me* changed or removed.
 
-    If another manager owns a changed field and *force* is not set, the conflicts are returned instead.
+    The entry of *me* is left as it is, and managers with no fields left are dropped. If another manager owns
+    a changed field and *force* is not set, the conflicts are returned instead.
     """
     touched = changed.modified.union(changed.added)
     kept: Managers = {}
@@ -144,7 +145,7 @@ def _transfer_ownership(
 
 
 def _before_first(before: JSON, write: WriteContext) -> Managers:
-    """Assign an untracked object's fields to the `before-first-apply` manager."""
+    """Assign the fields of an object without managedFields to the `before-first-apply` manager."""
     first = replace(write, manager=BEFORE_FIRST, reset=FieldSet())
     return _track({}, _without_managed(before), {}, first)
 
@@ -177,10 +178,11 @@ def _retry_over_last_applied(
 def track_update(
     old: JSON | None, new: JSON, write: WriteContext, *, blank: JSON | None = None
 ) -> list[dict[str, Any]]:
-    """Compute managedFields for a non-apply write. *old* is None on create, when *blank* is the baseline.
+    """Return the managedFields entries after a write that is not a server-side apply.
 
-    On the main resource, entries in the request replace the stored ones, and a single empty entry disables
-    tracking until the next apply.
+    *old* is None on create, when the new object is compared with *blank*, the kind's empty object. On the
+    main resource, entries in the request replace the stored ones, and a single empty entry disables tracking
+    until the next apply.
     """
     before, sent = old or blank or {}, _entries(new)
     managers = managed.decode(_entries(before)) or {}

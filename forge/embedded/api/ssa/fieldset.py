@@ -69,7 +69,7 @@ class FieldSet:
         return step in self.members
 
     def below(self, step: str) -> FieldSet:
-        """Return the subtree under *step*, which may be empty."""
+        """Return the paths under the path element *step*, such as `f:spec`, relative to it. May be empty."""
         return self.children.get(step) or EMPTY
 
     def union(self, other: FieldSet) -> FieldSet:

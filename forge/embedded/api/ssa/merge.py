@@ -1,6 +1,6 @@
 """Merge an applied configuration into a live object, and remove fields from it.
 
-Live-only list items keep their order, and shared items follow the applied order.
+List items that only the live object has keep their order, and items in both follow the applied order.
 """
 
 from __future__ import annotations

@@ -118,7 +118,10 @@ def _collect(value: Any, schema: Schema, path: Path, result: FieldSet) -> None:
 
 
 def with_named_parents(fields: FieldSet, schema: Schema) -> FieldSet:
-    """Return a copy of the set in which each parent field that the schema declares is a member too."""
+    """Return a copy of a field set that also holds each parent field that the schema declares by name.
+
+    For example, a set with `.spec.replicas` gains `.spec`.
+    """
     result = FieldSet()
     result.members = set(fields.members)
     for step, below in fields.children.items():
@@ -130,7 +133,7 @@ def with_named_parents(fields: FieldSet, schema: Schema) -> FieldSet:
 
 
 def collapse_atomic(fields: FieldSet, schema: Schema) -> FieldSet:
-    """Return the set with the paths below each atomic map or list replaced by that field itself.
+    """Return *fields* with the paths below each atomic map or list replaced by that field itself.
 
     This is needed if the schema has made a field atomic since its ownership was recorded.
     """

@@ -65,7 +65,10 @@ class Journal:
             )
 
     def trim(self, oldest: int, version: int) -> None:
-        """Delete events up to and including *oldest*, and save the current resource version."""
+        """Delete events up to and including the resourceVersion *oldest*, and save both counters.
+
+        *version* is the store's current resourceVersion.
+        """
         with self._db:
             self._db.execute("BEGIN IMMEDIATE")
             self._db.execute("DELETE FROM events WHERE version<=?", (oldest,))

@@ -88,10 +88,10 @@ class ObjectStore:
         return record
 
     def remove(self, key: ObjectKey, document: Json | None = None) -> Record:
-        """Delete an object.
+        """Delete an object, and return the record that its DELETED event carries.
 
-        The DELETED event carries *document*, or the last state, at a new version. Raises KeyError if it does
-        not exist.
+        That record holds *document*, or else the object's last state, at a new resourceVersion. Raises
+        KeyError if the object does not exist.
         """
         before = self._objects[key.resource][key]
         record = self._record(key, before.copy() if document is None else document)

@@ -22,7 +22,11 @@ def require_service_account(cluster: Cluster, document: Json) -> Json:
 
 
 def mount_api_token(cluster: Cluster, spec: Json, account: Json) -> None:
-    """Mount the token volume unless the pod or its service account opts out. The pod's own setting wins."""
+    """Mount the service account token in each container of a pod spec that has no mount at its path.
+
+    Does nothing if `automountServiceAccountToken` is false. The pod's setting wins over its service
+    account's.
+    """
     automount = spec.get("automountServiceAccountToken")
     if automount is None:
         automount = account.get("automountServiceAccountToken")

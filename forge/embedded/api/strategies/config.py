@@ -45,7 +45,10 @@ def _decoded_size(value: str | None) -> int:
 
 
 def _immutable(parts: tuple[str, ...], new: Json, old: Json) -> list[Cause]:
-    """Return errors for changes to the data fields *parts*, or the flag, of an `immutable` object."""
+    """Return errors if an update changes a ConfigMap or Secret that has `immutable: true`.
+
+    Neither its data fields *parts* nor the `immutable` field itself may change.
+    """
     if not old.get("immutable"):
         return []
     causes = [] if new.get("immutable") else [status.field_forbidden("immutable", _IMMUTABLE_ERROR)]

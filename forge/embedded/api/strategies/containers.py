@@ -47,7 +47,10 @@ def default_container(container: Json) -> None:
 
 
 def pull_policy(image: str) -> str:
-    """Return the default pull policy: Always for an untagged or `latest` image."""
+    """Return the default imagePullPolicy: Always for a `latest` or untagged image, else IfNotPresent.
+
+    An image with a digest always gets IfNotPresent.
+    """
     if "@" in image:
         return "IfNotPresent"
     _, colon, tag = image.rsplit("/", 1)[-1].partition(":")

@@ -34,7 +34,11 @@ def _lease(document: Json) -> list[Cause]:
 
 
 def _event(document: Json) -> list[Cause]:
-    """Validate an Event of either group. The involved object must be in the Event's namespace."""
+    """Validate a core or events.k8s.io Event.
+
+    If the involved object names a namespace, it must be the Event's. An events.k8s.io Event also needs
+    `eventTime`.
+    """
     about = document.get("involvedObject") or document.get("regarding") or {}
     field = "involvedObject.namespace"
     location, own = about.get("namespace") or "", document["metadata"].get("namespace", "")

@@ -189,7 +189,11 @@ def _keep_address(spec: Json, before: Json) -> None:
 
 
 def _drop_exposure(spec: Json, before: Json) -> None:
-    """Clear fields that the new Service type does not use, and otherwise keep allocated node ports."""
+    """Adjust an updated Service's spec to its type, given the spec *before* the update.
+
+    Fields that the new type does not use, such as node ports, are cleared. For NodePort and LoadBalancer, a
+    port without a nodePort keeps the one that the same port number and protocol had.
+    """
     if spec["type"] in _EXPOSED:
         known = {(p.get("port"), p.get("protocol")): p.get("nodePort") for p in before.get("ports") or []}
         for port in spec.get("ports") or []:

@@ -122,7 +122,7 @@ def count(*path: str) -> Cell:
 
 
 def selector(*path: str) -> Cell:
-    """Build a cell that shows a label selector as `a=b,c=d`."""
+    """Build a cell that shows a label selector as `a=b,c=d`. Any matchExpressions are left out."""
 
     def cell(o: Json, _: datetime) -> str:
         chosen = dig(o, *path) or {}
