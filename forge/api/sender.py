@@ -22,11 +22,11 @@ from forge.api.observations import (
     NO_INPUT,
     NOT_SENT,
     RETURNED_FALSE,
+    TIMED_OUT,
     Request,
 )
 from forge.api.unawaited import dropped_coroutines
 
-_TIMED_OUT = "timed out"
 _MAX_DETAIL = 20_000
 _CLOCK_STEP_S = 0.005
 _CATCH_UP_S = 2.0
@@ -271,7 +271,7 @@ class Sender:
         limit = self._now() - self._timeout_s
         for number, begun in list(itertools.takewhile(lambda item: item[1].at <= limit, self._open.items())):
             del self._open[number]
-            self._finished[number] = replace(begun, took_s=self._timeout_s, error=_TIMED_OUT)
+            self._finished[number] = replace(begun, took_s=self._timeout_s, error=TIMED_OUT)
 
     def _await(self, numbers: range, limit_s: float) -> None:
         deadline = time.monotonic() + limit_s

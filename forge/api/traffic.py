@@ -136,8 +136,8 @@ class Traffic:
     def assert_latency(self, within: Duration, *, percentile: float = 100) -> None:
         """Fail if this percentile of the requests' latencies is above *within*.
 
-        Requests that failed or timed out in no more than *within* are left out. Over half of the requests
-        must have succeeded, and one during each fault.
+        A timeout counts as a slow request, and quick failures are left out. Over half of the requests must
+        have succeeded, and one during each fault.
         """
         __tracebackhide__ = True
         if not 0 < percentile <= 100:

@@ -23,7 +23,7 @@ from forge.api.evidence import (
     unobserved_fault,
 )
 from forge.api.history import Finding
-from forge.api.observations import FaultSpan, Request
+from forge.api.observations import TIMED_OUT, FaultSpan, Request
 
 _CAUSES_SHOWN = 5
 _OPERATIONS_SHOWN = 40
@@ -213,16 +213,28 @@ def slowness(recording: Recording, bound_s: float, percentile: float) -> str:
     """Return why a latency percentile is not shown to be within its bound, or an empty string.
 
     The percentile is the nearest rank among the successes and the failures that took longer than the bound.
+    A call that timed out counts as over any bound, because nothing shows when it would have ended.
     """
     requests = recording.requests
     succeeded = sum(request.ok for request in requests)
     if not succeeded:
         return "no request has succeeded, so there is nothing to judge"
-    times = sorted(request.took_s for request in requests if request.ok or request.took_s > bound_s)
+    times = []
+    for request in requests:
+        if request.ok or request.took_s > bound_s:
+            times.append(request.took_s)
+        elif request.error == TIMED_OUT:
+            times.append(math.inf)
+    times.sort()
     # With floats, 99.9% of 41,000 is a little over 40,959, which would round up to the next rank.
     rank = math.ceil(len(times) * Fraction(str(percentile)) / 100)
     took_s = times[rank - 1]
-    violation = MeasuredTime(f"p{percentile:g} of {len(times)} requests", took_s, bound_s).violation
+    name = f"p{percentile:g} of {len(times)} requests"
+    if took_s == math.inf:
+        return (
+            f"{name} timed out, so it may be over its bound of {bound_s:g} s; raise `timeout` to measure it"
+        )
+    violation = MeasuredTime(name, took_s, bound_s).violation
     problem = violation or missing_evidence(recording) or missed_rate(recording)
     if problem:
         return problem

@@ -71,6 +71,15 @@ def test_latency_is_the_nearest_rank_of_the_successes(percentile, holds):
     assert "nothing to judge" in verdicts.slowness(Recording([bad(0)]), 9, percentile)
 
 
+@pytest.mark.parametrize(
+    ("error", "percentile", "holds"),
+    [("timed out", 100, False), ("timed out", 90, True), ("ConnectionRefusedError", 100, True)],
+)
+def test_a_call_that_hangs_is_slow_even_if_its_timeout_is_below_the_bound(error, percentile, holds):
+    requests = [ok(0)] * 9 + [Request(0, 5, error)]
+    assert (verdicts.slowness(Recording(requests), 10, percentile) == "") is holds
+
+
 @pytest.mark.parametrize(("slow", "holds"), [(41, True), (42, False)])
 def test_exactly_one_request_in_a_thousand_may_exceed_the_bound_of_p99_9(slow, holds):
     requests = [ok(0, 10)] * slow + [ok(0, 1)] * (41_000 - slow)
