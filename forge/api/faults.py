@@ -306,8 +306,8 @@ class Faults:
     def _repairing(self) -> Iterator[None]:
         """Wrap a command that starts services, such as `up`, so that its restarts do not count as crashes.
 
-        Earlier crashes are recorded before the block, and the services' state after it becomes the new
-        baseline. Faults that end during the block count as ended on request.
+        Earlier crashes are recorded before the block, and services that have died during it afterwards.
+        Faults that end during the block count as ended on request.
         """
         self._timeline.inspect()
         before = identities(self.active())
@@ -315,7 +315,7 @@ class Faults:
             yield
         finally:
             self._ended_on_request |= before - identities(self.active())
-        self._timeline.find_crashes(report=False)
+        self._timeline.find_crashes(after_restarts=True)
 
     def _note(self, text: str) -> None:
         """Log a note about a fault. A warning is also added to the report's timeline."""

@@ -30,7 +30,7 @@ from forge.app.outsiders import OutsiderWatch
 from forge.app.run_options import RunOptions
 from forge.app.services import service_runs
 from forge.errors import ForgeError
-from forge.plan.crashes import ServiceRun, crashes, unexplained_exits
+from forge.plan.crashes import ServiceRun, crashes, deaths, unexplained_exits
 from forge.plan.faults import Fault
 from forge.plan.lifetimes import EXITED
 from forge.state.activity import INJECTED, Activity, ActivityLog, describe
@@ -234,12 +234,13 @@ class Timeline:
         with self._lock:
             self._runs = None
 
-    def find_crashes(self, *, report: bool = True) -> None:
+    def find_crashes(self, *, report: bool = True, after_restarts: bool = False) -> None:
         """Add a timeline event for each service that has crashed since the last call.
 
         The event's duration reaches back to that call. An unrelated program that answered in place of a
         service counts as a crash, since it also invalidates the test. Without *report*, the services' state
-        is only recorded as the new baseline.
+        is only recorded as the new baseline. With *after_restarts*, a command has just started services, so
+        only those count that have gone down.
         """
         with self._lock:
             runs = service_runs(self.runner.lab)
@@ -250,11 +251,12 @@ class Timeline:
                     TimelineEvent(now, CRASH, text, now - max(self._inspected_at, self.started))
                 )
             if report and self._runs is not None:
-                for name, how in crashes(self._runs, runs).items():
+                find = deaths if after_restarts else crashes
+                for name, how in find(self._runs, runs).items():
                     lane = NOTE if name in self.may_crash else CRASH
                     text = f"service {name} {how} without a fault"
                     self.events.append(TimelineEvent(now, lane, text, now - self._inspected_at))
-                for name in unexplained_exits(self._runs, runs):
+                for name in () if after_restarts else unexplained_exits(self._runs, runs):
                     self.events.append(TimelineEvent(now, NOTE, f"service {name} {EXITED}"))
             self._runs = runs
             self._inspected_at = now

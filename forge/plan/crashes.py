@@ -42,6 +42,20 @@ def unexplained_exits(before: Mapping[str, ServiceRun], after: Mapping[str, Serv
     return names
 
 
+def deaths(before: Mapping[str, ServiceRun], after: Mapping[str, ServiceRun]) -> dict[str, str]:
+    """Return those `crashes` in which a running service went down, and was not started again.
+
+    A command that starts or restarts services cannot be the cause of these.
+    """
+    found = {}
+    for name, how in crashes(before, after).items():
+        earlier, run = before[name], after[name]
+        is_same_run = earlier.live.started_at == run.live.started_at
+        if earlier.live.phase is Phase.RUNNING and run.is_dead and is_same_run:
+            found[name] = how
+    return found
+
+
 def crashes(before: Mapping[str, ServiceRun], after: Mapping[str, ServiceRun]) -> dict[str, str]:
     """Return a phrase such as "exited with 1" for each service that crashed between two observations."""
     found = {}

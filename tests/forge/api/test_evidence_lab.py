@@ -13,6 +13,7 @@ from forge.api import open_lab, unique_values
 from forge.api.traffic import sender_of
 from tests.forge.kit.praxis_forge import Forge
 from tests.forge.kit.user_pytest import failure, run_pytest
+from tests.kit.eventually import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -80,6 +81,17 @@ def test_a_block_fails_if_another_command_ends_its_fault(lab):
         subprocess.run(lab.command("fault", "restore", "db"), check=True, capture_output=True)
     with lab.fault.kill("db"):
         lab.fault.restore("db")
+
+
+def test_a_service_that_dies_while_another_is_started_counts_as_crashed(lab):
+    pid = live(lab, "my-queue").pid
+    lab.assert_no_crashes()
+    with lab.fault._repairing():
+        os.kill(pid, signal.SIGKILL)
+        eventually(lambda: live(lab, "my-queue").pid is None)
+    with pytest.raises(AssertionError, match="service my-queue"):
+        lab.assert_no_crashes()
+    lab.start("my-queue")
 
 
 def test_a_block_accepts_a_restore_under_the_services_compose_name(lab):
