@@ -266,6 +266,7 @@ def with_fault(faults: Iterable[Fault], new: Fault) -> tuple[Fault, ...]:
     if old is not None and old.uid == new.uid and old.container == new.container:
         volumes = tuple(dict.fromkeys((*old.volumes, *new.volumes)))
         settings = replace(old, mode=new.mode, until=new.until, volumes=volumes)
+        settings = replace(settings, unused_volumes=new.unused_volumes)
         new = replace(settings, traffic=new.traffic, pod_traffic=new.pod_traffic)
     return (*(f for f in kept.values() if f.name != new.name), new)
 

@@ -17,6 +17,7 @@ from forge.plan.faults import (
     with_fault,
     without_fault,
 )
+from forge.plan.values import Key
 
 NAME = st.from_regex(r"[a-z0-9]([a-z0-9-]{0,8}[a-z0-9])?", fullmatch=True)
 
@@ -110,3 +111,9 @@ def test_a_restored_fault_is_removed() -> None:
 
 def test_its_cause_reads_as_a_sentence() -> None:
     assert Fault("service/web", FaultMode.KILL, 1.0).cause == "undoes fault kill service/web"
+
+
+def test_a_repeated_disk_fault_knows_that_the_service_has_written_since():
+    first = Fault("disk-full:db", FaultMode.DISK_FULL, 1.0, unused_volumes=(Key("volume", "data"),))
+    (again,) = with_fault([first], Fault("disk-full:db", FaultMode.DISK_FULL, 2.0))
+    assert again.unused_volumes == ()
