@@ -255,4 +255,7 @@ class NetworkSupervisor:
             session.node.retune(config.tuning)
         if config.seeds != session.config.seeds:
             self.mesh.reseed(name, config.seeds)
+            if not session.has_peers and any(seed != session.node.view.me.address for seed in config.seeds):
+                # The site had nobody to call, so its time to find a peer begins with this first seed.
+                session.has_peers, session.hosted_at = True, self.site.now()
         session.config, session.keys = config, keys

@@ -30,7 +30,7 @@ def certificate_paths(config: Mapping[str, Any]) -> list[str]:
 
 
 def add_certificate(snapshot: Snapshot, where: str, pem: bytes, now: datetime) -> None:
-    """Check a public certificate, and add a problem to *snapshot* if it is not PEM or expires soon.
+    """Check a public certificate, and add a problem to *snapshot* if it is malformed or not valid for long.
 
     If the grid has other edges, also add a remark with its fingerprint, for comparing between sites.
     """
@@ -47,6 +47,11 @@ def add_certificate(snapshot: Snapshot, where: str, pem: bytes, now: datetime) -
     if end - now < (_SHORT_LIVED_WARNING if is_short_lived else _WARNING):
         snapshot.problems.append(
             f"the public certificate {where} is valid only until {end:%Y-%m-%d %H:%M} UTC; replace it"
+        )
+    start = certificate.not_valid_before_utc
+    if now < start:
+        snapshot.problems.append(
+            f"the public certificate {where} is valid only from {start:%Y-%m-%d %H:%M} UTC; check the clocks"
         )
     if not _has_other_edges(snapshot):
         return

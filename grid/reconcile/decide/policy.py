@@ -96,7 +96,14 @@ def _budget_warnings(network: GridNetwork) -> Iterator[str]:
         return
     if len(policy.tenants) > MAX_TENANTS:
         yield f"budgetPolicy tracks only the first {MAX_TENANTS} tenants by name"
+    seen: set[str] = set()
     for place, tenant in enumerate(policy.tenants):
+        if tenant.tenant_id in seen:
+            yield (
+                f"spec.budgetPolicy.tenants[{place}] repeats a tenantId: a tenant has only one period, "
+                "so its lowest cap applies to the period that is listed last; keep one entry"
+            )
+        seen.add(tenant.tenant_id)
         if not is_identifier(tenant.tenant_id):
             yield f"spec.budgetPolicy.tenants[{place}].tenantId must be 1 to 256 bytes of text"
     for place, ref in enumerate(network.spec.gateway_refs):

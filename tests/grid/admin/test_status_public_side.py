@@ -55,6 +55,8 @@ async def test_the_only_edge_is_mentioned_when_its_certificate_ends(chart):
     assert await report(chart) == ("", "")
     problems, _ = await report(chart, days_left=0.5)
     assert "Secret grid-system/public-tls is valid only until" in problems
+    problems, _ = await report(chart, days_left=100_000)
+    assert "Secret grid-system/public-tls is valid only from" in problems
 
 
 async def test_another_edge_brings_remarks_and_no_fault(chart):

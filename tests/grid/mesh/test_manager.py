@@ -174,6 +174,8 @@ async def test_a_site_without_seeds_reports_no_missing_peers() -> None:
         await soon(lambda: clock() > until, "time has passed")
         assert east.reason() == "Running"
         assert east.mesh.statuses()["production"].knows_nobody
+        east.sync(wanted(east.address, f"127.0.0.1:{free_port()}"))
+        await soon(lambda: east.reason() == "NobodyAnswers", "a seed that was added later is missed")
 
 
 async def test_a_deleted_network_is_left_and_an_unreadable_one_is_kept() -> None:

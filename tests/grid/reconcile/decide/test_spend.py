@@ -166,6 +166,16 @@ def test_a_gateway_that_cannot_report_and_a_bad_tenant_are_warned_of() -> None:
     ]
 
 
+def test_a_second_budget_for_one_tenant_is_warned_of() -> None:
+    tenants = [
+        {"tenantId": name, "capUsd": cap, "period": period}
+        for name, cap, period in [("a", 100, "monthly"), ("b", 5, "daily"), ("a", 10, "daily")]
+    ]
+    declared = read_network(network("n", budgetPolicy={"mode": "enforce", "tenants": tenants}))
+    (warning,) = spec_warnings(declared, "grid-system")
+    assert warning.startswith("spec.budgetPolicy.tenants[2] repeats a tenantId")
+
+
 def test_changed_spend_is_gossiped_at_the_pace_of_metrics() -> None:
     publisher = GossipPublisher("east")
     list(publisher.due([], LocalSiteInfo(), 1, 0.0))
