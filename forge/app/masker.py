@@ -9,7 +9,6 @@ from contextlib import contextmanager
 from functools import lru_cache
 
 from forge.spec.redaction.origins import KnownValues
-from forge.spec.redaction.values import MASK
 
 _MAX_LINE = 2000
 """The longest line shown, in characters. Lines are masked before they are cut, or a secret could slip by."""
@@ -19,7 +18,6 @@ _INVISIBLE = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\
 
 It also matches lone surrogates, and the Unicode controls that reverse the direction of the text after them.
 """
-_KEY_END = re.compile(r"-----END [A-Z ]{0,20}PRIVATE KEY-----")
 
 
 class Masker:
@@ -60,10 +58,7 @@ class Masker:
 
         The lines may begin in the middle of a PEM private key, whose remainder is masked too.
         """
-        text = "\n".join(lines)
-        if (end := _KEY_END.search(text)) and "-----BEGIN" not in text[: end.start()]:
-            text = MASK + text[end.end() :]
-        masked = self.text(text).split("\n")
+        masked = self.text("\n".join(lines)).split("\n")
         return "\n".join(line if len(line) <= _MAX_LINE else f"{line[:_MAX_LINE]}…" for line in masked)
 
     def _size(self) -> tuple[object, ...]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
@@ -20,6 +21,7 @@ from forge.errors import ForgeError
 from forge.plan.interfaces.host import LogLine
 from forge.plan.values import Plan
 from forge.render.logs import LogStyle, log_line
+from forge.spec.redaction.logs import PrivateKeyLines
 
 _FIRST_LINES = 10
 
@@ -38,6 +40,7 @@ class LabOutput:
         self._started: set[object] = set()
         self._with_log_shown: set[tuple[str, ...]] = set()
         self._masker = Masker()
+        self._key_lines: dict[str, PrivateKeyLines] = defaultdict(PrivateKeyLines)
         self._known_runs: set[tuple[str, str]] = set()
         self._width = 0
 
@@ -111,7 +114,8 @@ class LabOutput:
 
     def _print_line(self, line: LogLine) -> None:
         self._learn_secrets([line])
-        masked = replace(line, text=self._masker.log([line.text]))
+        text = self._key_lines[line.service].mask(line.text)
+        masked = replace(line, text=self._masker.log([text]))
         with self._printing:
             self._width = max(self._width, len(line.service))
             # No line is printed until the secrets have been loaded once, because it could show one of them.

@@ -92,7 +92,7 @@ class RunMasking:
         sentences = error.what, error.why, error.hint
         error.what, error.why, error.hint = map(known.redactor(only_secret=True).text, sentences)
         error.args = tuple(known.redactor(only_secret=True).text(str(one)) for one in error.args)
-        error.detail = tuple(map(known.redactor().text, error.detail))
+        error.detail = known.redactor().lines(error.detail)
         if isinstance(error, OperationFailed) and error.log:
             error.hint += self._save_log(error.log[0], known.redactor().text(error.log[1]))
 

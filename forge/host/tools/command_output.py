@@ -10,7 +10,7 @@ from forge.errors import Interrupted
 from forge.host.command import RunningCommand
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.tools import CommandResult
-from forge.spec.redaction.logs import LogRedactor
+from forge.spec.redaction.logs import LogRedactor, PrivateKeyLines
 
 KEPT_LINES = 40
 """How many of a command's last output lines are kept for an error message; enough for a traceback."""
@@ -39,6 +39,7 @@ def follow(
     redactor = LogRedactor(secret.encode(errors="replace") for secret in secrets)
     tail: deque[str] = deque(maxlen=KEPT_LINES)
     output, is_line_start = bytearray(), {"stdout": True, "stderr": True}
+    key_lines = {"stdout": PrivateKeyLines(), "stderr": PrivateKeyLines()}
     is_truncated = False
     for stream, line in _lines(running, program, cancel):
         if stream == "stdout" and len(output) < MAX_OUTPUT:
@@ -50,7 +51,7 @@ def follow(
         # A very long line arrives in parts, and only the first is shown. A later part may begin in the middle
         # of a secret, which the redactor would then not recognize.
         if is_line_start[stream] and (text := line.decode("utf-8", "replace").rstrip()):
-            tail.append(redactor.text(text, patterns=False)[:MAX_LINE])
+            tail.append(redactor.text(key_lines[stream].mask(text), patterns=False)[:MAX_LINE])
             progress(tail[-1])
         is_line_start[stream] = line.endswith(b"\n")
     return CommandResult(running.code or 0, tuple(tail), bytes(output), is_truncated)

@@ -10,7 +10,7 @@ import base64
 import hashlib
 import re
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import accumulate
 
@@ -46,6 +46,34 @@ _RUNS = re.compile(r"([A-Za-z0-9]+)|\\+|.", re.DOTALL)
 _ENCODED_WORD = re.compile(r"[\w+/%\\-]+=*", re.ASCII)
 
 
+_KEY_BEGIN = re.compile(r"-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----")
+_KEY_END = re.compile(r"-----END [A-Z ]{0,20}PRIVATE KEY-----")
+_KEY_BODY = re.compile(r"^\s*[A-Za-z0-9+/=]+\s*$|[A-Za-z0-9+/]{40}")
+
+
+class PrivateKeyLines:
+    """Masks the body of a PEM private key in one stream of output that is shown line by line."""
+
+    def __init__(self) -> None:
+        self._is_inside = False
+
+    def mask(self, line: str) -> str:
+        """Return the stream's next line, or a mask if that line is part of a key's body."""
+        # An error message may only quote the BEGIN line, so the first line that is not base64 ends the key.
+        if self._is_inside and _KEY_BODY.search(line) and not _KEY_BEGIN.search(line):
+            return MASK
+        self._is_inside = bool(_KEY_BEGIN.search(line)) and not _KEY_END.search(line)
+        return line
+
+
+def _rest_of_a_key(text: str) -> list[Span]:
+    """Return the span of a private key whose start was cut off, as in the last lines of a log."""
+    end = _KEY_END.search(text)
+    if end is None or "-----BEGIN" in text[: end.start()]:
+        return []
+    return [(0, end.end())]
+
+
 class LogRedactor:
     """Masks secrets in log text and in documents.
 
@@ -74,6 +102,7 @@ class LogRedactor:
         spans = [*self._outside_names(text, self._known(text))]
         if patterns:
             spans += [match.span(1) for pattern in _CREDENTIALS for match in pattern.finditer(text)]
+            spans += _rest_of_a_key(text)
         pieces: list[str] = []
         done = 0
         for start, end in sorted(spans):
@@ -81,6 +110,10 @@ class LogRedactor:
                 pieces += (text[done:start], MASK)
             done = max(done, end)
         return "".join(pieces) + text[done:]
+
+    def lines(self, lines: Sequence[str]) -> tuple[str, ...]:
+        """Mask consecutive lines as one text, because a private key spans several of them."""
+        return tuple(self.text("\n".join(lines)).split("\n")) if lines else ()
 
     def document(self, value: object) -> object:
         """Return a copy of a JSON value with the secrets in its strings masked. Keys are left as they are."""

@@ -5,7 +5,7 @@ import base64
 import pytest
 
 from forge.spec.load import load_text
-from forge.spec.redaction.logs import LogRedactor
+from forge.spec.redaction.logs import LogRedactor, PrivateKeyLines
 from forge.spec.redaction.origins import known_values
 from tests.forge.spec.reading import HEAD
 
@@ -24,6 +24,7 @@ from tests.forge.spec.reading import HEAD
         ("no basic auth credentials", "no basic auth credentials"),
         ("a eyJa.bb.cc z", "a *** z"),
         ("-----BEGIN EC PRIVATE KEY-----\nunknown\n-----END EC PRIVATE KEY-----\nnext", "***\nnext"),
+        ("12:00 cmVzdA==\n12:00 -----END PRIVATE KEY-----\nnext", "***\nnext"),
         ('ready=true secret "db" not found', 'ready=true secret "db" not found'),
     ],
 )
@@ -91,3 +92,24 @@ def test_a_document_is_masked_at_any_depth_and_with_escaped_backslashes():
 def test_base64_is_masked_whatever_surrounds_the_secret(secret):
     texts = [base64.b64encode(user + secret + b"@db").decode() for user in (b"", b"a:", b"bob:")]
     assert LogRedactor([secret]).text(" ".join(texts)) == "*** *** ***"
+
+
+BEGIN, BODY, END = "-----BEGIN PRIVATE KEY-----", "MIIEvQ" * 10 + "IBAD", "-----END PRIVATE KEY-----"
+
+
+def test_the_detail_lines_of_an_error_are_masked_as_one_text():
+    assert LogRedactor([]).lines(["start", BEGIN, BODY, END, "crashed"]) == ("start", "***", "crashed")
+    assert LogRedactor([]).lines([]) == ()
+
+
+@pytest.mark.parametrize(
+    ("lines", "shown"),
+    [
+        pytest.param([BEGIN, BODY, "QQ==", END, "ready"], [BEGIN, "***", "***", END, "ready"], id="a key"),
+        pytest.param([f"I {BEGIN}", f"I {BODY}"], [f"I {BEGIN}", "***"], id="with a logger's prefix"),
+        pytest.param([f"expected {BEGIN}", "bad file", "ready"], None, id="an error that quotes the header"),
+        pytest.param(["-----BEGIN CERTIFICATE-----", BODY], None, id="a certificate"),
+    ],
+)
+def test_a_private_key_is_masked_in_output_that_is_shown_line_by_line(lines, shown):
+    assert list(map(PrivateKeyLines().mask, lines)) == (shown or lines)
