@@ -22,7 +22,10 @@ class CertificateExpiry:
     not_after: tuple[tuple[float, ...], ...] = ()
 
     def is_valid(self, now: float) -> bool:
-        """Return whether every group has an unexpired certificate."""
+        """Return whether each group of certificates has at least one that is unexpired at *now*.
+
+        Each TLS listener is a group, and the upstream client certificates together are another.
+        """
         return all(any(now < end for end in each) for each in self.not_after)
 
 

@@ -64,7 +64,7 @@ class Endpoints(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class AdminPorts:
-    """Bound admin ports; 0 where no address is configured."""
+    """The ports that the admin, readiness and status servers bound; 0 for one that is not configured."""
 
     admin: int = 0
     readiness: int = 0
@@ -128,7 +128,10 @@ def config_details(config: RuntimeConfig | None, reloader: ReloaderView) -> dict
 
 
 def server_details(server: ServerView) -> dict[str, object]:
-    """Describe listeners and clusters. Endpoint addresses appear only with `admin.verbose`."""
+    """Describe the version, overload state, listeners and clusters for `/details`.
+
+    Upstream endpoint addresses appear only with `admin.verbose`.
+    """
     config = server.config
     gateway = config.loaded.gateway if config else None
     verbose = gateway is not None and gateway.admin is not None and gateway.admin.verbose

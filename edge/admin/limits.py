@@ -82,7 +82,10 @@ def _snapshots(chain: Chain) -> Iterator[Snapshot]:
 
 
 def _candidates(chain: Chain) -> Iterator[Candidate]:
-    """Yield the chain's model candidates. A logical model is priced as the model that serves it."""
+    """Yield the routing candidates of the chain's real models.
+
+    Logical models (aliases) are left out, because each is priced as the real model that serves it.
+    """
     for snapshot in _snapshots(chain):
         for route in snapshot.routes.values():
             if route.kind == INFERENCE_MODEL:

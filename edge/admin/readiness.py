@@ -1,7 +1,9 @@
 """Readiness: whether a traffic manager should send clients to this gateway.
 
-It must be listening and not draining, with valid certificates, its secret files, a fresh overlay and the
-required routes. One provider's failure does not affect readiness while another candidate is open.
+The gateway must be listening and not draining, with valid certificates, its secret files, a fresh overlay and
+the
+required routes. A new gateway also waits for the keys and spend in its shared store. One provider's failure
+does not affect readiness while another candidate is open.
 """
 
 from __future__ import annotations
@@ -54,7 +56,7 @@ class RouteHealth:
 
 
 def route_health(route: GridRoute, now: float) -> RouteHealth:
-    """Evaluate a grid_route at *now*, in Unix seconds."""
+    """Return a grid_route filter's overlay freshness and model coverage at *now*, in Unix seconds."""
     snapshot, age = route.view.snapshot, route.routing.age
     required = [(INFERENCE_MODEL, name) for name in route.options.required_models]
     return RouteHealth(

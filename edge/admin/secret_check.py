@@ -11,7 +11,7 @@ from pathlib import Path
 
 
 def find_missing_secrets(secrets: Iterable[Path]) -> tuple[Path, ...]:
-    """Return the unreadable or empty files, sorted. Blocks."""
+    """Return those of the secret files that are missing, unreadable or empty, sorted. This call blocks."""
     return tuple(path for path in sorted(secrets) if not _is_readable(path))
 
 

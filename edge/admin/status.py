@@ -65,7 +65,10 @@ def status(readiness: Readiness) -> GatewayStatus:
 
 
 def full_status(readiness: Readiness) -> GatewayStatus:
-    """Return the current status, plus recent request outcomes and the limits that cannot apply."""
+    """Return the gateway's status, plus recent request outcomes and a report on its spending limits.
+
+    That report lists the models without a price, and the caps and budgets that have no effect.
+    """
     outcomes: list[Outcome] = []
     for route in readiness.routes():
         outcomes += route.routing.outliers.outcomes()
@@ -91,7 +94,10 @@ def as_asked(full: GatewayStatus, query: bytes) -> GatewayStatus:
 
 
 def _spend(config: RuntimeConfig | None) -> tuple[SpendReport, ...]:
-    """Return this process's spend report if a filter has prices. All filters share one counter."""
+    """Return this process's spend report as a tuple of one, or an empty tuple if no filter counts spend.
+
+    All `quota` and `usage` filters share one counter, so the first filter's report is complete.
+    """
     for chain in config.chains.values() if config else ():
         for step in chain.steps:
             if isinstance(step.filter, Quota | Usage) and step.filter.spend is not None:
@@ -100,7 +106,10 @@ def _spend(config: RuntimeConfig | None) -> tuple[SpendReport, ...]:
 
 
 def _scope(route: GridRoute | None, snapshot: Snapshot | None) -> Scope:
-    """Return the network, gateway and site of the active overlay, or else the expected ones."""
+    """Return the network, gateway and site of the active overlay.
+
+    Without an overlay, return those that the route expects its overlay file to have.
+    """
     if snapshot is not None:
         overlay = snapshot.overlay
         return Scope(overlay.network, overlay.gateway, overlay.site)

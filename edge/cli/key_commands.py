@@ -36,10 +36,11 @@ class _Outcome(NamedTuple):
     """The result of an attempt to merge a key file with the store that several gateways share.
 
     Attributes:
-        is_shared: A configuration turns on key sharing.
+        is_shared: True if the gateway's configuration shares keys through a store, so a merge was tried.
         failure: Why the merge failed; empty if it worked.
         warnings: Messages for the user about a merge that worked.
-        has_other_secret: Some gateway signs its records with another secret, and so ignores ours.
+        has_other_secret: True if some gateway signs its key records with a different `keys_secret_file`, and
+            so ignores this gateway's records.
     """
 
     is_shared: bool
@@ -91,7 +92,8 @@ def edit_keys(args: argparse.Namespace, config: Path) -> int:
 def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> int:
     """Run `key revoke`: remove the keys from *file*, and share the revocation through any store.
 
-    Return 1 if a gateway is known to go on accepting the key, and otherwise 0.
+    Return 1 if the store was not updated, if a gateway uses another signing secret, or if the running gateway
+    cannot read *file*, since the key then still works somewhere. Otherwise return 0.
     """
     # Another gateway may have created keys for the tenant that this file lacks. They are fetched first, so
     # that they are revoked too.

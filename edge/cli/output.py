@@ -8,7 +8,10 @@ from grid.telemetry.log_writer import raw_stdout
 
 
 def print_text(text: str) -> int:
-    """Write to stdout and return the exit code. A closed pipe is not an error."""
+    """Write *text* to stdout, and return the exit code: 1 if the write fails, and otherwise 0.
+
+    A closed pipe, as after `| head`, is not a failure.
+    """
     output = raw_stdout()
     left = memoryview(text.encode())
     try:

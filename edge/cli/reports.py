@@ -35,7 +35,11 @@ _KEY_COLUMNS = {"tenant": "TENANT", "id": "KEY", "expires": "EXPIRES", "models":
 
 
 def configured_usage_file(config: Path, environ: Mapping[str, str]) -> Path:
-    """Return the configuration's only usage file. Raises ConfigRejected or UsageFileError."""
+    """Return the path of the usage file that the configuration names, or its default in the short form.
+
+    Raises UsageFileError unless there is exactly one valid path, and ConfigRejected if *config* is
+    unreadable.
+    """
     value = document.read(str(config), read_text(config)).value
     named: list[object] = []
     if isinstance(value, dict) and is_short_form(value):
@@ -66,7 +70,11 @@ def sum_totals(by_file: Iterable[Mapping[UsageKey, Amounts]], *, daily: bool) ->
 def usage_report(
     totals: Mapping[UsageKey, Amounts], *, as_json: bool, daily: bool = False, bill: Bill | None = None
 ) -> str:
-    """Render one row for each key and model. The paid and estimated amounts are parts of the totals."""
+    """Render the output of `praxis-edge usage`, as a table or JSON, followed by any *bill* of all gateways.
+
+    There is one row for each tenant, key and model, and with *daily* for each day. The paid and estimated
+    amounts are parts of a row's totals.
+    """
     whole: dict[tuple[str, str, str, str], Amounts] = {}
     paid: dict[tuple[str, str, str, str], Amounts] = {}
     for account, amounts in totals.items():

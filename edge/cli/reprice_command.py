@@ -106,7 +106,7 @@ def _store_of(file: Path, args: argparse.Namespace, config: Path) -> StoreOption
 def _correct_for_all(
     file: Path, store: StoreOptions, args: argparse.Namespace, rule: Rule
 ) -> Correction | None:
-    """Reprice a model's day for all gateways that share *store*, and return the change in USD.
+    """Reprice a model's day for all gateways that share *store*, and return the cost before and after.
 
     Return None if the spend of that month is not shared through the store. Raises UsageFileError if the store
     cannot be used.
@@ -136,9 +136,10 @@ def _correct_for_all(
 
 
 def mark_copy(args: argparse.Namespace, config: Path) -> int:
-    """Run `mark-copy`: withdraw the spend that both this file and its original sent to the store.
+    """Run `mark-copy`: withdraw the spend that both a copied usage file and its original sent to the store.
 
-    Raises UsageFileError.
+    Only the usage file is changed here, and its running gateway then corrects the store. Raises
+    UsageFileError if no spend counts twice.
     """
     file = _usage_file(args, config)
     with writing(file) as database:

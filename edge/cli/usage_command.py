@@ -69,7 +69,11 @@ def _has_had_store(file: Path) -> bool:
 
 
 def _read_store(scratch: sqlite3.Connection, config: Path, since: str, until: str) -> str | None:
-    """Copy the store's spend into *scratch*, and return its key prefix; None without a store."""
+    """Copy the shared store's spend into the *scratch* usage database, and return the store's key prefix.
+
+    Between *since* and *until*, this fetches the last three months, and any other month that the usage file
+    has shared. Returns None if *config* has no store.
+    """
     store = configured_store(config)
     if store is None:
         return None

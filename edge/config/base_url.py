@@ -43,8 +43,9 @@ class BaseUrl:
 
 
 def parse_base_url(url: str) -> BaseUrl:
-    """Parse *url*, adding `/v1` unless its path has a version or names an endpoint.
+    """Parse an API's base URL, adding `/v1` unless it has a version, an endpoint or `?api-version=`.
 
+    A pasted endpoint such as `/chat/completions` is removed, and a bare Azure OpenAI host gets `/openai/v1`.
     Raises ValueError, which does not quote the URL, since it may hold a key by mistake.
     """
     try:

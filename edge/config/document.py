@@ -71,8 +71,9 @@ class YamlDocument:
     """A parsed YAML file.
 
     positions: the 1-based (line, column) of each key and item.
-    problems: duplicate keys (the first wins) and unreadable scalars.
-    moved: (a parent's path in the file, a corrected key or shifted index) -> the key or index as written.
+    problems: errors that did not stop parsing, such as a duplicate key (the first wins) or a bad `<<` merge.
+    moved: where validation corrected a misspelt key or shifted a list index, maps the parent's path plus the
+        new key or index to the key or index as written in the file.
     unread: paths of unreadable scalars, which parse as None.
     blank: paths with nothing written for their value.
     """

@@ -25,7 +25,7 @@ class LoadContext:
 
     environ: variables for `${NAME}`.
     folder: the base of relative paths.
-    lenient: see `edge.config.strict.rule`.
+    lenient: if true, cross-field validators are skipped, to find an invalid file's other problems.
     """
 
     environ: Mapping[str, str] = field(default_factory=dict)
@@ -34,9 +34,13 @@ class LoadContext:
 
 
 def expand(text: str, environ: Mapping[str, str], *, brackets: bool = False) -> str:
-    """Substitute environment variables; an empty one counts as unset. Raises ValueError.
+    """Return *text* with each `${NAME}` or `${NAME:-default}` replaced by its value in *environ*.
 
-    brackets: put them around an IPv6 address that has none, so that `${POD_IP}:80` suits both families.
+    An empty variable counts as unset. Raises ValueError for a malformed reference, or an unset variable
+    without a default.
+
+    With *brackets*, a value that is an IPv6 address is put in brackets, so that `${POD_IP}:80` suits both IP
+    families.
     """
 
     def value(found: re.Match[str]) -> str:

@@ -42,7 +42,10 @@ _SETTINGS = """
 
 
 def secure_url(url: str, *, allow_http: bool = False) -> str:
-    """Return *url* if it is safe to fetch signing keys from, or raise ValueError."""
+    """Return *url* if it is safe to fetch signing keys from, or raise ValueError.
+
+    It must use HTTPS and have no user name. Plain HTTP is accepted for loopback, or with *allow_http*.
+    """
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https") or not parts.hostname or "@" in parts.netloc:
         raise ValueError("signing keys need an https URL without a user name")
@@ -53,7 +56,7 @@ def secure_url(url: str, *, allow_http: bool = False) -> str:
 
 
 def is_tenant_name(claimed: str) -> bool:
-    """Return whether a claim's value can name a tenant."""
+    """Return whether a JWT claim's value has the length and the characters allowed in a tenant name."""
     if not claimed.isprintable() or len(claimed.encode()) > _MAX_CLAIMED_BYTES:
         return False
     return _CLAIMED_TENANT.fullmatch(claimed) is not None

@@ -32,7 +32,7 @@ from grid.telemetry.binding import may_bind
 class LoadedConfig:
     """A parsed configuration, with invalid parts dropped so that further problems can be found.
 
-    problems: those found so far; `edge.server.build` adds its own and rejects the configuration.
+    problems: the errors found so far; `edge.server.build` adds its own and rejects the configuration.
     dropped: paths in the file of the values that were dropped or replaced.
     warnings: settings that are valid, but probably mistaken.
     """
@@ -50,7 +50,10 @@ class LoadedConfig:
         return not any(out[: len(here)] == here and len(out) <= len(here) + depth for out in self.dropped)
 
     def dropped_names(self, kind: str) -> frozenset[str] | None:
-        """Return the names of dropped `clusters` or `filter_chains`, or None if one is unreadable."""
+        """Return the names of the entries that validation dropped, or None if a name is unreadable.
+
+        *kind* is the list to look in: `clusters` or `filter_chains`.
+        """
         here = self.document.origin((kind,))
         listed = self.document.value.get(here[0]) if isinstance(self.document.value, Mapping) else None
         names: set[str] = set()
@@ -192,7 +195,7 @@ def _addresses_are_unique(gateway: Gateway) -> Iterator[tuple[Path, str]]:
 
 
 def _addresses(gateway: Gateway) -> Iterator[tuple[Path, str, str]]:
-    """Yield (path, address, owner) for every listening address."""
+    """Yield each listening address as (its path in the file, the address, its listener or admin setting)."""
     for index, listener in enumerate(gateway.listeners):
         yield ("listeners", index, "address"), listener.address, listener.name
     admin = gateway.admin

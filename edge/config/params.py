@@ -42,7 +42,7 @@ DropParams = Annotated[list[ParamName], Field(max_length=128)]
 
 
 def output_ceiling(set_params: dict[str, Any]) -> int:
-    """Return the output limit that the operator sets, under any of its names; 0 for none."""
+    """Return the lowest output token limit in *set_params*, such as `max_tokens`; 0 if there is none."""
     limits = [set_params.get(name) for name in OUTPUT_LIMITS]
     return min((limit for limit in limits if type(limit) is int and limit > 0), default=0)
 

@@ -44,7 +44,11 @@ def parse_proxy_url(url: str) -> ProxyUrl:
 
 
 def choose_proxy(setting: str | None, host: str, port: int, environ: Mapping[str, str]) -> ProxyUrl | None:
-    """Return the proxy that leads to *host*, or None to connect directly. Raises ValueError."""
+    """Return the egress proxy through which to reach *host*, or None to connect directly.
+
+    *setting* is a proxy URL, `none` or `environment`. The last uses HTTPS_PROXY, except for hosts in
+    NO_PROXY, private addresses and names without a dot. Raises ValueError for an invalid proxy URL.
+    """
     if setting is None or setting == NO_PROXY:
         return None
     if setting != FROM_ENVIRONMENT:

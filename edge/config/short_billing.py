@@ -68,9 +68,10 @@ def billing_warnings(short: ShortForm) -> Iterator[tuple[Path, str]]:
 
 
 def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing, *, has_budgets: bool) -> bool:
-    """Return whether streams to this server ask for token usage with `stream_options`.
+    """Return whether streams of *model* at this server ask for token usage with `stream_options`.
 
-    Priced models do, unless the file says otherwise.
+    An explicit `request_usage` decides. Otherwise they ask if the server is known to accept the field, if the
+    model has a price, or if budgets apply to a server that is assumed to bill.
     """
     server = upstream.entries[model]
     if server.request_usage is not None:
@@ -89,8 +90,8 @@ def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing, *, has
 def _billing(server: Server, model: str, *, has_budgets: bool) -> Billing | None:
     """Return how the `usage` filter treats the server's billing, or None if the server cannot bill.
 
-    `priced` needs a price, `if_listed` uses one if `genai-prices` lists the model, and `unknown` leaves the
-    requests unpriced.
+    With `priced`, a missing price is an error. `if_listed` uses a price if `genai-prices` lists the model,
+    and `unknown` leaves the requests unpriced.
     """
     is_fallback = isinstance(server, Fallback)
     if server.spending is not None:

@@ -101,7 +101,7 @@ def expand_short_form(short: ShortForm, document: YamlDocument, folder: PurePath
 
 
 def _admission(short: ShortForm) -> Iterator[Plain | Sourced]:
-    """Yield the configuration of the filters that run before routing, such as auth and quotas."""
+    """Yield the configuration of the filters that run before routing, such as logging, auth and quotas."""
     yield {"filter": "request_id"}
     yield {"filter": "access_log"}
     if short.allow_origins:

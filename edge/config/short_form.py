@@ -252,7 +252,8 @@ def default_usage_file(config: str) -> str:
 def is_short_form(value: object) -> bool:
     """Return whether a parsed file is in the short form, which has `models` and no `listeners`.
 
-    A misspelt `models` also counts, so that the file gets the short form's errors.
+    A misspelt `models`, or a top-level `listen` or `keys_file`, also counts, so that the file gets the short
+    form's errors.
     """
     return (
         isinstance(value, Mapping)

@@ -50,8 +50,9 @@ class Upstream:
 
     entries, sources: by model, the server entry in the file, and that entry's path.
     models: the server's name for each model.
-    has_backup: some model has another server or a fallback, so this one is worth removing when it fails.
-    is_fallback, is_server: some model lists it as its fallback, or among its servers.
+    has_backup: true if some model on this server has another server or a fallback. Only then is it
+        health-checked, since its requests have somewhere else to go.
+    is_fallback, is_server: true if some model lists this server as its `fallback`, or among its `servers`.
     """
 
     name: str
@@ -121,7 +122,10 @@ def find_upstreams(short: ShortForm) -> tuple[list[Upstream], list[Plain]]:
 
 
 def forwarding_filters(upstreams: list[Upstream]) -> Iterator[Plain]:
-    """Yield the filters that turn a client's request into the upstream's. The key is added last."""
+    """Yield the configuration of the filters that run after routing, and send a request upstream.
+
+    They rewrite the request for its server, then add the server's API key, and then pick an endpoint.
+    """
     yield {
         "filter": "upstream_rewrite",
         "clusters": [_rewrite(each) for each in upstreams],

@@ -18,7 +18,7 @@ def rule(check: Callable[[M], None]) -> Any:
     """Decorate a model's method as a cross-field validator, which raises ValueError to reject it.
 
     The validator is skipped when an invalid configuration is validated again in lenient mode. Its error has
-    been reported by then, and keeping the object exposes its other problems.
+    been reported by then, and keeping the object lets the later checks find its other problems.
     """
 
     def validate(self: M, info: ValidationInfo) -> M:

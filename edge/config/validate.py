@@ -29,7 +29,7 @@ _MISSING = object()
 class ValidationResult(Generic[M]):
     """The valid part of a value, and the problems of the rest.
 
-    model: None if too little was valid.
+    model: the model built from the valid part, or None if too little was valid.
     document: maps the model's paths to source positions.
     dropped: paths in the file of dropped or replaced values, excluding unknown keys.
     """
@@ -87,7 +87,11 @@ class _Walk:
     dropped: set[Path] = field(default_factory=set)
 
     def valid_part(self, model: type[BaseModel], value: object, at: Path) -> object:
-        """Report an object's problems and return its valid part. Cross-field rules do not drop it."""
+        """Report an invalid object's problems, and return a copy without its invalid values.
+
+        Returns _MISSING if the rest is not a valid *model* either. An object that only breaks a cross-field
+        rule is kept.
+        """
         details = self._check(model, value, at, lenient=False)
         if not details:
             return value

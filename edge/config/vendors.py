@@ -21,8 +21,8 @@ class Listing:
     """A model's entry in `genai-prices`.
 
     Attributes:
-        vendor: The vendor's ID there.
-        model: The model's ID there.
+        vendor: The vendor's ID in `genai-prices`, such as `openai`.
+        model: The model's ID in `genai-prices`.
         provider: The package's record of the vendor, which can read its usage reports.
         info: The package's record of the model, which has its prices.
     """
@@ -34,7 +34,7 @@ class Listing:
 
 
 def find_vendor(url: str | None) -> Provider | None:
-    """Return the vendor whose API is at *url*; None if the package does not know that address."""
+    """Return the `genai-prices` record of the vendor whose API is at *url*, or None if it is unknown."""
     if url is None or not url.startswith("https://"):  # no vendor serves plain HTTP, so spare the import
         return None
     from genai_prices.data_snapshot import get_snapshot
@@ -46,7 +46,7 @@ def find_vendor(url: str | None) -> Provider | None:
 
 
 def find_vendor_by_alias(url: str | None) -> Provider | None:
-    """Return the vendor at *url* if the package knows it only under another address."""
+    """Return the vendor at *url* if `genai-prices` lists that API only under another address, else None."""
     for alias, listed in _OTHER_ADDRESSES.items():
         if f"{url}/".startswith(alias):
             return find_vendor(listed)

@@ -114,7 +114,10 @@ def _placeholder_clusters(found: ClusterSet) -> dict[str, Cluster]:
 def _digest(
     loaded: LoadedConfig, read: frozenset[FilesystemPath], *sources: TopologyFiles | FileSnapshot
 ) -> str:
-    """Return one hash of the configuration files in *read*, or "" if one changed during the build."""
+    """Return one hash of the configuration files in *read*, or "" if one changed during the build.
+
+    The empty digest matches no files, so the reloader builds the configuration again.
+    """
     found = digest(read)
     try:
         is_same = FilesystemPath(loaded.document.file).read_bytes() == loaded.document.text.encode()

@@ -44,7 +44,11 @@ def dump(config: RuntimeConfig) -> str:
 
 
 def dump_expansion(loaded: LoadedConfig) -> str:
-    """Render a short form as a full configuration. It names secrets but holds none. Raises ConfigRejected."""
+    """Render a short-form configuration as the YAML of the full configuration that it stands for.
+
+    API keys appear only as the names of their files or variables. Nothing is redacted, so request parameters
+    such as `set_params` appear as written. Raises ConfigRejected if *loaded* is not in the short form.
+    """
     document = loaded.document
     if not isinstance(document, ExpandedDocument):
         why = "is a full configuration already: -T prints it with its defaults"

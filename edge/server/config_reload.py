@@ -39,7 +39,7 @@ class RejectedReload:
 
     files: the files it depends on.
     active_digest: hash of the active configuration's files before the build.
-    watched_digest: hash of those plus `files`; empty to force a retry.
+    watched_digest: hash of the active configuration's files plus `files`; empty to force a retry.
     """
 
     files: frozenset[Path] = frozenset()
@@ -78,7 +78,10 @@ class ConfigReloader:
         return bool(self._rejected.problems)
 
     def request_reload(self) -> None:
-        """Reload now and report any problems again (SIGHUP)."""
+        """Ask for a reload at once, as on SIGHUP, and report the problems of a rejected configuration again.
+
+        Files that still match the active configuration are not rebuilt.
+        """
         self._rejected = RejectedReload()
         self.requested.set()
 
@@ -94,7 +97,12 @@ class ConfigReloader:
                 await self.reload()
 
     async def reload(self) -> bool:
-        """Reload if the files changed, and return whether that succeeded. Invalid files never raise."""
+        """Rebuild and activate the configuration if its files changed.
+
+        Return True if a new one was activated.
+
+        Invalid files never raise. They are reported, and the active configuration stays.
+        """
         before = self.config
         active_digest, watched_digest = await self._read_digests()
         if not self._has_changed(active_digest, watched_digest):
@@ -214,13 +222,16 @@ class ConfigReloader:
                     polls = True
 
     async def _poll_once(self) -> None:
-        """Wait for one interval, and check the files without listing their directories."""
+        """Sleep for one polling interval, and then request a reload if the configuration's files changed."""
         await asyncio.sleep(_POLL_MS / 1000)
         if await self._differs():
             self.requested.set()
 
     async def _watch_folders(self, folders: tuple[Path, ...], *, polls: bool) -> None:
-        """Watch until the set of directories changes. Raises OSError or RuntimeError."""
+        """Request a reload whenever the configuration's files in *folders* change.
+
+        Returns when a different set of directories needs watching. Raises OSError or RuntimeError.
+        """
         changes = awatch(
             *folders,
             recursive=False,

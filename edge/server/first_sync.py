@@ -29,7 +29,7 @@ class FirstSync:
     Create this before anything writes the file.
 
     Attributes:
-        is_awaited: The file still lacks the store's data.
+        is_awaited: True while the file still lacks the store's data.
     """
 
     def __init__(self, file: Path) -> None:

@@ -20,8 +20,8 @@ _UNABLE = (State.FAILING, State.DOWN)
 class HealthReport:
     """Logs and counts changes in server health, and passes health check results to the registry.
 
-    stands_for_breaker: returns whether to count the changes in the circuit breaker's metric too, which is so
-        for a short-form configuration.
+    stands_for_breaker: returns True if a server's failure or recovery also counts in the circuit breaker's
+        metric, as it does for a short-form configuration.
     """
 
     def __init__(

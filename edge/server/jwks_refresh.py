@@ -54,7 +54,9 @@ async def refresh_signing_keys(active: Callable[[], RuntimeConfig | None]) -> No
 async def _refresh(issuer: Issuer, now: Callable[[], float]) -> None:
     """Fetch an issuer's signing keys once, and release the requests that wait for them.
 
-    A request that began to wait during the fetch may have a newer key, so it is only told to try again.
+    A request that began to wait during the fetch may have a token signed with a key that is newer than the
+    fetched ones. It is told to check its token again after a successful fetch, and keeps waiting after a
+    failed one.
     """
     keys, earlier = issuer.keys, set(issuer.keys.waiters)
     keys.tried_at = now()

@@ -88,7 +88,7 @@ def _file_digests(file: object, load_context: LoadContext) -> set[bytes] | None:
 
 
 def _revoked_digests(file: object, load_context: LoadContext) -> set[bytes]:
-    """Return the digests in the list of revoked keys beside a key file; none if it is unreadable."""
+    """Return the key hashes in the revocation list beside a key *file*; none if it is unreadable."""
     try:
         path = _FILE_PATH.validate_python(file, context=load_context)
         return _digests(read_revoked(path, SecretReader()))

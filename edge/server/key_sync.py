@@ -42,9 +42,10 @@ class KeySync:
         self._awaits_reload = False
 
     def await_shared_keys(self, config: RuntimeConfig, *, has_never_served: bool) -> None:
-        """At start-up, decide whether the gateway is new, and so must wait for the store's keys.
+        """At start-up, decide whether the gateway is new, and so is not ready until it has the store's keys.
 
-        A site that has never served and has only its own first key counts as new too.
+        It is new if its shared key file is missing or has never been synced. It is also new if it has never
+        served, and the file has only the one named key that a new site starts with.
         """
         file = _shared_file(config)
         if file is not None:
@@ -54,7 +55,7 @@ class KeySync:
             self._is_new = self._first.is_awaited or has_never_served
 
     def lacks_shared_keys(self, config: RuntimeConfig | None) -> bool:
-        """Whether a new gateway has yet to get the store's keys, or to load them."""
+        """Return whether a new gateway has yet to fetch the shared store's API keys, or to load them."""
         if self._first is None or config is None or _shared_file(config) is None:
             return False
         if self._awaits_reload:
@@ -72,9 +73,10 @@ class KeySync:
                 await self._sync(current())
 
     async def prepare(self, config: RuntimeConfig, in_force: RuntimeConfig | None) -> None:
-        """Merge a newly shared key file before *config* takes effect.
+        """Merge the key file with the store before *config* takes effect, if that file was not shared before.
 
-        Its keys may have been revoked elsewhere. Or it may not exist yet, which fails readiness.
+        The file's keys may have been revoked at another gateway. Or the file may not exist yet, which would
+        fail readiness. *in_force* is the active configuration, or None at start.
         """
         if in_force is None or _shared_file(config) != _shared_file(in_force):
             async with self._lock:
@@ -83,7 +85,7 @@ class KeySync:
     async def _sync(self, config: RuntimeConfig) -> None:
         """Merge the key file with the store once, if *config* shares keys and either may have changed.
 
-        Revoked keys stop working at once. A failure is logged, and leaves the last list in force.
+        Revoked keys stop working at once. A failure is logged, and leaves the current keys in force.
         """
         plan = config.store[1] if config.store else None
         if self._shared is not None and self._shared.plan is not plan:

@@ -152,7 +152,10 @@ class Server:
         self.retire_untrusted(self.process.wall())
 
     def retire_untrusted(self, now: float) -> None:
-        """End the connections whose peer would fail a handshake at the Unix time *now*."""
+        """Close the client and upstream TLS connections whose peer's certificate is no longer trusted.
+
+        Those are the peers that would fail a new handshake at the Unix time *now*.
+        """
         self._trust_checked_at = self.process.now()
         clusters = self.config.clusters if self.config else {}
         count = retire_upstreams(self.engine.connector.upstreams, clusters, now)
@@ -317,7 +320,7 @@ class Server:
             self.process.state.health.restore(name, "reconfigured")
 
     def _close_idle(self, descriptors: int) -> None:
-        """Free descriptors by closing idle connections, which must not lock out clients and probes."""
+        """Close up to *descriptors* idle client connections, which must not lock out new clients."""
         for opened in self.open.values():
             descriptors -= opened.listener.close_idle(descriptors)
 

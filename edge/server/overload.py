@@ -60,7 +60,7 @@ def body_memory_limit(gateway: Gateway) -> int:
 
 
 def exceeded_limit(load: ResourceUsage, limits: ResourceLimits) -> str | None:
-    """Return the metric label of the first exceeded limit, or None."""
+    """Return the first overload limit that *load* exceeds, as its metric label such as `memory`, or None."""
     if limits.memory is not None and load.memory > limits.memory:
         return "memory"
     if limits.descriptors is not None and load.descriptors > limits.descriptors:
@@ -71,7 +71,10 @@ def exceeded_limit(load: ResourceUsage, limits: ResourceLimits) -> str | None:
 
 
 def measure(connections: int) -> ResourceUsage:
-    """Read resource usage from /proc; zeros where that is unavailable."""
+    """Read this process's memory and open file descriptors from /proc; zeros where that is unavailable.
+
+    If /proc cannot be read for lack of descriptors, they are reported as at their limit.
+    """
     try:
         pages = int(Path("/proc/self/statm").read_text().split()[1])
         descriptors = _descriptors()

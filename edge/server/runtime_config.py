@@ -46,10 +46,10 @@ class ProcessContext:
 class RuntimeConfig:
     """A configuration that is ready to serve.
 
-    chains, tls: by listener name.
+    chains, tls: each listener's filter chain and TLS contexts, by listener name.
     files, digest: every file that was read, and the hash of their contents.
     effective: returns the configuration with defaults filled in.
-    status_tls: for the admin status endpoint, if any.
+    status_tls: the TLS contexts of the admin status endpoint, if any.
     secrets: the files read by filters, such as API keys and backend credentials.
     topologies: the content of the topology files.
     store: the process's store client and this configuration's plan for it, if it has a `store`.

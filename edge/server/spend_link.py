@@ -91,10 +91,11 @@ class SpendLink:
 
     Attributes:
         prefix: The store's `key_prefix`.
-        received: What has arrived since `on_saved`.
-        others: The reservations and claims of the other processes.
-        has_rival: Set when another process has claims.
-        needs_all: The store may lack any of the file's shares.
+        received: The spend records that were fetched from the store and are not yet saved in the usage file.
+        others: By process ID, the money that other processes have reserved, or ask for (their claims).
+        has_rival: Becomes True when an exchange shows that another process is also asking to reserve money.
+        needs_all: True if all of the usage file's spend records must be offered to the store, as at first or
+            after the store lost its data.
     """
 
     def __init__(self, plan: StorePlan, month: str, process: int = 0) -> None:

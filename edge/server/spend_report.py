@@ -37,7 +37,11 @@ class SpendReporter:
     def warn_of_lost_spend(
         self, journal: Journal, statement: CommitResult, *, has_store: bool = False
     ) -> None:
-        """Warn if *statement* shows a new usage file, a fall in spend, or spend that no cap counts."""
+        """Log a warning if a save of the usage file shows that the caps have lost earlier spend.
+
+        That is a new usage file without a store, a fall in the month's spend, or spend that no cap counts.
+        Nothing is checked unless the journal has a cap.
+        """
         if not any(tariff.has_cap for tariff in journal.tariffs) or not statement.spend:
             return
         configured = [tariff.payee for tariff in journal.tariffs]

@@ -80,7 +80,7 @@ class SpendSync:
         """Prepare a transaction on the usage file, and return the store's data that the transaction needs.
 
         When needed, this first exchanges data with the store, which announces the reservations that the batch
-        asks for. With *needs_store*, those are refused while the store is down.
+        asks for. With *needs_store*, those reservations are refused while the store is down.
         """
         now = time.monotonic()
         self._link.has_rival = False
@@ -152,9 +152,10 @@ class SpendSync:
         await self._link.close()
 
     def _follow_copy(self, earlier: EarlierSpend) -> None:
-        """Send the shares that `mark-copy` has withdrawn, or warn that the usage file may be a copy.
+        """Queue the corrections of `praxis-edge mark-copy` for the store, and warn of a possible copy.
 
-        Only the operator knows whether it is one.
+        A usage file that is a copy of another counts its earlier spend twice, and only the operator knows
+        whether it is one.
         """
         declared = earlier.declared()
         if declared != self._declared:

@@ -99,7 +99,7 @@ class UsageSaver:
         return bool(files) and not any(map(os.path.lexists, files))
 
     def _log_news(self, config: RuntimeConfig) -> None:
-        """Log the warnings and the published prices that the last configuration did not have."""
+        """Log the warnings and the `genai-prices` prices that the previous configuration did not have."""
         warnings = [str(warning) for warning in config.loaded.warnings]
         prices = published_prices(config, self._wall())
         for warning in warnings:

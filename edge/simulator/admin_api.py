@@ -28,7 +28,10 @@ class _OverrideRequest(msgspec.Struct, forbid_unknown_fields=True):
 
 @dataclass(frozen=True, slots=True)
 class SimulatorAdmin:
-    """Admin handlers. `on_change` applies a fault change before the response is sent."""
+    """Handlers of the simulator's admin API.
+
+    `on_change` applies a fault change before the response is sent.
+    """
 
     simulator: Simulator
     on_change: Callable[[], None]

@@ -98,7 +98,10 @@ class FaultInjector:
             self._active.pop(kind, None)
 
     def active(self, kind: Kind, now: float) -> Fault | None:
-        """Return the fault if it is active, without counting a request against it."""
+        """Return the parameters of the fault of this *kind* if it is active, or else None.
+
+        This does not use up any of the fault's `requests` limit.
+        """
         active = self._active.get(kind)
         if active is None:
             return None
@@ -108,7 +111,10 @@ class FaultInjector:
         return active.fault
 
     def trigger(self, kind: Kind, request_id: str, now: float) -> Fault | None:
-        """Return the fault if it affects this request, and count the request against it."""
+        """Return the active fault of this *kind* if it affects this request, or else None.
+
+        An affected request uses up one of the fault's `requests` limit.
+        """
         fault = self.active(kind, now)
         if fault is None or (
             fault.share < 1 and tokens.rng(self.seed, kind, request_id).random() >= fault.share

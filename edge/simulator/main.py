@@ -18,7 +18,10 @@ from grid.telemetry import log_writer, logs
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run until a signal. Return 1 if an address cannot be bound or the bearer file is unusable."""
+    """Run the simulator until SIGTERM or SIGINT, and return the exit code.
+
+    That is 1 if an address cannot be bound or the bearer token file is unusable.
+    """
     settings = parse(sys.argv[1:] if argv is None else argv, os.environ)
     logs.configure(log_writer.stdout())
     try:

@@ -21,7 +21,7 @@ class RequestQueue:
     async def slot(self, on_accept: Callable[[], Awaitable[object]] | None = None) -> AsyncIterator[int]:
         """Wait for a free slot, and yield the request number while holding it.
 
-        on_accept: awaited once the request is running or queued.
+        on_accept: a callback that is awaited as soon as the request is running or queued.
         Raises ApiError (429) if the queue is full. A cancelled request leaves the queue.
         """
         self._last += 1

@@ -38,7 +38,10 @@ class CompletionWriter:
     _stream: web.StreamResponse | None = None
 
     async def write_json(self, completion: Completion) -> web.StreamResponse:
-        """Wait for all tokens, then respond with one JSON body. Raises ConnectionAborted."""
+        """Wait for all tokens, then respond with one JSON body.
+
+        Under the `reset` fault, this sends half of the body and raises ConnectionAborted.
+        """
         await self.latency.next_tokens(self.record, 1, len(completion.tokens) - 1)
         self.record.tokens_out = len(completion.tokens)
         body = openai_api.complete(

@@ -73,7 +73,7 @@ class LogWriter:
                 self.background.submit(self._take_all())
 
     def finish(self) -> None:
-        """Flush the remaining lines, unless the reader is stuck."""
+        """Write the remaining log lines at shutdown, unless the process that reads the log is stuck."""
         if self.background.drain():
             self.background.submit(self._take_all())
             self.background.drain()

@@ -32,7 +32,10 @@ NO_TEXT_OUTPUT: Final = (
 
 
 def output_limit_names(path: bytes) -> tuple[str, ...]:
-    """Return the fields that limit the output of the API at *path*; all of them for an unknown API."""
+    """Return the request fields that limit output tokens in the API at *path*, such as `max_tokens`.
+
+    An API without text output has none, and an unknown API gets all known names.
+    """
     if path.endswith(b"/chat/completions"):
         return ("max_tokens", "max_completion_tokens")
     if path.endswith((b"/completions", b"/messages")):
@@ -60,8 +63,9 @@ def is_free(request: Request) -> bool:
 
 
 def runs_model(request: Request, model: str | None) -> bool:
-    """Return whether a request uses tokens.
+    """Return whether a request runs a model, and so uses tokens.
 
-    A request to a model API counts even without a model name, since a server with one model needs none.
+    It does if it is not a free call such as counting tokens, and either names a *model* or goes to a model
+    API. A server with only one model needs no name.
     """
     return not is_free(request) and (model is not None or api_path(request).endswith(MODEL_APIS))

@@ -29,7 +29,7 @@ class SpanRecord:
 
 @dataclass(slots=True)
 class SpanQueue:
-    """The spans that wait for export. Kept across reloads."""
+    """The finished tracing spans that wait for export. The queue is kept across configuration reloads."""
 
     records: list[SpanRecord] = field(default_factory=list)
 

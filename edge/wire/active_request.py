@@ -97,11 +97,11 @@ class ActiveRequest(ResponseWriter):
         return True
 
     def refuse(self, fault: LocalFault) -> None:
-        """Reject the request while its body is being read."""
+        """Answer the request with the error *fault*, while its body is being read."""
         self.respond(self.handler.refuse(fault))
 
     def refuse_if_unsent(self, *, only_waiting: bool) -> bool:
-        """Answer 503 during a drain unless a backend may have the request, and return whether it did.
+        """During a drain, answer this request with 503 if no backend can have it. Return True if so.
 
         With *only_waiting*, only a request that waits in a filter, such as in the queue, is answered.
         """

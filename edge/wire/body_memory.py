@@ -24,7 +24,7 @@ _MOST_SPARE_PERCENT: Final = 15
 _SHARE_PERCENT: Final = 80
 _SPARE_PERCENT_OF_SHARE: Final = 5
 _FEW_PERCENT: Final = 1
-"""A tenant that holds at most this percentage of the body memory may exceed its share by one body.
+"""A tenant holding at most this percentage of request body memory may exceed its share by one body.
 
 That body must leave room for several more of its size, up to the same percentage.
 """

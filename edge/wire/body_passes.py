@@ -21,7 +21,7 @@ def observe_body(observer: BodyObserver | None, reader: ResponseParser) -> None:
 def rewrite_body(rewriter: BodyRewriter, observer: BodyObserver | None, reader: ResponseParser) -> bool:
     """Replace the newly parsed body data with the rewriter's output, after showing it to *observer*.
 
-    Returns False if the rewriter's buffer is full.
+    Returns True, or False if the rewriter would have to buffer too much.
     """
     received = b"".join(reader.pieces if reader.raw is None else chunk_payloads(reader.raw))
     if observer is not None:

@@ -17,7 +17,10 @@ _LF: Final = 0x0A
 
 
 def scan_chunks(read: bytes, at: int) -> tuple[int, int]:
-    """Skip the complete, simple chunks starting at *at*; return their end and their payload size."""
+    """Scan the complete HTTP chunks in *read* from offset *at*; return their end offset and payload bytes.
+
+    The scan stops at the final chunk, an incomplete chunk, or one with extensions or leading zeros.
+    """
     end, data_bytes = len(read), 0
     while at < end:
         begin, size = _parse_size_line(read, at)

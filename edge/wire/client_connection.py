@@ -19,8 +19,8 @@ class ListenerContext:
     """State shared by a listener's connections.
 
     service: creates request handlers. If it is replaced, requests in flight keep their handler.
-    draining: the next response on each connection is its last.
-    absent_clients: one for each request that goes on without its client.
+    draining: true once the listener shuts down, so the next response on each connection is its last.
+    absent_clients: a stand-in for each client that left while its response is still read to the end.
     """
 
     def __init__(

@@ -66,13 +66,16 @@ class Connector:
             dial.cancel()
 
     def check_connections(self, endpoint: Endpoint) -> None:
-        """Shorten TCP keep-alive on the connections to an unhealthy endpoint, so that dead ones end soon."""
+        """Shorten TCP keep-alive on the connections to an unhealthy endpoint, so dead ones end soon."""
         for upstream in self.upstreams:
             if upstream.endpoint is endpoint and upstream.transport is not None:
                 notice_vanished_peer(upstream.transport, is_urgent=True)
 
     def dial(self, cluster: Cluster, endpoint: Endpoint, callbacks: ConnectCallbacks) -> asyncio.Task[None]:
-        """Start connecting. *callbacks* receives the outcome unless the task is cancelled."""
+        """Start a task that connects to *endpoint*, and return the task.
+
+        *callbacks* receives the outcome unless the task is cancelled.
+        """
         task = self._group.create_task(self._dial(cluster, endpoint, callbacks))
         self._dials.add(task)
         task.add_done_callback(self._dials.discard)
@@ -129,7 +132,10 @@ class Connector:
     async def _connect_tcp(
         self, upstream: UpstreamConnection, protocol: Callable[[], asyncio.BaseProtocol]
     ) -> None:
-        """Connect to the first address that accepts. Raises OSError."""
+        """Open the TCP connection of *upstream*, through its proxy or to the first address that accepts.
+
+        Raises OSError.
+        """
         endpoint, loop = upstream.endpoint, self._dispatcher.loop
         tls = upstream.cluster.tls
         if tls is not None and tls.proxy is not None:

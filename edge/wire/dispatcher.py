@@ -19,7 +19,7 @@ class Dispatcher:
     bodies: counts the request bodies of all listeners.
     reads: counts socket reads, to detect traffic.
     busy_polling: poll instead of sleeping while there is traffic; may be changed at any time.
-    is_polling: the loop is polling now.
+    is_polling: true while the event loop is busy-polling.
     """
 
     def __init__(self) -> None:

@@ -213,7 +213,7 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
         self._pause_reading(pause=True)
 
     def release_request(self) -> None:
-        """Resume reading after `hold_request`, and run the head phase again."""
+        """Resume reading from the client after `hold_request`, and run the request's `on_head` again."""
         self._pause_reading(pause=False)
         active = self._active
         if active is not None:
@@ -275,7 +275,10 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
             self._close(linger=False)
 
     def refuse_if_unsent(self, *, only_waiting: bool) -> bool:
-        """Answer a request that no backend has seen with 503, and return whether there was one."""
+        """Answer the current request with 503 if no backend has seen it, and return True if so.
+
+        With *only_waiting*, only a request that waits in a filter, such as in the queue, is answered.
+        """
         return self._active is not None and self._active.refuse_if_unsent(only_waiting=only_waiting)
 
     def abort(self) -> None:

@@ -69,7 +69,10 @@ def error_body(
     is_anthropic: bool = False,
     error_type: str | None = None,
 ) -> bytes:
-    """Encode an error as JSON, for a response body or an SSE error event. Anthropic's API adds a `type`."""
+    """Encode an OpenAI-style error as JSON, for a response body or an SSE error event.
+
+    With *is_anthropic*, the body also gets the top-level `"type": "error"` of Anthropic's API.
+    """
     error = {
         "message": message or MESSAGES.get(code) or code.replace("_", " ").capitalize() + ".",
         "type": error_type or TYPES.get(status, "server_error" if status >= 500 else "invalid_request_error"),

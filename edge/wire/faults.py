@@ -14,10 +14,10 @@ from enum import StrEnum
 class LocalFault:
     """A rejected client request.
 
-    code: snake_case, for error bodies and labels.
+    code: the error code in snake_case, for error bodies and metric labels.
     why: a one-sentence message.
     param: the offending field, as in OpenAI errors.
-    retry_after_s: for 429 and 503.
+    retry_after_s: the seconds for the Retry-After header of a 429 or 503.
     may_retry: false tells SDKs to give up at once, and keeps `retry_after_s` from clients that would sleep.
     error_type: the `type` in the body, if not the usual one for the status.
     fields: further headers.
@@ -80,10 +80,11 @@ UNAVAILABLE = frozenset(
 class RemoteFault:
     """An upstream failure.
 
-    unsent: certainly no backend has worked on the request, so failover is safe.
+    unsent: true if it is certain that no backend has worked on the request, so failover is safe.
     endpoint: "host:port" if one was chosen; for logs, never for clients.
-    is_limited: a provider gateway rejected the request because of a rate or concurrency limit.
-    is_unproven: a circuit is open, after failures that clients' requests may have caused.
+    is_limited: true if a provider gateway rejected the request because of a rate or concurrency limit.
+    is_unproven: true if a circuit breaker is open after failures that clients' requests may have caused, so
+        the server is not proven to be down.
     """
 
     cause: Cause

@@ -83,7 +83,10 @@ class Forwarder(UpstreamRequest):
         self._key_mask: KeyMask | None = None
 
     def attempt(self, last: Cause | None = None) -> None:
-        """Try the cluster's next endpoint. *last* is why the previous attempt failed."""
+        """Send the request to the cluster's next endpoint, or give up on the cluster if none is available.
+
+        *last* is why the previous attempt failed.
+        """
         cluster = self._cluster
         if cluster.key_from is None:
             choice = cluster.take(self._tried)
@@ -108,7 +111,7 @@ class Forwarder(UpstreamRequest):
         self._send(upstream)
 
     def on_connect_failed(self, cause: Cause) -> None:
-        """Try the next endpoint, since nothing was sent."""
+        """Try another endpoint or cluster after a failed connection attempt, since nothing was sent."""
         self._dial = None
         # FULL means that the gateway itself ran out of descriptors or memory, which must not count against
         # the endpoint's health.
@@ -177,7 +180,11 @@ class Forwarder(UpstreamRequest):
             self._arm(upstream, timeouts.first_event_s if is_first else timeouts.idle_s)
 
     def on_lost(self, cause: Cause) -> None:
-        """Retry a safe request that hit a stale pooled connection; otherwise fail."""
+        """Handle an upstream connection that closed before its response was complete.
+
+        A GET, HEAD or OPTIONS request is retried if its pooled connection closed without a response byte. Any
+        other request fails.
+        """
         upstream = self._upstream
         endpoint = self._endpoint
         stale = upstream is not None and upstream.used and not upstream.reader.has_begun
@@ -252,7 +259,11 @@ class Forwarder(UpstreamRequest):
         return True
 
     def _begin_reply(self, reader: ResponseParser) -> bool:
-        """Pass the response head on. Return False if it is incomplete or ends this attempt."""
+        """Pass the upstream's response head on to the client, and return True.
+
+        Return False if the head is incomplete or invalid, or if it is a provider gateway's report that the
+        request was not forwarded, which starts a failover.
+        """
         reply, writer = reader.reply, self._writer
         if reply is None:
             if reader.faulty:
@@ -382,7 +393,10 @@ class Forwarder(UpstreamRequest):
         self._drop(ok)
 
     def _drop(self, ok: bool | None) -> None:
-        """Release the pool slot, and report *ok* to passive health checks unless it is None."""
+        """Free the attempt's pool slot, and mark its endpoint as tried.
+
+        *ok* tells passive health checks whether the attempt succeeded; None tells them nothing.
+        """
         endpoint, self._endpoint, self._upstream = self._endpoint, None, None
         if endpoint is not None:
             self._cluster.drop(endpoint)

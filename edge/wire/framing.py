@@ -32,7 +32,7 @@ class Rule:
 
     source: the RFC section.
     breaks: returns True if the request must be rejected.
-    field: check only when this header is present; None always checks.
+    field: the rule applies only to requests with this header; None applies it to all.
     """
 
     source: str
@@ -225,7 +225,7 @@ def body_framing(
 
 
 def accept_common_head(request: Request, limits: Limits) -> bool:
-    """Validate a request head, and strip its framing headers if it is an ordinary one.
+    """Validate a request head, strip its framing headers and return True, if it is an ordinary head.
 
     Returns False, and changes nothing, if it is invalid or has Expect or a hop-by-hop header other than
     `Connection: keep-alive`.

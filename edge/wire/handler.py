@@ -67,11 +67,13 @@ class BodyObserver:
 class Handler:
     """Callbacks that decide one request. A base class, not a Protocol, so that mypyc calls them directly.
 
-    body_limit: after `on_head` the engine lowers it to the listener's limit; a larger body gets 413.
-    connect_s: the engine adds the time of each attempt to open an upstream connection.
+    body_limit: the most request body bytes; more get 413. After `on_head` the engine lowers it to the
+        listener's limit.
+    connect_s: the total seconds spent opening upstream connections, which the engine adds up.
     is_forwarded: set by the engine while a backend may have received the request.
-    excerpt: set by the engine to the start of a held body, and at last to the end of an error's body.
-    upstream_key: the credential that the upstream was sent, which the engine hides in its errors.
+    excerpt: a part of the response body, set by the engine: the start of a response that `holds` delayed, and
+        before `on_end` the end of an upstream error response.
+    upstream_key: the credential that the upstream was sent, which the engine masks in error responses.
     """
 
     __slots__ = ("body_limit", "connect_s", "excerpt", "is_forwarded", "observer", "rewriter", "upstream_key")
@@ -105,7 +107,10 @@ class Handler:
         raise NotImplementedError
 
     def on_unsent(self, fault: RemoteFault) -> Response | Cluster:
-        """Return another cluster or a response, after a cluster failed without receiving a byte."""
+        """Return another cluster to try, a response or WAIT, after an attempt that no backend worked on.
+
+        The request was either never sent, or refused in a way that proves that it was not processed.
+        """
         raise NotImplementedError
 
     def withheld_header(self) -> bytes:
@@ -154,7 +159,10 @@ class Handler:
         raise NotImplementedError
 
     def withdraw(self) -> None:
-        """Forget the callback of `on_wait`, because the engine answers the request itself."""
+        """Stop the request's wait in a filter, such as a queue, because the engine answers it itself.
+
+        The callback that `on_wait` stored must not be called afterwards.
+        """
         raise NotImplementedError
 
     def outlive_client(self) -> bool:
@@ -170,7 +178,11 @@ class Handler:
         raise NotImplementedError
 
     def refuse(self, fault: LocalFault) -> Response:
-        """Build the response for a request that the engine rejected as too large, too slow or malformed."""
+        """Build the error response for a request that the engine itself rejects.
+
+        The request may be too large, too slow or malformed, or the gateway may be out of body memory or
+        stopping.
+        """
         raise NotImplementedError
 
     def on_first_event(self) -> None:
@@ -189,4 +201,8 @@ class Service(Protocol):
         """Create the handler for a valid request head."""
 
     def refuse(self, fault: LocalFault, peer: Peer) -> Response:
-        """Return the response to input that did not parse as a request."""
+        """Return the response to input that gets no handler.
+
+        That is an invalid request head, a head that timed out, or a request on a connection over the
+        listener's limit.
+        """

@@ -56,7 +56,10 @@ async def _probe(
     tls: UpstreamTls | None,
     request: bytes | None,
 ) -> bytes | None:
-    """Return the status line (empty without a request), or set `endpoint.last_error` and return None."""
+    """Connect to *endpoint*, send any *request*, and return the status line (empty without a request).
+
+    On a failure or timeout, set `endpoint.last_error` and return None.
+    """
     writer: asyncio.StreamWriter | None = None
     try:
         async with asyncio.timeout(timeout_s):

@@ -47,5 +47,8 @@ class KeyMask:
 
 
 def shows_error(piece: bytes) -> bool:
-    """Return whether a piece of a response with a good status has an error object or an error event."""
+    """Return whether a piece of a response body has a JSON error object or an SSE error event.
+
+    An upstream can report an error, and echo the API key in it, under status 200.
+    """
     return piece.find(b"error") >= 0 and _ERROR_MARK.search(piece) is not None

@@ -12,14 +12,15 @@ class Limits:
 
     head_bytes, fields: head size and header count. nginx allows 8-32 KiB and Node 16 KiB; real clients send
         about twenty headers.
-    target_bytes: path and query; RFC 9112, 3 asks for at least 8,000.
-    body_bytes: filters can lower it. Bodies are buffered, for routing by model and for failover.
+    target_bytes: the longest path and query; RFC 9112, 3 asks for at least 8,000.
+    body_bytes: the largest request body, which filters can lower. Bodies are buffered, for routing by model
+        and for failover.
     head_s, body_s: total time to receive the head and the body.
     body_idle_s: time between body reads.
     keepalive_s: idle time between requests.
     keepalive_least_s: minimum idle time before a drain closes a connection, like nginx's
         keepalive_min_timeout. It exceeds common client pool timeouts, so that no POST races with the close.
-    requests: per connection, so that load rebalances after a change.
+    requests: the most requests on one connection, so that load rebalances after a change.
     stall_s: how long a client may stop reading its response.
     pipelined: requests read ahead; later ones are dropped and the connection closes after the responses.
     linger_s: how long a rejected client's input is discarded, so that it can read the response.
@@ -28,7 +29,8 @@ class Limits:
     response_bytes: the largest upstream response body; 0 is unlimited.
     trusted_proxies: the peer addresses that must send a PROXY protocol header, within `head_s`.
     stream_keepalive_s: the longest silence in an event stream before a comment line is sent; 0 for none.
-    starts_streams: after such a silence, send a stream's head before the upstream has sent its own.
+    starts_streams: if true, a request for a stream gets a 200 head after `stream_keepalive_s` of silence,
+        even before the upstream has answered.
     """
 
     head_bytes: int = 16 * 1024

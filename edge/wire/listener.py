@@ -138,9 +138,10 @@ class Listener(ListenerContext):
                 await self.dispatcher.loop.connect_accepted_socket(self.accept, sock)
 
     async def drain(self, within_s: float) -> int:
-        """Drain gracefully for up to *within_s*, and return the number of requests aborted after that.
+        """Stop accepting, let requests finish for up to *within_s*, and return how many were aborted then.
 
-        Responses carry `Connection: close`, and idle connections close after `keepalive_least_s`.
+        Responses carry `Connection: close`, and idle connections close after `keepalive_least_s`. Requests
+        that are queued for long, or still unsent at the end, get 503 and are not counted.
         """
         self.draining = True
         await self.stop_accepting()
@@ -185,7 +186,7 @@ class Listener(ListenerContext):
         return len(idle)
 
     def cut_drain_short(self) -> None:
-        """Make `drain` stop waiting."""
+        """Make a running `drain` stop waiting for requests, and abort them at once."""
         self._drained.set()
 
     def close(self) -> None:

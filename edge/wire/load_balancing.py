@@ -120,7 +120,7 @@ class _Schedule:
 class WeightedRoundRobin:
     """Weighted round robin by stride scheduling (Waldspurger 1995).
 
-    The endpoint that is due first is picked and rescheduled 1/weight later in virtual time. A returning
+    The endpoint that is due first is picked and rescheduled 1/weight later in virtual time. A recovered
     endpoint starts afresh without catching up, so the others keep their share to within one pick.
     """
 

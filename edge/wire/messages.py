@@ -101,7 +101,7 @@ class Reply:
     """A response head that filters may modify before it is written.
 
     fields: ordered headers with lower-case names; repeated ones such as Set-Cookie stay separate.
-    local: the gateway generated the response.
+    local: true if the gateway generated the response, and false if an upstream did.
     received: the header names that the upstream sent; shared between responses, so usable as a cache key.
     passed: ignored; accepted for compatibility.
     """

@@ -22,7 +22,7 @@ OnOutcome = Callable[[int | Cause, bytes], None]
 class OwnRequest(UpstreamRequest):
     """A request that the gateway sends itself, without retries. It calls *on_outcome* once unless cancelled.
 
-    is_sent: the request has been written to a connection, so the server may have worked on it.
+    is_sent: true once the request has been written to a connection, so the server may have worked on it.
     """
 
     def __init__(

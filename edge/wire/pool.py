@@ -29,7 +29,7 @@ class Timeouts:
     idle_s: between response reads, while the client keeps up.
     total_s: from the first attempt to the end; None by default, since a completion may stream for hours.
     attempts_s: no new attempt starts after this long.
-    first_event_s: in place of `idle_s` until a stream's first event; 0 for the same.
+    first_event_s: replaces `idle_s` until a stream's first event; with 0, `idle_s` applies there too.
     """
 
     connect_s: float = 5.0
@@ -46,7 +46,8 @@ class PoolLimits:
 
     connections: per cluster, after which requests get 503; None is unlimited.
     idle: pooled connections per endpoint.
-    idle_s: below the 5 s after which common model servers close idle connections.
+    idle_s: seconds that a connection stays pooled. The default is below the 5 s after which common model
+        servers close idle connections.
     attempts: endpoints tried per request, including the first.
     dns_refresh_s: a connection to a DNS name is not pooled again after this long, so traffic follows DNS.
     """
@@ -62,7 +63,7 @@ class PoolLimits:
 class Balancing:
     """A cluster's load balancing settings.
 
-    strategy: stateful, so never shared between clusters.
+    strategy: picks the endpoint. It has state, so it is never shared between clusters.
     key_from: the source of the hash key, if the strategy needs one.
     panic_percent: below this healthy percentage, unhealthy endpoints get traffic too; 0 disables it.
     """
@@ -85,9 +86,9 @@ class Proxy:
 class UpstreamTls:
     """Upstream TLS settings.
 
-    context: called per connection, to pick up reloaded certificates.
+    context: returns the SSL context. It is called per connection, to pick up reloaded certificates.
     server_name: used for SNI and certificate verification.
-    proxy: through which the connection is tunnelled, if any.
+    proxy: the HTTP proxy through which connections are tunnelled, if any.
     """
 
     context: Callable[[], ssl.SSLContext]
@@ -113,7 +114,7 @@ class Endpoint:
     """One upstream address with its connection pool.
 
     healthy: set by health checks.
-    open: connections, including idle ones.
+    open: the number of connections, including idle ones and those still being opened.
     idle: pooled connections, newest last.
     weight: relative share of requests, at least 1.
     last_error, logged_at: the last connection error, empty after a success, and when one was last logged.

@@ -33,7 +33,10 @@ class ProxyHeader:
 
 
 def parse_header(data: bytes) -> ProxyHeader | None:
-    """Parse the header at the start of *data*; None if it is incomplete. Raises ValueError."""
+    """Parse the PROXY protocol header at the start of *data*; None if more bytes are needed.
+
+    Raises ValueError if the header is missing or malformed.
+    """
     if _V2.startswith(data[: len(_V2)]):
         return _parse_v2(data)
     if _V1.startswith(data[: len(_V1)]):

@@ -58,12 +58,12 @@ UNKNOWN_METHOD: Final = LocalFault(501, "method_not_supported", "This method is 
 class IncomingRequest(Request):
     """A request being parsed.
 
-    complete: `body` holds the whole body.
+    complete: true once `body` holds the whole body.
     received: body bytes so far.
     parts: the body so far, once it has arrived in several pieces.
     expects_continue: the client waits for 100 Continue.
     keep_alive: the client did not ask to close.
-    fault: why the request is invalid; set before `complete` and never cleared.
+    fault: why the request is invalid, or None; set before `complete` and never cleared.
     """
 
     __slots__ = ("complete", "expects_continue", "fault", "keep_alive", "parts", "raw_bytes", "received")

@@ -40,7 +40,7 @@ class ResponseParser:
     length: Content-Length as sent, even without a body.
     pieces: body data of the last read, for the caller to take.
     raw, raw_bytes: instead of `pieces`, complete chunks with their framing, and their payload size.
-    excess: unsolicited bytes arrived.
+    excess: true if the upstream sent bytes beyond its response, so the connection must not be reused.
     reusable: once `complete`, whether the connection can carry another request.
     """
 

@@ -96,7 +96,7 @@ class ResponseWriter:
         return self._has_early_head
 
     def release_body(self) -> None:
-        """Drop the request's body, which makes room for others."""
+        """Drop the request's body, and free its bytes in the process's limit on body memory."""
         self.request.body = b""
         self.request.parts = None
         if self._body_bytes:
@@ -113,7 +113,10 @@ class ResponseWriter:
             )
 
     def end_with_error_event(self, reply: Reply, body: bytes) -> None:
-        """Send *reply* as an error event and finish, when a stream's head was already sent early."""
+        """Send *reply* as an SSE error event and finish, because the client already has a 200 stream head.
+
+        A local response that is itself an event stream is sent unchanged.
+        """
         self._forwarder = None
         self._streams_events = False
         self.handler.on_reply(reply)

@@ -61,7 +61,7 @@ def _parse_leniently(body: bytes | bytearray) -> dict[str, object]:
 
 
 def is_between_events(tail: bytes) -> bool:
-    """Whether a stream that ends with *tail* can take another event."""
+    """Whether an SSE stream that ends with *tail* is at an event boundary, so another event may follow."""
     return not tail or tail.endswith((b"\n\n", b"\r\n\r\n", b"\r\r"))
 
 
@@ -93,9 +93,10 @@ def first_event(body: bytes) -> bytes:
 
 
 def error_event(data: bytes, last_piece: bytes) -> bytes:
-    """Encode an error event with the single line *data*; empty if *last_piece* contained [DONE].
+    """Encode an SSE error event with the single line *data*, to follow a stream ending in *last_piece*.
 
-    It is also empty after a partial event: terminating that would hand the client invalid JSON.
+    The result is empty if *last_piece* contains [DONE]. It is also empty after a partial event: terminating
+    that would hand the client invalid JSON.
     """
     if _DONE in last_piece or not is_between_events(last_piece):
         return b""

@@ -294,7 +294,10 @@ class TlsTransport(Timer):
             self._discard()
 
     def _fill(self, room: memoryview) -> int:
-        """Decrypt into *room* and return the count. May set `_more`, `_peer_ended` or `_fault`."""
+        """Decrypt pending TLS input into the buffer *room*, and return the number of plaintext bytes.
+
+        This sets `_more` if the buffer is full, `_peer_ended` on close_notify, and `_fault` on a TLS error.
+        """
         size, have = len(room), 0
         self._more = False
         try:

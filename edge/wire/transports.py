@@ -124,7 +124,10 @@ def duplicate_sockets(server: asyncio.Server) -> list[socket.socket]:
 
 
 def close_and_accept_backlog(server: asyncio.Server) -> list[socket.socket]:
-    """Close *server* and return its backlog, whose connections and requests would otherwise be reset."""
+    """Close a listening *server*, and return the accepted sockets of the connections in its backlog.
+
+    Closing the server alone would reset those connections and lose their requests.
+    """
     duplicates = duplicate_sockets(server)
     found: list[socket.socket] = []
     server.close()

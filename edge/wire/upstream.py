@@ -122,10 +122,10 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         self._dispatcher.wheel.arm(self, seconds)
 
     def release(self) -> bool:
-        """Pool the connection after a complete response, and return whether it was kept.
+        """Return the connection to its pool after a complete response, and return whether it was kept.
 
-        It is closed instead if the next response boundary is uncertain, the request is not fully sent, or
-        its DNS name is due to be resolved again.
+        It is closed instead if the next response boundary is uncertain, the request is not fully sent, the
+        pool is full, or the connection was retired or its DNS name is due to be resolved again.
         """
         reader, cluster = self.reader, self.cluster
         is_sure = reader.reusable and not reader.excess and not self._holds_more
@@ -193,7 +193,10 @@ class UpstreamConnection(asyncio.Protocol, Timer):
             self._evict()
 
     def abandon(self) -> None:
-        """Clean up after a cancelled dial. If it had just succeeded, uvloop closes without a callback."""
+        """Close and unregister this connection after its connection attempt failed or was cancelled.
+
+        If the attempt had just succeeded, uvloop closes the socket without calling `connection_lost`.
+        """
         self._registry.discard(self)
         self.close()
 

@@ -51,14 +51,14 @@ def channel_pair() -> tuple[ChannelEnd, ChannelEnd]:
 
 
 def send(writer: asyncio.StreamWriter, number: int, message: object) -> None:
-    """Queue a command or its result. It is dropped if the other side has exited."""
+    """Queue a numbered command or result for the other process; drop it if that process has exited."""
     if not writer.is_closing():
         encoded = msgspec.msgpack.encode((number, message))
         writer.write(len(encoded).to_bytes(_LENGTH) + encoded)
 
 
 async def receive(reader: asyncio.StreamReader, kind: Any) -> AsyncIterator[tuple[int, Any]]:
-    """Yield (number, message of type *kind*) until the other side exits."""
+    """Yield each message from the other process as (its number, a value of type *kind*), until that exits."""
     decoder = msgspec.msgpack.Decoder(tuple[int, kind])
     with suppress(asyncio.IncompleteReadError, ConnectionError):
         while True:

@@ -56,7 +56,8 @@ def outside_tasks(call: Callable[[], T]) -> asyncio.Future[T]:
 def fork(run: Callable[[], None], keep: Collection[int], stdout: int) -> int:
     """Call *run* in a child process, whose standard output is *stdout*, and return its pid.
 
-    Of the other sockets and pipes, it inherits only *keep*.
+    Apart from the standard streams, the child keeps only the sockets and pipes whose descriptors are in
+    *keep*.
     """
     mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SUPERVISOR_SIGNALS)
     try:

@@ -44,7 +44,7 @@ class LogRelay:
         thread.start()
 
     def finish(self) -> None:
-        """Wait for the last lines of workers that have exited, unless the reader is stuck."""
+        """Wait up to two seconds for the last log lines of the exited workers to be written."""
         deadline = time.monotonic() + _EXIT_TIMEOUT_S
         for thread in self._threads:
             thread.join(max(0, deadline - time.monotonic()))

@@ -33,7 +33,7 @@ class Revoke(Struct, tag=True):
 
 
 class OfferOverlay(Struct, tag=True):
-    """The content of an overlay file, as the supervisor read it."""
+    """Gives a worker the content of an overlay file, as the supervisor read it."""
 
     path: str
     content: bytes | None
@@ -62,7 +62,10 @@ class TakeUsage(Struct, tag=True):
 
 
 Change = Prepare | Commit | Revoke | OfferOverlay | Stop
-"""The supervisor's commands that take time. A worker runs them in order, answering others meanwhile."""
+"""The supervisor's commands that change a worker's state and may take time.
+
+A worker runs them in order, and answers the other commands meanwhile.
+"""
 Command = Change | SetDraining | GetState | GetMetrics | TakeUsage
 
 

@@ -25,7 +25,12 @@ _REAP_S = 0.005
 
 @dataclass(slots=True, eq=False)
 class WorkerProcess:
-    """A running worker. metrics: its last report. missed: heartbeats since its last message."""
+    """A running worker process, as the supervisor sees it.
+
+    Attributes:
+        metrics: The metrics that the worker last reported.
+        missed: The heartbeats since the worker's last message.
+    """
 
     pid: int
     end: ChannelEnd
@@ -78,7 +83,12 @@ class WorkerProcess:
 
 @dataclass(slots=True)
 class WorkerPool:
-    """The running workers. retired: the counters and histograms of those that have exited."""
+    """The gateway's running worker processes.
+
+    Attributes:
+        retired: The last counters and histograms of the workers that have exited.
+        usage: The token usage that all workers have reported.
+    """
 
     workers: list[WorkerProcess] = field(default_factory=list)
     retired: list[Family] = field(default_factory=list)

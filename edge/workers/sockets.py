@@ -21,7 +21,10 @@ class BoundSocket:
 
 
 def bind(listeners: Iterable[Listener], before: Mapping[str, BoundSocket]) -> dict[str, BoundSocket]:
-    """Return a socket per listener name, duplicated from *before* if possible. Raises OSError."""
+    """Return a listening socket for each listener, by name. Raises OSError if one cannot be bound.
+
+    An address that is already in *before* reuses that socket, so a reload refuses no connection.
+    """
     bound: dict[str, BoundSocket] = {}
     with ExitStack() as opened:
         for listener in listeners:
