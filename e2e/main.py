@@ -139,7 +139,7 @@ class _Job:
     """The scenarios and options of one `grid-e2e run` or `grid-e2e soak`.
 
     Attributes:
-        scenarios: Returns the scenarios to run, given whether the lab is a fleet.
+        scenarios: Returns the scenarios to run, given whether the lab is a grid-fleet lab.
         required: The names of the scenarios that must not be skipped.
     """
 

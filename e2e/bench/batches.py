@@ -214,7 +214,7 @@ class Batch:
             raise failure
 
     async def _inject_fault(self, began: float) -> ForgeError | None:
-        """Kill the workload's edge or region when its second phase starts.
+        """Kill the workload's edge or region, if it loses one, when its second phase starts.
 
         A ForgeError is returned instead of raised, because the task group would wrap it.
         """

@@ -21,8 +21,8 @@ class Client:
 
     Attributes:
         edges: The base URLs of the edges.
-        shared: The URL of the server with outside load.
-        began: Monotonic seconds.
+        shared: The URL of the model server to which outside load is sent directly, bypassing the edges.
+        began: The monotonic time, in seconds, at which the run started.
     """
 
     http: aiohttp.ClientSession

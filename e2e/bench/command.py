@@ -24,7 +24,10 @@ from forge.errors import ForgeError
 
 
 def choose(only: str | None, seeds: str, trace: Path | None, *, has_router: bool = False) -> list[list[Run]]:
-    """Return the batches that the options ask for. Raises typer.BadParameter."""
+    """Return the batches of benchmark runs that `--only`, `--seeds` and `--trace` ask for.
+
+    Raises typer.BadParameter for an invalid option.
+    """
     known = [workload.name for workload in WORKLOADS]
     usual = [workload.name for workload in WORKLOADS if has_router or workload not in LONG_PROMPTS]
     default = [name for name in usual if trace or name != TRACE.name]

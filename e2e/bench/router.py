@@ -43,7 +43,7 @@ def parse(command: str) -> tuple[str, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Router:
-    """A router's process, which serves *model*."""
+    """The process of the user's own router (`--router`), which serves *model* on *port*."""
 
     process: subprocess.Popen[bytes]
     log: IO[bytes]
@@ -78,7 +78,7 @@ class Router:
 
 @contextmanager
 def running(words: Sequence[str], model: str, addresses: Sequence[str]) -> Iterator[Router]:
-    """Start a router for the servers at *addresses*, each HOST:PORT."""
+    """Run the user's `--router` command for the servers at *addresses*, each HOST:PORT; kill it on exit."""
     with socket.create_server((_HOST, 0)) as first, socket.create_server((_HOST, 0)) as second:
         port = first.getsockname()[1]
         spare_port = second.getsockname()[1]

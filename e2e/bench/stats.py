@@ -18,10 +18,16 @@ _NOTICE_S = 1.0  # how long after a kill its victims may take to fail
 
 @dataclass(slots=True)
 class Outcome:
-    """What the client saw of one request. `at` and `ended` are seconds into the run.
+    """What the benchmark's client saw of one request.
 
-    late: seconds that it was sent after its time. server: empty until the first token.
-    error: empty if the stream was complete. retry_after: it was refused with that header.
+    Attributes:
+        at: When the request was sent, in seconds into the run.
+        late: The seconds by which it was sent after its scheduled time.
+        ended: When it ended, in seconds into the run.
+        first_token: The seconds from sending to the first token, or None without one.
+        server: The name of the server that answered; empty until the first token.
+        error: Why the request failed; empty if the stream was complete.
+        retry_after: True if it was refused with a Retry-After header.
     """
 
     at: float
@@ -108,7 +114,7 @@ def summarize(runs: Sequence[Run]) -> Summary:
 
 
 def _figures(runs: Sequence[Run], outcomes: Sequence[Outcome]) -> dict[str, float | None]:
-    """Return the figures that only some workloads have."""
+    """Return the extra figures, by name, that suit this kind of workload, such as its cache hit share."""
     workload = runs[0].workload
     start, end = workload.burst
     if workload.loses:

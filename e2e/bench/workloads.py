@@ -62,9 +62,10 @@ class Workload:
 
     batch: workloads of one batch run at the same time, and batches in this order.
     edges: the lab's services that take its requests.
-    phases: seconds, and the load as a share of all servers' capacity. The second is the burst or the outage.
-    slowness: each server's time factor.
-    declares_slots: providers set `maxConcurrency`.
+    phases: each phase's seconds, and its load as a share of all servers' capacity. The second phase is the
+        burst or the outage.
+    slowness: for each server, how many times slower than normal it is.
+    declares_slots: if true, the InferenceProviders set `maxConcurrency`.
     outside_load: the share of one server's capacity that other clients use directly.
     small_share: the share of requests that come from the small tenant.
     loses: what is killed when the second phase starts.
@@ -90,7 +91,7 @@ class Workload:
 
     @property
     def burst(self) -> tuple[float, float]:
-        """The start and end of the second phase; empty without one."""
+        """The start and end of the second phase (the burst or outage) in seconds; equal if there is none."""
         return self.phases[0][0], sum(seconds for seconds, _ in self.phases[:2])
 
 

@@ -36,7 +36,10 @@ class ForgeCli:
     argv: Sequence[str]
 
     def __call__(self, *arguments: str, timeout_s: float = 600.0, codes: Collection[int] = (0,)) -> str:
-        """Return the command's stdout. Raises ForgeCommandFailed unless its exit code is in *codes*."""
+        """Run `praxis-forge` with *arguments*, and return its stdout.
+
+        Raises ForgeCommandFailed unless its exit code is in *codes*.
+        """
         argv = [*self.argv, *arguments]
         done = subprocess.run(
             argv, env=_environ(), capture_output=True, text=True, timeout=timeout_s, check=False
@@ -48,7 +51,7 @@ class ForgeCli:
     def run_attached(
         self, *arguments: str, quiet: bool = False, cancel: threading.Event | None = None
     ) -> None:
-        """Run the command with its output shown, and interrupt it on *cancel*.
+        """Run `praxis-forge` with *arguments* and its output shown, and terminate it once *cancel* is set.
 
         With *quiet*, only its warnings are shown, unless it fails. Raises ForgeCommandFailed.
         """

@@ -166,7 +166,10 @@ class GridLab:
     def send_inside(
         self, endpoint: Endpoint, method: str, path: str, body: str = "", timeout_s: float = 5.0
     ) -> HttpResponse:
-        """Send one request to an address on the lab network, through a container unless it is embedded."""
+        """Send one request to an address on the lab network.
+
+        It is relayed through a lab container, except on the embedded runtime, where it is sent directly.
+        """
         if self.is_embedded:
             return send(endpoint, method, path, body, timeout_s)
         with self._lock:

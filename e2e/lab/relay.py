@@ -45,7 +45,10 @@ class RequestRelay:
     def send(
         self, endpoint: Endpoint, method: str, path: str, body: str = "", timeout_s: float = 5.0
     ) -> HttpResponse:
-        """Send one request on a new connection. A failure of the relay has status 0 and says so."""
+        """Send one request from inside the lab container, on a new connection.
+
+        If the relay process itself fails, the response has status 0, and its `error` gives the reason.
+        """
         with self._changed:
             number = next(self._numbers)
             with suppress(OSError, ValueError):  # the reader reports the exit

@@ -12,7 +12,10 @@ _UNIT_S = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
 
 
 def read_timings(lab: GridLab) -> LabTimings:
-    """Read the grid's resources and the edge's effective configuration. Raises LabUnavailable."""
+    """Read a running lab's configured times, such as health check intervals and overlay age limits.
+
+    They come from the grid's resources and the edge's effective configuration. Raises LabUnavailable.
+    """
     control = lab.kube(CONTROL)
     try:
         network = (control.get(f"{GRID}/gridnetworks/{NETWORK}") or {})["spec"]

@@ -25,9 +25,10 @@ class FailoverTimes:
     The field names are part of the JSON report.
 
     Attributes:
-        slowest_ms: The slowest request sent between the fault and convergence.
-        failed: The requests in flight at a killed process.
-        failed_elsewhere: All other failed requests.
+        slowest_ms: The duration, in milliseconds, of the slowest request sent between the fault and
+            convergence.
+        failed: The number of failed requests that were in flight at a killed process.
+        failed_elsewhere: The number of other failed requests.
     """
 
     detected: float | None

@@ -52,7 +52,7 @@ class RunReport:
     def unproved(self) -> str:
         """The reason why the run fails although no step did; empty if there is none.
 
-        That is when no scenario ran, or one that `--only` named did not.
+        That is when no scenario ran, or when a scenario that `--only` named was skipped or did not run.
         """
         ran = {record.outcome.scenario.name for record in self.records if not record.outcome.skipped}
         skipped = {record.outcome.scenario.name for record in self.records if record.outcome.skipped}

@@ -71,8 +71,8 @@ class Outage:
 
     Attributes:
         how: The kind of fault, such as `kill` or `pause`.
-        edge: The edge that it hit, if any.
-        clusters: The upstream clusters that it hit.
+        edge: The edge that the fault hit; empty if it hit none.
+        clusters: The upstream clusters that the fault hit.
         noticed_at: When the traffic manager, or both edges, stopped choosing the target.
     """
 

@@ -23,8 +23,9 @@ def explain(request: TrafficSample, outages: Sequence[Outage]) -> str:
 def durations(sent: Sequence[TrafficSample], outages: Sequence[Outage]) -> tuple[list[float], list[float]]:
     """Return two lists of request durations: the ordinary successes, and the hung requests.
 
-    A request counts as hung if it overlapped a provider's hang before the edges noticed it. Any other request
-    at a paused edge is in neither list, because only the restore or the client can end it.
+    A request counts as hung if it overlapped a provider's hang before the edges noticed it. Other failed
+    requests are in neither list. Nor are requests at a paused edge, because only the restore or the client
+    can end it.
     """
     ordinary, hung = [], []
     for request in sent:
@@ -38,7 +39,8 @@ def durations(sent: Sequence[TrafficSample], outages: Sequence[Outage]) -> tuple
 def _is_connected(request: TrafficSample, outage: Outage) -> bool:
     """Whether a request was on a connection to the killed or paused edge of *outage*.
 
-    Only connections opened before the traffic manager could notice the fault count.
+    Only connections opened before the traffic manager could notice the fault count. A request whose edge is
+    unknown may count too, since a dead edge logs nothing.
     """
     if not outage.edge or request.edge not in ("", outage.edge) or request.ended_at < outage.at:
         return False

@@ -56,9 +56,13 @@ def run_scenarios(
     bounds: Mapping[Bound, float] | None = None,
     fleet_rate: float = FLEET_RATE,
 ) -> tuple[ScenarioRecord, ...]:
-    """Run every scenario in order, also after one has failed.
+    """Run the scenarios in order under background traffic, and return a record of each.
 
-    bounds: overrides of the defaults. fleet_rate: background requests per second in fleet scenarios.
+    A failed scenario does not stop the later ones, but setting *cancel* does.
+
+    Args:
+        bounds: The user's overrides of the default time bounds.
+        fleet_rate: The background requests per second in grid-fleet scenarios.
     """
     records = []
     for scenario in scenarios:
@@ -114,7 +118,7 @@ def _faults(lab: GridLab, since: float) -> list[FaultSpan]:
 
 
 def _crashes(lab: GridLab) -> str:
-    """Describe the services that exited without a fault since the last call."""
+    """Describe the lab's services that exited without an injected fault since the last call; "" if none."""
     try:
         lab.api.assert_no_crashes()
     except AssertionError as crashed:

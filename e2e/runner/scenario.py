@@ -44,7 +44,7 @@ class Evidence:
     """The result of a passed check. The field names are part of the JSON report.
 
     claim: the expectation. seen: a one-line observation. facts: machine-readable details, never secrets.
-    within_s: how long the check was retried.
+    within_s: the seconds for which the check was retried before it passed.
     """
 
     claim: str
@@ -88,7 +88,10 @@ class Scenario:
 
 @dataclass(frozen=True, slots=True)
 class StepResult:
-    """The result of a step. Times are Unix seconds. *fault* and *skipped* hold the reason, or are empty."""
+    """The result of one scenario step. Times are Unix seconds.
+
+    *fault* says why the step failed, and *skipped* why it was skipped. Each is empty otherwise.
+    """
 
     title: str
     at: float
@@ -106,7 +109,8 @@ class StepResult:
 class ScenarioResult:
     """The results of a scenario's steps.
 
-    skipped: why it did not run, or empty. verdicts: the checks of background traffic and measured times.
+    skipped: why the scenario did not run, or empty. verdicts: the checks of background traffic and measured
+        times.
     """
 
     scenario: Scenario
@@ -133,7 +137,8 @@ class ScenarioResult:
 class ScenarioContext:
     """The state of one run of a scenario.
 
-    memory: what steps pass to each other. bounds: the user's overrides. timings: read by the first step.
+    memory: values that steps pass to each other, by name. bounds: the user's overrides of the time bounds.
+        timings: the lab's configured times, which the first step reads.
     """
 
     lab: GridLab
@@ -183,7 +188,8 @@ class ScenarioContext:
 def eventually(check: Check, within: float | Bound) -> Check:
     """Wrap *check* so that it is retried until it passes, or fails with what was seen last.
 
-    *within* is the time limit: a number of seconds, or a Bound, to which 10 seconds are added.
+    *within* is the time limit: a number of seconds, or a Bound, to which 10 seconds are added. CheckFailed is
+    never retried.
     """
 
     def retry(run: ScenarioContext) -> Evidence:
@@ -207,7 +213,7 @@ def eventually(check: Check, within: float | Bound) -> Check:
 def run_scenario(
     scenario: Scenario, run: ScenarioContext, on_step: Callable[[Step, StepResult | None], None]
 ) -> ScenarioResult:
-    """Run the steps until one fails, then clean up.
+    """Run a scenario's steps until one fails, then its cleanup, and return the results.
 
     *on_step* is called with None before each step, and with its result afterwards.
     """

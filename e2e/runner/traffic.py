@@ -57,7 +57,10 @@ def background_traffic(
 def join_access_log(
     sent: tuple[TrafficSample, ...], decisions: list[dict[str, Any]]
 ) -> tuple[TrafficSample, ...]:
-    """Add each request's upstream cluster from the edge's access log; responses do not reveal it."""
+    """Return the requests in *sent*, each with its upstream cluster and attempts from the access log.
+
+    *decisions* are the edge's log records. Responses do not reveal which cluster served them.
+    """
     by_id = {line["request_id"]: line for line in decisions if "request_id" in line}
     return tuple(replace(s, **_routing_fields(by_id.get(s.request_id, {}))) for s in sent)
 

@@ -22,8 +22,8 @@ class FailedRequest:
     """A failed background request, and whether an injected fault excuses it.
 
     Attributes:
-        in_flight: It was at a provider when that was killed.
-        outage: How a fault in a fleet made the failure unavoidable, or empty.
+        in_flight: True if a provider was working on the request when that provider was killed.
+        outage: A description of the grid-fleet fault that made the failure unavoidable, or empty.
     """
 
     request: TrafficSample
@@ -48,7 +48,7 @@ class FailedRequest:
 def failed_requests(
     sent: Sequence[TrafficSample], kills: Sequence[ProviderKill], outages: Sequence[Outage] = ()
 ) -> tuple[FailedRequest, ...]:
-    """Classify every failed request, oldest first."""
+    """Return the failed background requests, oldest first, each with any fault that excuses it."""
     failed = sorted((request for request in sent if not request.ok), key=lambda request: request.at)
     in_flight = {request for kill in kills for request in _in_flight(failed, kill)}
     return tuple(
@@ -98,7 +98,8 @@ def with_evidence(
 
     Args:
         crashes: A description of the crashed services, or "".
-        due: How many requests the rate asked for. A shortfall is only reported, because each connection waits
+        due: How many background requests the configured rate asked for. A shortfall is only reported, because
+            each connection waits
             for its response.
     """
     problems = [served.fault, crashes]

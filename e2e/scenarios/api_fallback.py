@@ -79,7 +79,7 @@ def _apis_unused(run: ScenarioContext) -> Evidence:
 
 
 def _reopen(run: ScenarioContext) -> None:
-    """Undrain the east providers and wait for the edge to use them, then remove the APIs."""
+    """Undrain the east providers, wait for the edge to use them, and remove the simulated APIs."""
     actions.set_drain(None, *_EAST_PROVIDERS)(run)
     if "secrets" not in run.memory:
         return

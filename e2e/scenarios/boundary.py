@@ -40,7 +40,10 @@ def _gateway(
 
 
 def _accepts_edge(site: str) -> Check:
-    """Positive control: the gateway accepts an edge's certificate."""
+    """Return a check that *site*'s provider gateway accepts an edge's client certificate.
+
+    It is the positive control for the checks that other certificates are rejected.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         endpoint = gateway(run, site, client_pem=run.lab.client_pem(f"edge-{US}"))

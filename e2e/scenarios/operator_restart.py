@@ -65,7 +65,8 @@ def _overlay_is_renewed(run: ScenarioContext) -> Evidence:
 def _same_routes(run: ScenarioContext) -> Evidence:
     """Check that no revision since the fault dropped a provider or changed its admission.
 
-    Ranks may differ, because they follow the providers' load.
+    The revision number must also not go back, or advance without a change of content. Ranks may differ,
+    because they follow the providers' load.
     """
     before = run.recall("overlay")
     routes = {(c.cluster, c.admission) for c in before.candidates}

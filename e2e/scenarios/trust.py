@@ -63,7 +63,7 @@ def _edge_file(run: ScenarioContext, name: str) -> Path:
 
 
 def _read_for_edit(run: ScenarioContext, name: str) -> str:
-    """Read a file of the edges, and keep its text for the cleanup."""
+    """Return the text of one of the edges' configuration files, and keep it for the cleanup to restore."""
     text = _edge_file(run, name).read_text(encoding="utf-8")
     run.memory.setdefault("edge files", {})[name] = text
     return text
@@ -92,7 +92,10 @@ def _set_cap(run: ScenarioContext, usd: float) -> None:
 
 
 def _tenant_gets(status: int, edge: str) -> Check:
-    """Send the tenant's request until it gets this status, and add up what its answers cost."""
+    """Return a check that repeats the test tenant's request at *edge* until it gets *status*.
+
+    The cost of each successful answer is added to `cents` in the run's memory.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         actions.send_request("request", edge=edge, key=run.recall("key"))(run)

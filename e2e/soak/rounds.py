@@ -36,7 +36,7 @@ def soak(seed: int, minutes: float) -> Iterator[Scenario]:
 
 
 def spared_edge(seed: int) -> str:
-    """Return the edge that is never restarted, because a restart would hide a leak."""
+    """Return the edge that the soak test never kills or stops, since a restart would hide a memory leak."""
     return EDGES[seed % len(EDGES)]
 
 

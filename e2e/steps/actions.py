@@ -34,7 +34,7 @@ def send_request(
     headers: Mapping[str, str] | None = None,
     key: str | None = None,
 ) -> Action:
-    """Send one request to an edge and store the response under *name*."""
+    """Return an action that sends one chat request to an edge, and stores the response as *name*."""
 
     def action(run: ScenarioContext) -> None:
         client = run.lab.client(edge)
@@ -52,7 +52,7 @@ def remember_processes(run: ScenarioContext) -> None:
 
 
 def remember_overlay(run: ScenarioContext) -> None:
-    """Record the overlay that the edge serves, and how many it has rejected."""
+    """Record the overlay that the us-east edge serves, and how many overlays it has rejected."""
     status = run.lab.edge_status()
     if status.serving is None or status.serving.revision is None:
         raise CheckFailed(f"the edge has no overlay: {', '.join(map(str, status.not_ready))}")
@@ -62,7 +62,7 @@ def remember_overlay(run: ScenarioContext) -> None:
 
 
 def remember_workloads(workloads: Collection[tuple[str, str]]) -> Action:
-    """Record the rollout state of (cluster, Deployment) pairs."""
+    """Return an action that records the rollout state of (cluster, Deployment) pairs, for `no_rollout`."""
 
     def action(run: ScenarioContext) -> None:
         for cluster, name in workloads:
@@ -97,7 +97,7 @@ def _short(name: str) -> str:
 
 
 def restore(*names: str) -> Action:
-    """End the faults of these targets."""
+    """Return an action that ends the injected faults of the targets with these *names*."""
 
     def action(run: ScenarioContext) -> None:
         # A fault that no background request has met proves nothing, and fails the traffic verdict.
@@ -110,14 +110,14 @@ def restore(*names: str) -> Action:
 
 
 def restore_all(run: ScenarioContext) -> None:
-    """Restore everything that this scenario stopped or killed."""
+    """End every fault that this scenario has injected and not yet restored."""
     names = sorted(run.memory.get("faulty", ()))
     if names:
         restore(*names)(run)
 
 
 def patch_overlay(text: str, edge: str = US) -> Action:
-    """Overwrite the overlay in its ConfigMap, bypassing the operator."""
+    """Return an action that overwrites an edge's overlay in its ConfigMap, bypassing the operator."""
 
     def action(run: ScenarioContext) -> None:
         run.mark("fault", "corrupt the overlay ConfigMap")
@@ -127,7 +127,7 @@ def patch_overlay(text: str, edge: str = US) -> Action:
 
 
 def replace_overlay_file(text: str, edge: str = US) -> Action:
-    """Replace the overlay file that the edge reads, by rename as overlay-sync does."""
+    """Return an action that replaces the overlay file that an edge reads, by rename as overlay-sync does."""
 
     def action(run: ScenarioContext) -> None:
         run.mark("fault", "corrupt the overlay file")
@@ -153,7 +153,10 @@ def overlay_with_wrong_digest(lab: GridLab, edge: str = US) -> str:
 
 
 def set_drain(mode: str | None, *providers: tuple[str, str]) -> Action:
-    """Set `trafficPolicy.drain` on (cluster, InferenceProvider) pairs; None removes the policy."""
+    """Return an action that sets `trafficPolicy.drain` to *mode* on (cluster, InferenceProvider) pairs.
+
+    A *mode* of None removes the whole `trafficPolicy`.
+    """
 
     def action(run: ScenarioContext) -> None:
         policy = None if mode is None else {"drain": mode}

@@ -22,7 +22,7 @@ SIMULATORS = "app in (sim, sim-a, sim-b)"
 
 
 def has_status(name: str, status: int = 200) -> Check:
-    """Check the HTTP status of the response stored under *name*."""
+    """Return a check that the response which an earlier step stored as *name* has this HTTP *status*."""
 
     def check(run: ScenarioContext) -> Evidence:
         response: HttpResponse = run.recall(name)
@@ -43,7 +43,10 @@ def has_status(name: str, status: int = 200) -> Check:
 
 
 def handled_by(name: str, site: str) -> Check:
-    """Check that both the edge's log and a simulator's log trace the stored request to *site*."""
+    """Return a check that the edge's log and a simulator's log both trace a request to *site*.
+
+    The request is the one whose response an earlier step stored as *name*.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         response: HttpResponse = run.recall(name)
@@ -91,7 +94,10 @@ def overlay(claim: str, mismatch: OverlayCondition, edge: str = US) -> Check:
 
 
 def closed_to_new(site: str, *, names: Collection[str] = ()) -> OverlayCondition:
-    """Require that no candidate of a site admits new sessions. With *names*, only those clusters count."""
+    """Return an overlay condition: no candidate of *site* admits new sessions.
+
+    With *names*, only those upstream clusters count.
+    """
 
     def mismatch(found: Overlay) -> str | None:
         still = [c for c in _site_candidates(found, site, names) if c.admission is Admission.NEW_AND_EXISTING]
@@ -101,7 +107,7 @@ def closed_to_new(site: str, *, names: Collection[str] = ()) -> OverlayCondition
 
 
 def open_to_new(site: str, *, names: Collection[str] = ()) -> OverlayCondition:
-    """Require that a site admits new sessions: on each cluster in *names*, or else on any."""
+    """Return an overlay condition: *site* admits new sessions on each cluster in *names*, or else on any."""
 
     def mismatch(found: Overlay) -> str | None:
         open_now = {
@@ -116,7 +122,7 @@ def open_to_new(site: str, *, names: Collection[str] = ()) -> OverlayCondition:
 
 
 def closed_to_all(site: str) -> OverlayCondition:
-    """Require that no candidate of a site admits any request."""
+    """Return an overlay condition: no candidate of *site* admits any request."""
 
     def mismatch(found: Overlay) -> str | None:
         still = [c for c in found.candidates if c.site == site and c.admission is not Admission.NONE]
@@ -126,7 +132,7 @@ def closed_to_all(site: str) -> OverlayCondition:
 
 
 def ranks_first(site: str) -> OverlayCondition:
-    """Require that the best-ranked candidate that admits new sessions is in *site*."""
+    """Return an overlay condition: the best-ranked candidate that admits new sessions is in *site*."""
 
     def mismatch(found: Overlay) -> str | None:
         best = min(
@@ -145,7 +151,7 @@ _REPEAT_S = 1.0
 
 
 def revision_changed(edge: str = US) -> Check:
-    """Check that the rendered revision is above the one remembered as `revision_before`."""
+    """Return a check that the operator's overlay revision is above the one `remember_overlay` recorded."""
 
     def mismatch(run: ScenarioContext) -> OverlayCondition:
         before = run.recall("revision_before")
@@ -205,9 +211,10 @@ def serves_last_good(run: ScenarioContext) -> Evidence:
 def edge_rejected(
     edge: str = US, *, reason: RejectReason | None = None, repeat: Action | None = None
 ) -> Check:
-    """Check that the edge has rejected another overlay, for *reason* if given.
+    """Return a check that the edge has rejected an overlay since `remember_overlay` ran.
 
-    *repeat* runs every second until then, because overlay-sync may repair the file before the edge reads it.
+    With *reason*, its last rejection must have that reason. The action *repeat* runs every second until then,
+    because overlay-sync may repair the file before the edge reads it.
     """
 
     def check(run: ScenarioContext) -> Evidence:
@@ -232,7 +239,7 @@ def edge_rejected(
 
 
 def baseline_exists(services: Collection[str]) -> Check:
-    """Check that the process baseline has a running process for each service."""
+    """Return a check that `remember_processes` recorded a running process for each of *services*."""
 
     def check(run: ScenarioContext) -> Evidence:
         marked = run.recall("marked")
@@ -272,7 +279,10 @@ def no_ready_pods(*names: str) -> Check:
 
 
 def nothing_restarted(services: Collection[str]) -> Check:
-    """Check that the services' ID, PID, start time and restart count match the baseline."""
+    """Return a check that none of *services* has restarted since `remember_processes` ran.
+
+    It compares their ID, PID, start time and restart count.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         for change in run.lab.api.changed_services(EVIDENCE_MARK):
@@ -299,7 +309,7 @@ def no_rollout(cluster: str, kind: str, name: str) -> Check:
 
 
 def error_code(name: str, code: str) -> Check:
-    """Check that the stored response is an OpenAI-style error with this code."""
+    """Return a check that the response stored as *name* is an OpenAI-style error with this *code*."""
 
     def check(run: ScenarioContext) -> Evidence:
         response: HttpResponse = run.recall(name)

@@ -34,7 +34,11 @@ _GRACE_S = 130
 
 
 def fault(how: str, target: str) -> Action:
-    """Stop, kill, pause or partition an edge, the store, a simulator or a provider's cluster."""
+    """Return an action that injects a fault into a grid-fleet lab, and records it as an outage.
+
+    *how* is `stop`, `kill`, `pause` or `partition`. *target* is an edge, the store, a simulator or a
+    provider's cluster.
+    """
 
     def action(run: ScenarioContext) -> None:
         grace = {"grace": _GRACE_S} if how == "stop" else {}
@@ -146,7 +150,10 @@ def alert_raised(name: str) -> Check:
 
 
 def new_connections_reach(edges: Collection[str]) -> Check:
-    """Send requests on new connections through the traffic manager; exactly these edges must log them."""
+    """Return a check that new connections through the traffic manager reach exactly these *edges*.
+
+    It sends twelve requests, which must all succeed and appear in those edges' logs.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         ids = set()

@@ -9,7 +9,10 @@ from e2e.runner.scenario import Check, CheckPending, Evidence, ScenarioContext
 
 
 def rejects(claim: str, endpoint: Callable[[ScenarioContext], Endpoint], code: str = "") -> Check:
-    """Check that a server rejects a request with the error *code*, or else by ending the TLS connection."""
+    """Return a check that a server rejects a request with the error *code*.
+
+    Without a *code*, the server must reject it by ending the TLS connection.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         target = endpoint(run)
@@ -23,7 +26,10 @@ def rejects(claim: str, endpoint: Callable[[ScenarioContext], Endpoint], code: s
 
 
 def is_tls_rejection(error: str) -> bool:
-    """Whether a server accepted the connection and then ended it. A timeout or closed port proves nothing."""
+    """Return whether *error* shows that a server accepted a connection and then ended it.
+
+    That is how a rejected client certificate looks. A timeout or a closed port proves nothing.
+    """
     closed = (
         "SSLEOFError",
         "SSLZeroReturnError",

@@ -74,7 +74,10 @@ def spread_over_east(name: str) -> Check:
 
 
 def only_moved(before: str, after: str, moves: Mapping[str, str]) -> Check:
-    """Check that sessions moved as *moves* says (old cluster -> new cluster), and all others stayed."""
+    """Return a check that sessions moved as *moves* says (old cluster -> new), and all others stayed.
+
+    *before* and *after* are the names under which `send_sessions` stored where the sessions went.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         pairs = list(zip(run.recall(before), run.recall(after), strict=True))
@@ -89,7 +92,10 @@ def only_moved(before: str, after: str, moves: Mapping[str, str]) -> Check:
 
 
 def answered_by(site: str, app: str, model: str = MODEL) -> Check:
-    """Send one request and find it in the log of the simulator *app*. An error response is retryable."""
+    """Return a check that sends one request for *model*, and finds it in the log of the simulator *app*.
+
+    An error response raises CheckPending, so `eventually` can send another request.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         actions.send_request("request", model=model)(run)

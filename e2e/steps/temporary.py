@@ -23,7 +23,10 @@ COLLECTIONS = {
 
 
 def needs_topology(lab: GridLab) -> str | None:
-    """Return a reason to skip on a lab whose gateways have hand-written clusters."""
+    """Return why to skip a scenario if the lab's gateways have hand-written clusters, or else None.
+
+    Such gateways do not load the topology that the operator renders, so they miss new providers.
+    """
     has_topology = lab.overlay_file().with_name("topology.json").exists()
     return None if has_topology else "this lab's gateways do not use a rendered topology"
 
@@ -70,7 +73,10 @@ def pod(run: ScenarioContext, name: str, command: Sequence[str]) -> Object:
 
 
 def start_simulator(run: ScenarioContext, cluster: str, name: str, token: Object, *flags: str) -> None:
-    """Start a model server that requires the *token* in a Secret, given as {name, key}."""
+    """Create a temporary Pod with a simulated model server that requires a bearer token.
+
+    *token* is the Secret's `name` and `key` that hold the token.
+    """
     manifest = pod(run, name, ["praxis-sim", f"--provider={name}", *flags])
     manifest["metadata"]["labels"]["role"] = "model"
     (container,) = manifest["spec"]["containers"]

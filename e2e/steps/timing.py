@@ -13,7 +13,8 @@ from e2e.steps.checks import OverlayCondition, overlay
 def time_delivery(bound: Bound, claim: str, mismatch: OverlayCondition) -> Check:
     """Return a check that waits until the edge has a matching overlay, and records the time.
 
-    The time runs from the latest fault, drain or restore to the edge's own timestamp of acceptance.
+    The time runs from the latest fault, drain or restore to the edge's own timestamp of acceptance, and is
+    judged against *bound*. *mismatch* returns None for a matching overlay.
     """
 
     def check(run: ScenarioContext) -> Evidence:

@@ -38,7 +38,7 @@ class LogRelay:
         return len(data)
 
     def follow(self, pipe: int) -> None:
-        """Copy from *pipe* until its writer exits, then close it."""
+        """Start a thread that copies a worker's log lines from *pipe* until the worker exits."""
         thread = Thread(target=self._copy, args=(pipe,), daemon=True)
         self._threads = [*filter(Thread.is_alive, self._threads), thread]
         thread.start()

@@ -43,7 +43,10 @@ class WorkerProcess:
     _numbers: Iterator[int] = field(default_factory=count)
 
     def ask(self, command: Command) -> asyncio.Future[Result]:
-        """Send a command. The result is None if the worker exits first."""
+        """Send a command to the worker, and return a future for its result.
+
+        The result is None if the worker exits first.
+        """
         future: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
         if self.has_exited:
             future.set_result(None)

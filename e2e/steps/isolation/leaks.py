@@ -14,9 +14,10 @@ _HOPS = 3
 
 
 def no_secret_visible(request: str) -> Check:
-    """Check that no secret appears in the lab's logs, configuration or status pages.
+    """Return a check that no secret appears in the lab's logs, configuration or status pages.
 
-    As a positive control, the same search must find the remembered request at every hop.
+    Of the edges, only us-east is searched. As a positive control, the search must find the ID of the response
+    stored as *request* in three places, one for each hop.
     """
 
     def check(run: ScenarioContext) -> Evidence:

@@ -89,7 +89,7 @@ def _running_pod(kube: ClusterClient, selector: str) -> Object:
 
 
 def _run_pod(run: ScenarioContext, manifest: Object) -> Object:
-    """Create a pod, wait for its results, and return it with its address."""
+    """Create a probe pod, add its results to the run's memory, and return the Pod with its address."""
     kube, name = run.lab.kube(EAST), manifest["metadata"]["name"]
     pod = kube.create(f"{CORE}/pods", manifest)
 

@@ -52,8 +52,8 @@ def judge_credentials(results: ProbeResults) -> Evidence:
 def judge_policies(results: ProbeResults) -> Evidence:
     """Check that NetworkPolicies keep an unrelated pod from the model server.
 
-    The step is skipped if the verifier's own test policy is not enforced, so a broken lab policy is never a
-    skip.
+    The step is skipped only if the cluster does not enforce the verifier's own test policy. If it does, a
+    missing or broken policy of the lab fails the step.
     """
     controls = {"model with the provider token": "200", "allowed port": "connected", "gateway": "connected"}
     _expect(results, controls)
