@@ -30,7 +30,7 @@ from forge.errors import OperationFailed
 
 
 def check(settings: ClusterSettings) -> None:
-    """Raise OperationFailed if addresses in the pod or service CIDR cannot be bound."""
+    """Raise OperationFailed if a socket cannot be bound to the first address of the pod or service CIDR."""
     for cidr in (settings.pods, settings.services):
         address = str(ipaddress.ip_network(cidr)[1])
         try:

@@ -96,9 +96,10 @@ class ObjectClient:
         return self._client.create(resource, document, namespace)
 
     def put_status(self, storage: str, document: Json, status: Json, annotations: Json | None = None) -> bool:
-        """Write *status* and merge *annotations* in one update.
+        """Replace an object's status and add *annotations* to it, in one update.
 
-        Returns False if nothing was written. Raises ApiError.
+        Returns False without writing if *document* already has both, or the object was deleted or replaced.
+        Raises ApiError.
         """
         current = meta(document).get("annotations") or {}
         added = {k: v for k, v in (annotations or {}).items() if current.get(k) != v}

@@ -1,6 +1,7 @@
 """A blocking client for the supervisor daemon, using one connection per call.
 
-Mutating calls start the daemon if needed; reads never do. Operations are idempotent, so a call is retried on
+Calls that create, start, stop or remove a process or reserve a subnet start the daemon if needed; others
+never do. Operations are idempotent, so a call is retried on
 a new daemon if the old one dies.
 """
 
@@ -61,9 +62,10 @@ class SupervisorClient:
         return self._files.services / identity
 
     def create(self, spec: ProcessSpec, scope: str, grace_s: float) -> ProcessStatus:
-        """Create and start a process, replacing one with the same owner.
+        """Create and start a process, replacing any process with the same name and `owner` label.
 
-        Raises OperationFailed or NotOurs.
+        *grace_s* is how long the replaced process gets to exit. Raises NotOurs if the name belongs to another
+        owner, and OperationFailed for other failures.
         """
         request = {"op": "create", "name": spec.name, "spec": to_json(spec), "grace_s": grace_s}
         return ProcessStatus.parse(self._change(request, scope, grace_s))
@@ -97,7 +99,10 @@ class SupervisorClient:
         self._change({"op": "stop", "name": name, "grace_s": grace_s}, scope, grace_s)
 
     def remove(self, name: str, identity: str, scope: str, grace_s: float) -> None:
-        """Remove a process instance. Succeeds if it is already gone."""
+        """Stop the process *name* and delete its record and logs, if its instance id is *identity*.
+
+        Succeeds if the process is already gone.
+        """
         if self.status(name) is not None:
             request = {"op": "remove", "name": name, "id": identity, "grace_s": grace_s}
             self._change(request, scope, grace_s)
@@ -115,7 +120,10 @@ class SupervisorClient:
         return None if raw is None else dict(raw["ok"])
 
     def probe(self, name: str, argv: list[str], timeout_s: float) -> int | None:
-        """Run a health check in a process's environment, and return its exit code, or None on a timeout."""
+        """Run a health check command in a process's environment and return its exit code.
+
+        Returns None on a timeout. Raises OperationFailed if no supervisor is running.
+        """
         raw = self._request({"op": "probe", "name": name, "argv": argv, "timeout_s": timeout_s}, timeout_s)
         if raw is None:
             raise _unreachable("it is not running")

@@ -1,7 +1,7 @@
 """The supervisor daemon, which serves one environment's processes over a Unix socket.
 
-It exits on request, after idling with no processes, or when its directory is deleted. Requests are serialized
-per process name.
+It exits on request, after idling with no processes, or when its directory is deleted. Requests that create,
+start, stop or remove a process are serialized per process name.
 """
 
 from __future__ import annotations
@@ -227,7 +227,7 @@ class SupervisorDaemon:
         return self._supervisor.create(spec)
 
     def _end(self) -> bool:
-        """Begin shutting down and return True, unless processes remain."""
+        """Begin shutting down and return True, or return False if any process remains, even stopped."""
         if self._supervisor.statuses():
             return False
         self._shutdown.set()

@@ -21,7 +21,7 @@ class Datagrams:
     """Relays UDP datagrams between services, through their links and faults.
 
     Args:
-        route: Returns the shapers from one service to another and back.
+        route: Given two service names, returns the traffic shaping from the first to the second and back.
         receiver_at: Returns the name of the service at an address, or None.
     """
 
@@ -57,7 +57,9 @@ class Datagrams:
     def send(self, sender: str, source: str, call: SocketCall, messages: Sequence[Message]) -> bool:
         """Handle a service's intercepted send of a datagram, and return whether it was handled.
 
-        The datagram is sent from *source* at once, delayed or dropped, as its link or fault requires.
+        The datagram is sent from the address *source* at once, delayed or dropped, as its link or fault
+        requires. Of several *messages* only the first is handled. False means that the caller must let the
+        kernel do the send.
         """
         if not any(message.to and self._receiver_at(message.to) for message in messages):
             return False

@@ -23,7 +23,8 @@ _RECORD_SIZE = 16
 def answer(packet: bytes, names: Names, search: Sequence[str]) -> bytes | None:
     """Return the response to a DNS query, or None if the query is not for one of the lab's *names*.
 
-    search: the domains that the asker may have appended to a name.
+    *search* lists the DNS search domains that the client may have appended to a name. A known name without an
+    address, such as a stopped service's, gets NXDOMAIN.
     """
     response = _empty_response(packet)
     if response is None:

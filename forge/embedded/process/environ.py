@@ -1,7 +1,7 @@
 """The minimal base environment of a supervised process.
 
 As with a container, the caller's tokens and proxy settings are not inherited. Only user, path, locale, time
-zone and loader variables are kept. Python output is unbuffered, as in most images.
+zone, loader and CA certificate variables are kept. Python output is unbuffered, as in most images.
 """
 
 from __future__ import annotations

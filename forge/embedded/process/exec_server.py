@@ -26,8 +26,9 @@ async def run(
 ) -> int:
     """Run a `service exec` command with the client's streams and signals, and return its exit code.
 
-    A negative code is the signal that ended it. *leader* is the service's first process, with which the
-    command is stopped. *adopt* receives the descriptor on which the command's socket calls are intercepted.
+    A negative code is the signal that ended the command. *leader* is the PID of the service's first process;
+    stopping the service stops the command too. *adopt* receives the descriptor on which the command's socket
+    calls are intercepted.
     Raises OSError.
     """
     child = _start(request, leader, adopt)

@@ -1,7 +1,8 @@
 """Read and follow log files from any process while they are being written. Calls block.
 
 A reader returns only complete lines and finishes each file before the next, so rotation neither drops nor
-repeats lines. A reader more than two rotations behind misses the deleted files, and marks the next line.
+repeats lines. A reader more than two rotations behind misses the deleted files, and sets `is_after_gap` on
+the next line.
 """
 
 from __future__ import annotations

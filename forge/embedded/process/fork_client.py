@@ -1,7 +1,8 @@
 """Start a Python program through its fork server, which all supervisors of a lab share.
 
 A package opts in by naming the modules to import in the entry point group `praxis_forge.preload.<program>`.
-An entry's extras name variables that its module reads at import although the program does not rely on that.
+An entry point's extras list environment variables that its module reads at import, but whose values do not
+matter to the program and so may differ from the server's.
 Whatever goes wrong here, the caller falls back to a plain exec, which also reports the error.
 """
 
@@ -170,9 +171,10 @@ class Fork:
         return False
 
     def wait(self) -> int:
-        """Have the server kill and reap the process, and return its exit code.
+        """Have the fork server kill the process if it still runs and reap it, and return its exit code.
 
-        If the server has died, the code is that of SIGKILL.
+        A negative code is the signal that ended the process. If the server has died, the code is that of
+        SIGKILL.
         """
         if self.returncode is None:
             self.returncode = -signal.SIGKILL

@@ -41,7 +41,11 @@ _libc.sbrk.restype = _libc.malloc.restype = ctypes.c_void_p
 
 
 class Imports:
-    """Import *modules*, and remember the files, variables and random generators that they used."""
+    """Import *modules* in the fork server, and record what a forked child must check or reset.
+
+    That is the source files, the environment variables that were read, and the random generators that were
+    created. Exits if an import leaves a thread or an open file, or changes the environment.
+    """
 
     def __init__(self, modules: list[str], ignored: list[str]) -> None:
         self._started_ns = time.time_ns()

@@ -30,7 +30,8 @@ class GroupStop:
     `close`.
 
     Attributes:
-        made_last_call: A process got the signal because time ran out, while its parent still waited for it.
+        made_last_call: True if a process got the stop signal only shortly before SIGKILL, because a parent or
+            wrapper above it was still running.
     """
 
     _under_way: ClassVar[set[GroupStop]] = set()

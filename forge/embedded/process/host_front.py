@@ -32,7 +32,7 @@ class HostFront:
     Args:
         listener: One of the service's listeners at that address. All must have SO_REUSEPORT.
         inodes: The inodes of all of the service's listeners at that address.
-        connections: Gets the relayed connections, which outlive this relay.
+        connections: The set to which each relayed connection is added. The connections outlive this relay.
         on_listener_gone: Called when the service turns out to have closed its listener.
     """
 

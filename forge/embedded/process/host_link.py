@@ -85,7 +85,7 @@ class HostLink:
     def on_exit(self) -> None:
         """Note that the service has exited, and close the relays at its addresses so its next run can bind.
 
-        Connections that are cut stay silent.
+        Connections that a partition has cut keep dropping their packets until the fault ends.
         """
         self._pid = None
         self._close_fronts()
@@ -132,7 +132,10 @@ class HostLink:
         return {"error": "", "direct": direct, "udp": sockets.udp_ports()}
 
     def problem(self) -> str:
-        """Return why some of this machine's traffic escapes the present fault, or an empty string."""
+        """Return why some of this machine's traffic to the service escapes the current fault, or "".
+
+        UDP traffic is not considered here; `survey` lists the service's UDP ports.
+        """
         if self.route == DIRECT or self.route.stalls_streams or self._error:
             return self._error
         if self._loop.time() > self._began_at + _SHORT_CONNECTION_S and self.survey()["direct"]:

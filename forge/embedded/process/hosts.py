@@ -20,7 +20,7 @@ A reverse lookup of an address gives the first name that has it.
 class Host:
     """A service or a pod, which on a container engine would have its own network namespace.
 
-    published: its ports on the machine's 127.0.0.1.
+    `published` holds the ports that it publishes on the machine's 127.0.0.1.
     """
 
     address: str

@@ -58,9 +58,10 @@ def loopback_of(address: Address) -> str | None:
 
 
 class Listeners:
-    """The listeners of all services and pods, by port.
+    """The listening sockets of all services and pods, by port.
 
-    A listener is remembered after its process exits, so that no other one answers in its place.
+    A listener is remembered after its process exits, so that connections to `localhost` are refused instead
+    of reaching another service on the same port.
     """
 
     def __init__(self) -> None:
@@ -95,8 +96,9 @@ class Listeners:
     ) -> Target | None:
         """Return the real destination of a service's or pod's connection to localhost, or None to refuse it.
 
-        The caller's own listener on the port comes first. Otherwise the lab's only listener on the port
-        answers, and several are refused as ambiguous. If the lab has none, the connection goes to the
+        The caller's own listener on the port comes first, and then the service that publishes the port.
+        Otherwise the lab's only listener on the port answers, and several are refused as ambiguous. If the
+        lab has none, the connection goes to the
         machine's localhost.
 
         Args:

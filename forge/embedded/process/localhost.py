@@ -132,9 +132,10 @@ class Localhost:
         return code
 
     def target(self, host: Host, own: socket.socket, wanted: Address, *, is_probe: bool) -> Target | None:
-        """Return the real destination of *host*'s connection to localhost, or None to refuse it.
+        """Return the real destination of a service's or pod's connection to localhost, or None to refuse it.
 
-        A health check (*is_probe*) never reaches the listener of another service or pod.
+        *host* is the caller. A health check (*is_probe*) is refused if only other services or pods listen on
+        the port.
         """
         port = _port(own, wanted)
         # A health check of `localhost` that another service answered would report this one as healthy
@@ -203,9 +204,10 @@ class Localhost:
 
 
 class _BorrowedPort:
-    """A free port of the machine's localhost that is relayed to a service until something needs it.
+    """A free port of the machine's localhost that is relayed to a service which does not publish it.
 
-    Raises OSError.
+    The port is given back when a Forge process needs to bind it. Creating it raises OSError if it cannot be
+    claimed.
     """
 
     def __init__(self, port: Port) -> None:

@@ -64,7 +64,10 @@ def asks_dns(etc: Path = _ETC) -> bool:
 
 
 def why_bypassed(name: str, *, is_own_hostname: bool, etc: Path = _ETC) -> str:
-    """Return why a lookup of this name would not reach the lab's name server, or ""."""
+    """Return why the machine's resolver settings would keep a lookup of *name* from the lab's DNS.
+
+    An example is an entry in /etc/hosts. Returns "" if the lookup would reach the lab's name server.
+    """
     sources = _sources(etc)
     if "dns" not in sources:
         return "the `hosts` line of /etc/nsswitch.conf lacks `dns`"

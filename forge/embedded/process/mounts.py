@@ -44,8 +44,8 @@ def materialise(root: str, mounts: Sequence[BindMount]) -> None:
     """Create the symlinks under *root* that emulate a process's bind mounts, replacing earlier ones.
 
     Other files under *root* are kept. Files that were written into a mount with another mount inside it are
-    first moved to its source. Raises OperationFailed for a missing source, a duplicate target or a filesystem
-    error.
+    first moved to its source. Raises OperationFailed for a missing source without `create`, a duplicate
+    target, the target `/` or a filesystem error.
     """
     wanted = {_normal(m.target): m for m in mounts}
     if len(wanted) != len(mounts) or "/" in wanted:
@@ -85,10 +85,10 @@ def _remove_path(location: Path) -> None:
 
 
 def clear(root: str) -> None:
-    """Remove a process's directory of emulated mounts, *root*, without losing data. Raises OSError.
+    """Remove a process's directory of emulated mounts, *root*, keeping the mounts' sources.
 
     Files that the process wrote into a mount with another mount inside it lie under *root*, so they are moved
-    to that mount's source first. Symlinks are not followed, so the sources themselves are kept.
+    to that mount's source first. Files under *root* that are in no mount are deleted. Raises OSError.
     """
     nested_mounts.write_back(root)
     shutil.rmtree(root, ignore_errors=True)

@@ -1,7 +1,8 @@
 """Save what a process wrote into a mount that has another mount inside it.
 
 Such a mount cannot be a symbolic link. It is a real directory with a link for each entry of its source, so
-new files land in that directory. They are moved to the source when the process has ended for good.
+new files land in that directory. They are moved to the source when the process exits without being restarted,
+and before it is started anew or removed. Deleting or renaming one of the links does not change the source.
 """
 
 from __future__ import annotations

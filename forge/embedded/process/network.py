@@ -53,8 +53,8 @@ class Network:
     """Answers the intercepted socket calls of supervised processes.
 
     Args:
-        names: Returns the names that a host can look up.
-        switch: None for pods, which have no links.
+        names: Returns the DNS names that a service or pod can look up.
+        switch: Applies the links and network faults between services. None for pods, which have no links.
     """
 
     def __init__(self, names: Callable[[Host], Names], switch: Switch | None = None) -> None:

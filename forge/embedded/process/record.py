@@ -23,7 +23,7 @@ _FILE = "record.json"
 
 @dataclass(frozen=True, slots=True)
 class ProcessRecord:
-    """A process's last status and mount root, with the writer's scope and boot ID."""
+    """A process's last status and mount root, with its supervisor's id (`scope`) and the boot ID."""
 
     status: ProcessStatus
     root: str

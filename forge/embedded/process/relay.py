@@ -41,7 +41,8 @@ class TcpRelay:
     """A TCP proxy that spreads the connections to its *listen* addresses over a set of endpoints.
 
     Every address must be bindable, except *optional* ones that this machine lacks. *route* returns the
-    shapers that delay a client's data. While a shaper is cut, its connections stay open and carry nothing.
+    shapers that delay a client's data. While a shaper has a loss of 100%, its connections stay open and carry
+    nothing.
     """
 
     def __init__(
@@ -68,8 +69,8 @@ class TcpRelay:
     def set_endpoints(self, endpoints: Sequence[Address]) -> None:
         """Set the round-robin endpoints for new connections, keeping existing ones.
 
-        Raises OSError with `address:port` as its filename if binding fails. Nothing listens until the next
-        call.
+        Raises OSError with `address:port` as its filename if binding fails. After such a failure, nothing
+        listens until the next call. With no endpoints, the relay stops listening.
         """
         self._endpoints = tuple(endpoints)
         if not endpoints:

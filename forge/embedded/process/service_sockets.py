@@ -82,7 +82,9 @@ class ServiceSockets:
     def direct_connections(self, addresses: Collection[Address]) -> dict[Ends, int]:
         """Return the connections that programs outside the lab have to these listeners without a relay.
 
-        Each has the inode of the service's end, or 0 if it waits to be accepted.
+        The result maps each connection's (server, client) addresses to the inode of the service's socket, or
+        to 0 if it waits to be accepted. "Outside the lab" here means owned by neither the supervisor nor this
+        service.
         """
         inodes = {(row.local, row.remote): row.inode for row in socket_table("tcp")}
         of_lab = OwnedSockets([os.getpid(), *self._pids])

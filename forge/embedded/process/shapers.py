@@ -25,8 +25,8 @@ class Shaper:
     """Delays, drops and throttles the traffic in one direction of a link.
 
     Attributes:
-        loss: 0 to 1.
-        rate: Bits per second for all of its traffic together, or 0.
+        loss: The share of packets that are lost, from 0 to 1. At 1 the link is cut.
+        rate: The bandwidth in bits per second, shared by all connections, or 0 for no limit.
     """
 
     delay_s: float = 0.0

@@ -112,7 +112,7 @@ class SocketRow(NamedTuple):
 
 
 def socket_table(protocol: str) -> Iterator[SocketRow]:
-    """Yield this machine's `tcp` or `udp` sockets, without the connections that have ended."""
+    """Yield this machine's `tcp` or `udp` sockets from /proc/net, except those in TIME_WAIT."""
     for name in (protocol, f"{protocol}6"):
         for line in procfs.read(f"/proc/net/{name}").decode().splitlines()[1:]:
             row = line.split()

@@ -87,12 +87,13 @@ def start(  # noqa: PLR0913 - independent options
     Raises OperationFailed, leaving nothing running.
 
     Args:
-        name: The name for error messages.
+        name: The process's name in error messages.
         groups: Supplementary group IDs, which apply only when running as root.
         fork: A fork server to try first. If it declines, the program is executed as usual.
-        filtered: Intercept the socket calls with the filter of seccomp.py, if the kernel allows it.
-        is_container: All processes that the child starts end with it; see members.py.
-        keeps_stdin: Standard input is a pipe that stays open, instead of /dev/null.
+        filtered: If true, the child's socket calls are intercepted by the filter of seccomp.py, provided that
+            the kernel allows it.
+        is_container: If true, all descendants of the child are killed with it; see members.py.
+        keeps_stdin: If true, standard input is a pipe that stays open, instead of /dev/null.
     """
     program = find_program(argv[0], env, cwd) if argv else None
     if program is None:

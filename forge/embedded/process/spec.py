@@ -90,13 +90,13 @@ class ProcessSpec:
     """A process to supervise.
 
     name: unique within the supervisor.
-    argv, env: mount targets in these are rewritten.
-    base: host variables, overridden by `env` and not rewritten.
+    argv, env: the command and its variables. Paths under a mount target are rewritten to lie under `root`.
+    base: variables inherited from the machine, which `env` overrides and whose paths are not rewritten.
     root: the directory for mounts, and the default `cwd`. A relative `cwd` is created in it.
-    address: where published ports are relayed to.
-    grace_s: the time from SIGTERM to SIGKILL when the supervisor shuts down.
+    address: the process's own loopback IP address, to which its published ports are relayed.
+    grace_s: the seconds from the stop signal to SIGKILL when the supervisor shuts down.
     groups: supplementary group IDs.
-    labels: caller data, returned in the status.
+    labels: metadata that is returned in the status. The supervisor also reads some, such as `kind`.
     """
 
     name: str
@@ -143,8 +143,8 @@ class ProcessStatus:
     run, restarts: the number of starts, and of restarts by policy.
     started_at, ended_at: the last start and exit, in Unix seconds.
     exit_code: that of the last run, 128 + N for signal N.
-    detail: a one-line explanation.
-    ports: the (address, port) pairs that its relays listen on.
+    detail: a one-line explanation of the phase, such as "exited with 1, restarting in 2 s", or "".
+    ports: the machine's (address, port) pairs on which the process's published TCP ports are open.
     """
 
     id: str
@@ -194,10 +194,11 @@ class Conduct:
 
     Attributes:
         stop_signal: The signal that asks the process to end.
-        grace_s: The time from that signal to SIGKILL.
-        signals_all: Its descendants get the signal and the grace period too; see stop_order.py.
-        keeps_stdin: Its standard input stays open and empty, instead of being at its end.
-        max_restarts: How often its policy may restart it after one start.
+        grace_s: The seconds from the stop signal to SIGKILL.
+        signals_all: If true, the process's descendants also get the stop signal and the grace period; see
+            stop_order.py.
+        keeps_stdin: If true, standard input is an open, empty pipe instead of /dev/null.
+        max_restarts: The most automatic restarts after each explicit start, or None for no limit.
     """
 
     stop_signal: int = signal.SIGTERM

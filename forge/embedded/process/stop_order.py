@@ -36,10 +36,11 @@ class Member:
     """The facts about a process of a stopping service that decide when it gets the stop signal.
 
     Attributes:
-        is_fork: It still runs its parent's program, as a member of a pool does.
-        has_handler: It catches the signal.
-        is_in_background: A shell has started it with `&`.
-        is_fed_by_handler: Its input is piped from a process that catches the signal.
+        parent: Whether the process's parent has ended, or else has been signalled.
+        is_fork: True if the process still runs its parent's program, as a worker in a pool does.
+        has_handler: True if the process has a handler for the stop signal.
+        is_in_background: True if a shell started the process with `&`, judged by its stdin being /dev/null.
+        is_fed_by_handler: True if its stdin is piped from a process that has a handler for the stop signal.
     """
 
     parent: Parent

@@ -190,9 +190,10 @@ class SupervisedProcess:
         child.kill_group()
 
     def _report_forced_end(self) -> str:
-        """Return a message if stopping the process needed SIGKILL or a late signal to its children, or "".
+        """Return a message if a stop needed SIGKILL or a last-moment signal to child processes, or "".
 
-        The message is also written to the process's log.
+        The message is also written to the process's log. SIGKILL is reported only for a service whose grace
+        period ran out, and not for a pod.
         """
         how = self._forced_end
         self._forced_end = ""

@@ -114,7 +114,8 @@ class Supervisor:
         """Start a process that was created earlier, unless it is running, and return its status.
 
         *spec* is required for a process that was recovered from an earlier supervisor's records. Otherwise it
-        replaces the current spec if it publishes the same ports. Raises OperationFailed if the process is
+        replaces the current spec if it publishes the same ports, except that a process which was stopped on
+        request keeps its PATH. Raises OperationFailed if the process is
         unknown or cannot start.
         """
         if name in self._live:
@@ -168,7 +169,7 @@ class Supervisor:
         return self._live[name].command(argv)
 
     async def execute(self, name: str, argv: Sequence[str], timeout_s: float) -> execute.ExecResult:
-        """Run a probe or a hook on a process's network. Raises OperationFailed if it cannot start."""
+        """Run a probe or hook in a process's environment and network. Raises OperationFailed."""
         adopt = None
         if self._network is not None and self._network.is_attached(name):
             adopt = partial(self._network.adopt, name, role=Role.PROBE)

@@ -1,7 +1,7 @@
 """Links and network faults between the services of one supervisor.
 
 All processes share the loopback interface, so the kernel cannot tell whose a packet is. Instead, a service
-asks before it connects or sends to an address (network.py). A connection to another service always goes
+asks before it connects or sends to an address (network.py). A TCP connection to another service always goes
 through a relay, so that a later fault reaches it. A datagram for an impaired peer is dropped, or sent later
 on its behalf. Both come from the sender's own address.
 """
@@ -206,9 +206,11 @@ class Switch:
     def connect(
         self, sender: str, client: socket.socket, target: Target, report: Callable[[str], None]
     ) -> int | None:
-        """Begin a connection to another service through a relay, and return its error number.
+        """Begin a service's connection to another service through a relay, and return the errno or 0.
 
-        Returns None if no relay is to carry it.
+        Returns None if the caller must connect without a relay: the target is no service or is the sender
+        itself, or the socket is UDP with a fixed port. In the last case *report* is told that the traffic
+        bypasses faults.
         """
         endpoint = target.address
         receiver = self._names.get(target.localhost_of or endpoint[0])

@@ -1,4 +1,4 @@
-"""Address translation for datagrams: to the lab's name server, and from a host's address to other machines.
+"""Translate UDP addresses: to the lab's name server, and from a service or pod to other machines.
 
 musl, c-ares and many other clients drop a reply that does not come from the address which they asked. So a
 socket whose datagrams were redirected also has the source of its replies translated back.
@@ -33,7 +33,7 @@ class UdpNat:
     """Translates the addresses of redirected UDP datagrams and of their replies.
 
     Args:
-        names: Returns the names that a host can look up.
+        names: Returns the DNS names that a service or pod can look up.
     """
 
     def __init__(self, names: Callable[[Host], Names]) -> None:

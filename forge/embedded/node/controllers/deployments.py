@@ -158,7 +158,10 @@ def _limits(deployment: Json) -> Json:
 
 
 def _replica_set(deployment: Json, name: str, template_hash: str, sets: Sequence[Json]) -> Json:
-    """Build a new ReplicaSet at the largest size that maxSurge allows."""
+    """Build the ReplicaSet for a Deployment's current template, as large as replicas and maxSurge allow.
+
+    With the Recreate strategy it starts at 0 while the existing *sets* still have replicas.
+    """
     limit = rollout.bounds(deployment)
     spec = pods.deep_copy(deployment["spec"])
     template = spec["template"]

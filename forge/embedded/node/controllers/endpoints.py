@@ -54,7 +54,10 @@ def _selects(service: Json, pod: Json) -> bool:
 
 
 def _ports(service: Json, pod: Json) -> list[Json]:
-    """Resolve the Service's target ports on a pod, skipping names that the pod lacks."""
+    """Return a Service's ports with their target port numbers on *pod*.
+
+    A port is left out if its targetPort is a name that no container of the pod declares.
+    """
     resolved = []
     for port in service["spec"].get("ports") or []:
         number = _number(port, pod)
@@ -183,10 +186,10 @@ class EndpointSliceController(BaseController):
                 self.objects.patch(ENDPOINTS, current, {"subsets": one["subsets"]})
 
     def _sync_slices(self, wanted: dict[tuple[str, str], Json], terminating: set[tuple[str, str]]) -> None:
-        """Create, update and delete slices.
+        """Create, update and delete EndpointSlices to match *wanted*, which is keyed by namespace and name.
 
-        Slices of a terminating Service are not recreated, because foreground deletion would wait for them
-        forever.
+        Only slices that this controller manages are deleted. Slices of a terminating Service are not
+        recreated, because foreground deletion would wait for them forever.
         """
         for current in self.objects.all(SLICES):
             one = wanted.pop((namespace_of(current), name_of(current)), None)

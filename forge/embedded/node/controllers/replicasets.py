@@ -57,7 +57,11 @@ def orphans(replica_set: Json, found: Sequence[Json]) -> list[Json]:
 
 
 def pods_to_delete(active: Sequence[Json], count: int) -> list[Json]:
-    """Pick pods to delete, preferring unscheduled, pending, unready, often restarted and newer ones."""
+    """Pick the *count* pods that a ReplicaSet deletes when it scales down.
+
+    The order of preference is: unscheduled, pending, unready, lower `pod-deletion-cost` annotation, more
+    restarts, newer.
+    """
     return sorted(active, key=_cost)[:count]
 
 

@@ -1,6 +1,7 @@
 """Compute a Deployment's next ReplicaSet sizes and its status. No I/O.
 
-Every step keeps at most replicas + maxSurge pods, and at least replicas - maxUnavailable available. The new
+A rolling update keeps at most replicas + maxSurge pods, and at least replicas - maxUnavailable available. The
+new
 ReplicaSet grows first. Then old ones shrink, starting with unavailable pods.
 """
 
@@ -70,6 +71,7 @@ def bounds(deployment: Json) -> RolloutBounds:
     """Return a Deployment's replicas, maxSurge and maxUnavailable as pod counts.
 
     Percentages round the surge up and the unavailability down. If both are 0, one pod may be unavailable.
+    With the Recreate strategy there is no surge, and all pods may be unavailable.
     """
     replicas = int(deployment["spec"].get("replicas") or 0)
     if dig(deployment, "spec", "strategy", "type") == "Recreate":
@@ -120,7 +122,9 @@ def _present(replica_set: Json) -> int:
 def _scale(limit: RolloutBounds, sets: Sequence[Json]) -> dict[str, int]:
     """Return the changed replica counts, by UID, that spread the desired replicas over *sets*.
 
-    The ReplicaSets are scaled in proportion to their sizes, and the largest gets the remainder.
+    The ReplicaSets are scaled in proportion to their sizes, and the largest gets the remainder. If all are at
+    0, the newest gets all replicas. Nothing changes if several together already have between replicas and
+    replicas + maxSurge.
     """
     active = sorted((s for s in sets if _size(s)), key=_size, reverse=True)
     if not active:

@@ -28,17 +28,19 @@ _ENDED = (ProcessPhase.COMPLETED, ProcessPhase.FAILED, ProcessPhase.STOPPED, Pro
 
 @dataclass(slots=True)
 class ContainerState:
-    """The kubelet's state for a container, beyond its process status.
+    """What the kubelet remembers about a container, beyond the supervisor's process status.
 
-    ready, started: probe results.
-    last: the previous run's terminated state.
-    seen: the last run whose exit was processed.
-    image: the current run's image.
-    quick: consecutive short runs.
-    due_at: the earliest restart, in Unix seconds.
-    waiting: the reason and message while it cannot start.
-    reason: why the kubelet stopped this run.
-    last_warnings: the last event message per reason.
+    Attributes:
+        ready: True if the container passes its readiness probe, or has started and has none.
+        started: True if the container has passed its startup probe, or runs and has none.
+        last: The terminated state of the previous run, shown as `lastState`.
+        seen: The number of the last run whose exit was processed.
+        image: The image of the current run, or "" if this daemon has not started the container yet.
+        quick: How many runs in a row exited soon after starting, which sets the restart back-off.
+        due_at: The earliest time of the next start, in Unix seconds.
+        waiting: The reason and message to show while the container cannot start.
+        reason: Why the kubelet stopped the current run, such as a failed probe, or "".
+        last_warnings: The message of the last Warning event for each reason, to avoid repeats.
     """
 
     ready: bool = False

@@ -37,8 +37,8 @@ class KubeletDependencies:
     """The node's shared services and configuration.
 
     node: the node name.
-    base: the base process environment.
-    url: the API server.
+    base: the environment variables that every container starts with.
+    url: the API server's URL.
     pod_ips: allocated addresses by pod UID.
     """
 
@@ -89,7 +89,10 @@ class KubeletDependencies:
         return self.objects.get(PODS, name, namespace)
 
     def token(self, pod: Json, audience: str, lifetime_s: int) -> str:
-        """Issue a service account token bound to the pod, or "" if the account is missing."""
+        """Issue a service account token bound to the pod, or return "" if the API refuses.
+
+        It refuses if the account or pod is missing, or the lifetime is under ten minutes.
+        """
         bound = {"kind": "Pod", "apiVersion": "v1", "name": name_of(pod), "uid": uid_of(pod)}
         spec = {"audiences": [audience or ISSUER], "expirationSeconds": lifetime_s, "boundObjectRef": bound}
         account = pod["spec"].get("serviceAccountName") or "default"

@@ -1,6 +1,7 @@
 """Serve `GET pods/NAME/log` from the supervisor's log files.
 
-Following ends with the current run. More lines are read only after the client has consumed the previous ones,
+`--follow` ends when the container exits, and does not continue after a restart. More lines are read only
+after the client has consumed the previous ones,
 so a slow client uses no extra memory.
 """
 
@@ -180,7 +181,10 @@ class LogFollower(Watcher):
         """Do nothing, because a log stream does not carry the object events that other watchers receive."""
 
     async def take(self) -> bytes:
-        """Wait for more lines. Returns b"" once the run has exited and its log is drained."""
+        """Wait for more log lines and return them.
+
+        Returns b"" once the container has exited and its log is drained, or `limitBytes` is reached.
+        """
         while not self.closed:
             # The container may write its last lines and exit between the two steps. Checking before the read
             # ensures that those lines are still sent.

@@ -301,7 +301,10 @@ class PodWorker:
         return self.deps.pod(self.name, self.namespace) or pod
 
     def _publish_last(self, pod: Json) -> None:
-        """Write the final status of a deleted pod if a finalizer keeps the Pod object visible."""
+        """Write the final status of a deleted pod if a finalizer keeps the Pod object visible.
+
+        Nothing is written for a pod that never got an address or started a container.
+        """
         for state in self.states.values():
             state.ready = state.started = False
         address = dig(pod, "status", "podIP")
@@ -347,7 +350,7 @@ class PodWorker:
         self.deps.recorder.note(pod, reason, message, path=_path(pod, container))
 
     def _warn(self, pod: Json, container: str, reason: str, message: str) -> None:
-        """Record a Warning event for a container unless it repeats the last one."""
+        """Record a Warning event for a container, unless its last one for *reason* had the same message."""
         last = self.states[container].last_warnings
         if last.get(reason) != message:
             last[reason] = message
@@ -355,7 +358,11 @@ class PodWorker:
 
 
 def _last_grace_s(pod: Json | None, known: Json | None) -> float:
-    """Return the termination grace period. *pod* is None once deleted; *known* is its last state."""
+    """Return the seconds that a deleted pod's containers get between SIGTERM and SIGKILL.
+
+    That is 0 if `fault kill` annotated the pod, 2 if the Pod object is already gone, and otherwise its
+    deletion grace period. *pod* is None once the object is gone, and *known* is its last known state.
+    """
     if dig(known or {}, "metadata", "annotations", KILL_ANNOTATION) == "true":
         return 0.0
     return float(dig(pod, "metadata", "deletionGracePeriodSeconds") or 0) if pod else _FORCED_GRACE_S

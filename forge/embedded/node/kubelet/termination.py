@@ -38,7 +38,10 @@ class ContainerTerminator:
     deadlines: dict[str, float] = field(default_factory=dict)
 
     def begin(self, pod: Json, container: Json, grace_s: float) -> bool:
-        """Start terminating a container, or shorten its grace period. Returns True if newly started."""
+        """Start terminating a running container, or shorten the grace period of one that is terminating.
+
+        Returns True only if this call began the termination.
+        """
         process = process_name(uid_of(pod), container["name"])
         if not containers.is_running(self.deps.supervisor.status(process)):
             return False

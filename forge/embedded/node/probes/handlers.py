@@ -31,7 +31,10 @@ class ProbeTarget:
 
 
 async def watch(target: ProbeTarget, report: ProbeCallback) -> None:
-    """Run the startup probe, then the readiness and liveness probes until cancelled."""
+    """Run a container's startup probe until it passes, then its readiness and liveness probes.
+
+    Each result is passed to *report*. Readiness and liveness probes repeat until the task is cancelled.
+    """
     if "startupProbe" in target.container:
         await _watch(target, ProbeKind.STARTUP, target.container["startupProbe"], report)
     async with asyncio.TaskGroup() as group:
@@ -55,7 +58,7 @@ async def _watch(target: ProbeTarget, kind: ProbeKind, probe: Json, report: Prob
 
 
 async def check(target: ProbeTarget, action: Json, timeout_s: float) -> ProbeResult:
-    """Run an HTTP, TCP or exec check once."""
+    """Run a probe's HTTP, TCP or exec check once. Any other type, such as gRPC, always fails."""
     if "httpGet" in action:
         wanted = action["httpGet"]
         headers = {h["name"]: h["value"] for h in wanted.get("httpHeaders") or []}

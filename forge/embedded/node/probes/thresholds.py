@@ -45,12 +45,16 @@ def rule(probe: Json) -> ProbeSettings:
 
 @dataclass(frozen=True, slots=True)
 class ProbeState:
-    """The accumulated results of a probe.
+    """The accumulated results of a container's startup, readiness or liveness probe.
 
-    passed: the current verdict.
-    last, row: the last result and how often it has occurred in a row.
-    ever: whether it has ever passed.
-    failed: whether the latest check met the failure threshold.
+    Attributes:
+        passed: True if the probe currently counts as passing, after its thresholds are applied.
+        last: True if the latest check succeeded.
+        row: How many counted checks in a row had the same result as the latest.
+        ever: True if the probe has passed at least once. A liveness probe starts that way.
+        failed: True if the latest check failed and reached or exceeded the failure threshold.
+        eager: The number of checks so far, which stretches the interval until the first pass.
+        counted_at: The monotonic time of the last check that counted towards a threshold.
     """
 
     passed: bool

@@ -13,7 +13,7 @@ from forge.embedded.node.runtime.volume_manager import VolumeManager
 from forge.embedded.process.spec import ProcessSpec
 
 _CLOSING_GRACE_S = 5.0
-"""The longest grace period when the whole cluster stops, so that `down` does not take 30 s."""
+"""The cap on a container's grace period when the cluster stops, so that `down` does not take 30 s."""
 
 NO_IMAGE = "ImagePullBackOff"
 

@@ -34,7 +34,10 @@ def is_directory(volume: Json) -> bool:
 
 
 def content(volume: Json, pod: Json, lookup: Lookup, token: TokenSource, capacity: Json) -> VolumeContent:
-    """Compute a volume's current files."""
+    """Compute the files of a configMap, secret, downwardAPI or projected volume.
+
+    The result has a `problem` instead if a source is missing, or the volume has another type.
+    """
     for kind in ("configMap", "secret"):
         if kind in volume:
             source = volume[kind]
