@@ -25,7 +25,7 @@ SHARED_ROUTE: Final = "shared:"
 """The prefix of the candidate id of a provider gateway's extra route to a paid API, for older edges.
 
 Those edges treat a site's own server and its paid API as one candidate. The route exists while that server is
-down or drained.
+down, drained or absent. If it is absent, the plain id has the same route.
 """
 
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"

@@ -14,9 +14,11 @@ import pytest
 from edge.filters.context import GeneratedRouting
 from edge.filters.grid_route.options import Options
 from edge.filters.grid_route.targets import build_target
+from edge.filters.hop_headers import OWN_SERVER
 from edge.filters.provider_route.filter import ProviderRoute
 from edge.routing.snapshot import index
-from grid.contract.names import LABEL_AUTO_DISCOVERED
+from grid.contract.digest import stable_id
+from grid.contract.names import INFERENCE_MODEL, LABEL_AUTO_DISCOVERED
 from grid.contract.topology import parse_topology
 from grid.crd.base import ResourceInvalid
 from grid.crd.network import read_network
@@ -37,6 +39,8 @@ CONTROL = "edge-control"
 READERS = {"GridNetwork": read_network, "GridSite": read_site, "InferenceProvider": read_provider}
 CONSTRAINTS = {"tenant_regions": {"eu-only": ["eu"]}, "tenant_external_egress": {"inside": "deny"}}
 TENANTS = ("anyone", "eu-only", "inside")
+OWN_SERVER_GOES = (107, 130, 154, 214)
+"""Seeds in which a site loses its own server, but keeps a paid API for the same model."""
 
 
 def random_grid(rng):
@@ -172,15 +176,8 @@ def served(stored, filters):
             for route in restrictions.snapshot_for(whole, tenant, None).routes.values():
                 for candidate in route.candidates:
                     target = build_target(whole, candidate, frozenset(), {}, bench.metrics)
-                    sent = {
-                        "candidate": target.stable_id,
-                        "grid": target.grid.decode(),
-                        "request-id": "r",
-                        "revision": "1",
-                    }
-                    exchange = bench.exchange(
-                        fields={f"x-ai-routing-{name}": text for name, text in sent.items()}
-                    )
+                    exchange = bench.exchange()
+                    target.address_hop(exchange.request.fields, "r")
                     exchange.model = candidate.name
                     if filters[candidate.site].on_body(exchange) is None:
                         yield (
@@ -220,8 +217,35 @@ def check_seed(seed):
 
 
 @pytest.mark.parametrize(
-    "seeds", [range(60), pytest.param(some_of(range(60, 600)), marks=pytest.mark.long)], ids=str
+    "seeds",
+    [range(60), OWN_SERVER_GOES, pytest.param(some_of(range(60, 600)), marks=pytest.mark.long)],
+    ids=str,
 )
 def test_no_fault_widens_who_may_be_served_where(seeds):
     before, after = zip(*map(check_seed, seeds), strict=True)
     assert min(sum(before), sum(after)) > 3 * len(seeds)  # a grid that serves nobody would pass too
+
+
+@pytest.mark.parametrize(
+    ("asks_for_own_server", "backend"),
+    [(False, "backend-api"), (True, None)],
+    ids=["an older edge", "a new one"],
+)
+def test_only_an_older_edge_reaches_a_paid_api_under_the_id_of_a_deleted_server(asks_for_own_server, backend):
+    grid, east = random_grid(random.Random(0)), SITES[0]
+    grid[east] = {name: each for name, each in grid[east].items() if each["kind"] != "InferenceProvider"}
+    grid[east]["api"] = provider("api", "m", gridNetworkRef="red", backendKind="api_provider")
+    filters, _ = run_providers(grid, {})
+    (grid_id,) = {one for by_grid in filters[east].routes.values() for one in by_grid if one}
+    sent = {
+        "candidate": stable_id(INFERENCE_MODEL, "m", east, f"gateway-{east}"),
+        "grid": grid_id.decode(),
+        "request-id": "r",
+        "revision": "1",
+    }
+    exchange = FilterHarness().exchange(fields={f"x-ai-routing-{name}": text for name, text in sent.items()})
+    exchange.model = "m"
+    if asks_for_own_server:
+        exchange.request.fields[OWN_SERVER] = b"1"
+    refusal = filters[east].on_body(exchange)
+    assert (exchange.cluster, refusal is None) == (backend, backend is not None)

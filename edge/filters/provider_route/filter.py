@@ -175,7 +175,7 @@ class ProviderRoute(_FilterMetadata):
         """Return the key under which to look up the request's backend route, usually its candidate's ID.
 
         Up to 0.9.0 a paid API had the stable ID of its site's cluster. Older edges and hand-written routes
-        still use that ID.
+        still use that ID. The key is empty if no route may serve the request.
         """
         former = fields.get(FORMER_CANDIDATE)
         if former is not None:
@@ -186,9 +186,16 @@ class ProviderRoute(_FilterMetadata):
             # If the site's own server has the former ID now, a hand-written route is that server's.
             return former_id if written != replaced and current in (None, replaced) else candidate
         shared_id = SHARED_ROUTE + candidate
-        if OWN_SERVER not in fields and _served(self.routes, shared_id, grid) is not None:
-            return shared_id
-        return candidate
+        to_api = _served(self.routes, shared_id, grid)
+        if to_api is None:
+            return candidate
+        if OWN_SERVER in fields:
+            # If the site's own server is gone, a paid API has inherited its ID. The edge has not checked that
+            # API's region, price or egress rules, so no route may serve this request.
+            return "" if _served(self.routes, candidate, grid) == to_api else candidate
+        # A hand-written route for the plain ID overrides the generated route that the API has inherited.
+        is_inherited = _served(self.generated, candidate, grid) == to_api
+        return candidate if is_inherited else shared_id
 
     def _discovery_route(
         self, exchange: Exchange, served: dict[str, BackendRoute], grid: bytes, method: str

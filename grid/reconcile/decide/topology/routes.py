@@ -86,8 +86,10 @@ def _former_routes(
     for former_id, api in _serving_offers(apis, apis).items():
         own = chosen.get(former_id)
         if former_id not in taken_ids:
+            # The own server may just have been deleted, and edges may still ask for it. The same route under
+            # both ids tells the gateway that the plain id leads to an API, so that it refuses those edges.
             routes[former_id] = api
-        elif own is None or own.admission is Admission.NONE:
+        if own is None or own.admission is Admission.NONE:
             routes[SHARED_ROUTE + former_id] = api
     return routes
 

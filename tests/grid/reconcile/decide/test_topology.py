@@ -254,7 +254,7 @@ VENDOR = provider("vendor", "m", backendKind="api_provider")
 @pytest.mark.parametrize(
     ("others", "expected"),
     [
-        pytest.param([], {"site": "vendor", "api": "vendor"}, id="alone"),
+        pytest.param([], {"site": "vendor", "api": "vendor", "older edges": "vendor"}, id="alone"),
         pytest.param([provider("own", "m")], {"site": "own", "api": "vendor"}, id="beside a server"),
         pytest.param(
             [provider("own", "m", trafficPolicy={"drain": "all"})],
