@@ -70,8 +70,13 @@ class SecretStore:
         atomic.write(path, value, disk.PRIVATE)
 
     def _choose_value(self, wanted: SecretResource, fingerprint: str) -> tuple[bytes, bool]:
-        """Return the value to store, and whether Forge generated it."""
-        existing, record = disk.read(Path(wanted.path)), self._layout.secret_records.read(wanted.name)
+        """Return the value to store, and whether Forge generated it. Raises OSError."""
+        record = self._layout.secret_records.read(wanted.name)
+        # A file that cannot be read, such as one that the user has written with sudo, must not be replaced.
+        try:
+            existing = Path(wanted.path).read_bytes()
+        except FileNotFoundError:
+            existing = b""
         if not existing:
             return _generate(wanted), True
         made = record is not None and record.made and hashlib.sha256(existing).hexdigest() == record.sha256
@@ -100,7 +105,7 @@ class SecretStore:
         record = self._layout.secret_records.read(name)
         if record is not None:
             path = self._path(name)
-            if record.made and disk.sha256(path) in (record.sha256, None):
+            if record.made and (disk.sha256(path) == record.sha256 or not os.path.lexists(path)):
                 atomic.remove(path)
                 disk.remove_empty([path.parent])
         self._layout.secret_records.remove(name)

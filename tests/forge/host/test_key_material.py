@@ -542,6 +542,14 @@ def test_killed_at_any_point_the_next_run_converges(
     assert point > 5
 
 
+def test_a_secret_that_cannot_be_read_is_not_replaced(desk: DiskMaterialHarness) -> None:
+    desk.value().parent.mkdir(parents=True)
+    desk.value().symlink_to(desk.value())  # Even root cannot read a link to itself.
+    with pytest.raises(OperationFailed, match="FG0770"):
+        desk.open().make_secret(desk.secret(), F)
+    assert desk.value().is_symlink()
+
+
 def test_records_contain_no_secret_values(made: DiskMaterialHarness) -> None:
     for shelf in (made.state_dir / "secrets" / "_forge").rglob("*.json"):
         assert made.value().read_text() not in shelf.read_text()
