@@ -40,7 +40,7 @@ def substitute_inputs(root: Node, environ: Mapping[str, str]) -> tuple[dict[str,
     secret = {name for name, one in declared.items() if one.is_secret}
     used: dict[str, str] = {}
     findings: list[SchemaViolation] = []
-    for path, node in _texts(root):
+    for path, node in _texts(root).values():
         wrong = [
             _input_error(name, declared, path) for name in _names(node) if not _has_value(name, declared)
         ]
@@ -84,21 +84,27 @@ def _declared(root: Node, environ: Mapping[str, str]) -> Iterator[_Input]:
             yield _Input(name.value, environ.get(name.value, fallback), is_secret)
 
 
-def _texts(root: Node) -> Iterator[tuple[Path, ScalarNode]]:
-    """Yield each scalar outside spec.inputs that contains `${env:`, once."""
-    seen: set[int] = set()
+def _texts(root: Node) -> dict[int, tuple[Path, ScalarNode]]:
+    """Return each scalar outside spec.inputs that contains `${env:`, with its path, by the node's identity.
+
+    Through YAML aliases, a scalar may have several paths. One that Forge prints is then preferred, so that a
+    secret input is refused there.
+    """
+    found: dict[int, tuple[Path, ScalarNode]] = {}
     left: list[tuple[Path, Node]] = [((), root)]
     while left:
         path, node = left.pop()
-        if id(node) in seen or path == _DECLARED:
+        if path == _DECLARED:
             continue
-        seen.add(id(node))
         if isinstance(node, MapNode):
             left += [((*path, key), value) for key, value in node.entries.items()]
         elif isinstance(node, ListNode):
             left += [((*path, index), item) for index, item in enumerate(node.items)]
         elif isinstance(node.value, str) and "${env:" in node.value and not node.span.is_compose:
-            yield path, node
+            earlier = found.get(id(node))
+            if earlier is None or (_is_public(path) and not _is_public(earlier[0])):
+                found[id(node)] = (path, node)
+    return found
 
 
 def _names(node: ScalarNode) -> list[str]:

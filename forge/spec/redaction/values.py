@@ -108,8 +108,15 @@ def _is_secret(key: str, path: Path, *, is_secret_step: bool) -> bool:
         return True
     if path[:2] == ("spec", "inputs"):
         return key == "default"
-    names = path in ((), ("spec",)) or any(path[: len(p)] == p for p in _PUBLIC) or "secrets" in path[2:]
-    return not names and key != "secrets" and is_secret_name(key)
+    if path in ((), ("spec",)) or any(path[: len(p)] == p for p in _PUBLIC):
+        return False
+    # Forge's own `secrets` fields hold names. A stack may be called `secrets` too, and in a chart's values or
+    # a cluster's properties that key usually holds the secrets themselves.
+    fields = path[3:] if path[:2] == ("spec", "stacks") else path[2:]
+    is_free_form = "values" in fields or "properties" in fields
+    if not is_free_form and (key == "secrets" or "secrets" in fields):
+        return False
+    return is_secret_name(key)
 
 
 def _list(items: list[object], path: Path, *, secret: bool) -> list[object]:

@@ -90,7 +90,8 @@ def generated_files_are_declared(environment: Environment, source: Source) -> It
     certificates |= source.names(("spec", "certificates", "authorities"))
     for used in used_paths(environment):
         parts = posixpath.normpath(used.path).split("/")
-        if parts[:2] == [".forge", "secrets"] and len(parts) > 2 and parts[2] not in secrets:
+        names_a_secret = parts[:2] == [".forge", "secrets"] and len(parts) > 2 and "{{" not in parts[2]
+        if names_a_secret and parts[2] not in secrets:
             message = f'spec.secrets has no "{parts[2]}", so this file is never created'
             yield _unknown(source, message, parts[2], secrets, used.at)
         made_elsewhere = used.made or len(parts) < 4 or "{{" in used.path

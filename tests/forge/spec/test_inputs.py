@@ -71,3 +71,15 @@ def test_the_value_of_an_input_is_in_no_excerpt() -> None:
     rest = "      image: x\n      network: ${env:TAG}\n"
     (problem,) = problems(service(rest), environ={"TAG": "CANARY"})
     assert "CANARY" not in str(problem)
+
+
+@pytest.mark.parametrize(
+    "services",
+    [
+        "[{name: a, image: &t '${env:S}'}, {name: b, image: x, env: {T: *t}}]",
+        "[{name: b, image: x, env: {T: &t '${env:S}'}}, {name: a, image: *t}]",
+    ],
+)
+def test_an_alias_does_not_carry_a_secret_input_into_a_printed_field(services: str) -> None:
+    (problem,) = told(f"  inputs: [{{name: S, default: s, secret: true}}]\n  services: {services}\n")
+    assert "the input S is secret" in problem

@@ -107,3 +107,20 @@ def test_which_arguments_may_be_secret(command, doubtful):
 )
 def test_only_the_labs_own_secrets_field_holds_names(path, shown):
     assert without_secrets({"password": "name"}, path) == {"password": shown}
+
+
+@pytest.mark.parametrize(
+    ("stack", "step", "is_masked"),
+    [
+        pytest.param("app", {"values": {"secrets": {"password": "canary"}}}, True, id="a chart's secrets"),
+        pytest.param(
+            "secrets", {"values": {"auth": {"password": "canary"}}}, True, id="a stack of that name"
+        ),
+        pytest.param(
+            "app", {"type": "secret", "secrets": {"password": "canary"}}, False, id="a secret's name"
+        ),
+    ],
+)
+def test_only_forges_own_secrets_fields_hold_names(stack, step, is_masked):
+    shown = without_secrets({"spec": {"stacks": {stack: {"steps": [step]}}}})
+    assert ("canary" not in str(shown)) is is_masked

@@ -59,3 +59,9 @@ def test_mounts_of_generated_files_must_match_declarations(source: str, expected
   certificates: {{authorities: [{{name: ca}}], leaves: [{{name: web, authority: ca}}]}}
   services: [{{name: a, image: x, volumes: [{{source: {source}, target: /x, readOnly: true}}]}}]
 """) == expected  # fmt: skip
+
+
+def test_a_template_may_choose_the_secret_that_a_step_reads() -> None:
+    step = "{type: manifest, path: '.forge/secrets/{{ cluster.name }}/value'}"
+    lab = f"  secrets: [{{name: east}}]\n  clusters: [{{name: east, stacks: [s]}}]\n  stacks: {{s: {{steps: [{step}]}}}}\n"
+    assert told(lab) == []
