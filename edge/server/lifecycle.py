@@ -67,6 +67,7 @@ class Server:
     open: dict[str, ActiveListener] = field(default_factory=dict)
     inherited: dict[str, socket.socket] = field(default_factory=dict)
     _checks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
+    _retiring: set[asyncio.Task[None]] = field(default_factory=set)
     _group: asyncio.TaskGroup = field(default_factory=asyncio.TaskGroup)
     _watch: asyncio.Task[None] | None = None
     _trust_checked_at: float = 0.0
@@ -166,7 +167,10 @@ class Server:
             log.warning("closing connections that are no longer trusted", extra={"count": count})
 
     async def stop(self, within_s: float) -> None:
-        """Fail readiness, stop accepting and let requests finish; abort the rest after *within_s*."""
+        """Fail readiness, stop accepting and let requests finish; abort the rest after *within_s*.
+
+        A listener that a reload replaced or removed keeps the time limit that it got then.
+        """
         self.draining = True
         if self._watch is None:
             return
@@ -178,6 +182,9 @@ class Server:
         if self.open:
             log.info("drained", extra={"count": cut})
         self.open.clear()
+        # Requests on replaced listeners must also end before the last usage save, or their spend is lost.
+        if self._retiring:
+            await asyncio.wait(self._retiring)
         self.process.state.outbound.connector = None
         self._usage_saver.stop()
         await self.process.store.stop()
@@ -276,7 +283,9 @@ class Server:
             old.listener.count_all(0)
             old.listener.count_all = None
         within_s = self.config.loaded.gateway.shutdown_timeout_secs if self.config else 0
-        self._group.create_task(_drain(old.listener, within_s))
+        drain = self._group.create_task(_drain(old.listener, within_s))
+        self._retiring.add(drain)
+        drain.add_done_callback(self._retiring.discard)
 
     def _retire_chains(self, config: RuntimeConfig) -> None:
         """Mark the old filter chains as replaced, so that requests not yet sent upstream use the new ones."""
