@@ -360,6 +360,7 @@ def _run_scenarios(lab: GridLab, job: _Job, on_step: StepCallback, cancel: threa
         failovers=tuple(failovers),
         accept=Percentiles.of(delays),
         limits=_LIMITS["embedded" if runtime == "embedded" else "containers"],
+        is_interrupted=cancel.is_set(),
     )
 
 

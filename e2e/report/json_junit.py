@@ -35,6 +35,7 @@ class RunReport:
         limits: The runtime's limitations.
         required: The scenarios that `--only` named.
         repaired: The drift that was repaired before the first scenario.
+        is_interrupted: Whether SIGINT or SIGTERM arrived before the scenarios ended.
     """
 
     environment: str
@@ -47,18 +48,22 @@ class RunReport:
     limits: tuple[str, ...] = ()
     required: tuple[str, ...] = ()
     repaired: tuple[str, ...] = ()
+    is_interrupted: bool = False
 
     @property
     def unproved(self) -> str:
         """The reason why the run fails although no step did; empty if there is none.
 
-        That is when no scenario ran, or when a scenario that `--only` named was skipped or did not run.
+        That is when a scenario that `--only` named was skipped or did not run, when the run was interrupted,
+        or when no scenario ran.
         """
         ran = {record.outcome.scenario.name for record in self.records if not record.outcome.skipped}
         skipped = {record.outcome.scenario.name for record in self.records if record.outcome.skipped}
         missing = [name for name in dict.fromkeys(self.required) if name in skipped or name not in ran]
         if missing:
             return f"--only names {', '.join(missing)}, which did not run"
+        if self.is_interrupted:
+            return "the run was interrupted"
         return "" if ran else "no scenario ran"
 
     @property

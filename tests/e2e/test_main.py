@@ -5,15 +5,18 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+import threading
+from dataclasses import replace
 from io import FileIO
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from rich.console import Console
 from typer.testing import CliRunner
 
 from e2e.lab.grid_lab import GridLab
-from e2e.main import DEFAULT_SCENARIOS, FAILED, NO_LAB, SCENARIOS, USAGE, main, write
+from e2e.main import DEFAULT_SCENARIOS, FAILED, NO_LAB, SCENARIOS, USAGE, _Job, _run_scenarios, main, write
 from e2e.report.json_junit import RunReport
 from e2e.report.terminal import print_summary
 from tests.e2e.kit.records import BEGUN, record
@@ -51,6 +54,21 @@ def test_a_skipped_scenario_is_explained(others, required, code, tmp_path, capsy
     assert shown.exit_code == code
     assert "it needs netem" in shown.output
     assert ("<failure" in (tmp_path / "junit.xml").read_text()) == bool(code)
+
+
+@pytest.mark.parametrize(("is_interrupted", "code"), [(False, 0), (True, FAILED)])
+def test_an_interrupted_run_fails_although_its_scenarios_passed(is_interrupted, code, tmp_path) -> None:
+    cancel = threading.Event()
+    if is_interrupted:
+        cancel.set()
+    lab = SimpleNamespace(name="lab", api=SimpleNamespace(runtime="embedded"), publishers=set())
+    job = _Job(lambda _: (), keep=False, verbose=False, out=tmp_path, bounds={})
+    result = _run_scenarios(lab, job, lambda *_: None, cancel)
+    write(replace(result, records=(record(),)), tmp_path)
+    shown = CliRunner().invoke(main, ["report", str(tmp_path)])
+    assert shown.exit_code == code
+    assert ("failed: the run was interrupted" in shown.output) is is_interrupted
+    assert ("<failure" in (tmp_path / "junit.xml").read_text()) is is_interrupted
 
 
 def test_version_is_printed() -> None:
