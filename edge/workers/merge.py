@@ -23,9 +23,15 @@ _SUMMED_GAUGES = frozenset(
         "praxis_queue_length",
     )
 )
-# For gauges whose names have these endings, the lowest value is the worst. For other gauges it is the
-# highest.
-_LOWEST_GAUGES = ("_ready", "_up", "_healthy_endpoints")
+# For these gauges, the lowest value is the worst. For other gauges it is the highest.
+_LOWEST_GAUGES = frozenset(
+    (
+        "praxis_certificate_expiry_timestamp_seconds",
+        "praxis_ready",
+        "praxis_store_up",
+        "praxis_upstream_healthy_endpoints",
+    )
+)
 
 
 def to_families(metrics: Iterable[Metric]) -> list[Family]:
@@ -68,7 +74,7 @@ def merge_families(families: Iterable[Family]) -> list[Family]:
 def _combiner(family: Family) -> Callable[[float, float], float]:
     if family.type != "gauge" or family.name in _SUMMED_GAUGES:
         return add
-    return min if family.name.endswith(_LOWEST_GAUGES) else max
+    return min if family.name in _LOWEST_GAUGES else max
 
 
 def merge_status(statuses: Sequence[GatewayStatus], *, with_outcomes: bool = False) -> GatewayStatus:
