@@ -69,6 +69,13 @@ class ReplyMatch(StrictModel):
     status: Annotated[list[Annotated[int, Field(ge=100, le=599)]], Field(min_length=1)] | None = None
     headers: Annotated[HeaderMatches, Field(min_length=1)] | None = None
 
+    @rule
+    def _check_has_value(self) -> None:
+        # With a key but no value, `unless: {status: }` would turn its filter off for every response. A
+        # literal `{}` stays valid, because released configurations may contain it.
+        if self.model_fields_set and self.status is None and self.headers is None:
+            raise ValueError("needs at least one of status, headers")
+
 
 class ReplyCondition(StrictModel):
     """A response condition with exactly one of `when` and `unless`.

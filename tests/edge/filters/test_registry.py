@@ -171,6 +171,22 @@ def test_response_conditions_decide_which_responses_a_filter_changes(tmp_path, s
     assert (reply.get(b"x-failed") is not None) is marked
 
 
+@pytest.mark.parametrize("clause", ["when", "unless"])
+@pytest.mark.parametrize("match", ["{status: }", "{headers: }", "{status: , headers: }"])
+def test_a_response_condition_whose_keys_have_no_values_is_refused(tmp_path, clause, match):
+    headers = 'headers, response_set: [{name: X-Failed, value: "1"}]'
+    text = chain(f"{headers}, response_conditions: [{{{clause}: {match}}}]", ROUTER, "load_balancer")
+    (problem,) = problems(tmp_path, text)
+    assert f"{clause}: needs at least one of status, headers" in problem
+
+
+@pytest.mark.parametrize("match", ["{}", "{status: [200], headers: }", "{status: , headers: {a: b}}"])
+def test_a_response_condition_may_be_empty_or_have_one_value(tmp_path, match):
+    headers = 'headers, response_set: [{name: X-Failed, value: "1"}]'
+    text = chain(f"{headers}, response_conditions: [{{when: {match}}}]", ROUTER, "load_balancer")
+    assert "main" in built(write(tmp_path, text)).chains
+
+
 def test_usage_is_saved_even_if_its_filter_has_response_conditions(tmp_path):
     usage = f"usage, file: {tmp_path}/usage.db, response_conditions: [{{when: {{status: [200]}}}}]"
     config = built(write(tmp_path, chain(AUTH, MODEL, ROUTER, usage, "load_balancer")))
