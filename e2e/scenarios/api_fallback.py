@@ -11,6 +11,7 @@ from e2e.runner.scenario import (
     Action,
     Check,
     CheckFailed,
+    CheckPending,
     Evidence,
     Scenario,
     ScenarioContext,
@@ -72,7 +73,16 @@ def _sessions_use(name: str, clusters: Collection[str]) -> Check:
 
 
 def _apis_unused(run: ScenarioContext) -> Evidence:
-    lines = run.lab.pod_log(EAST, f"app in ({_BEARER}, {_API_KEY})", 3600)
+    """Check that neither API has logged a request for the shared model.
+
+    An earlier step found a request in each API's log, so an empty log means that it could not be read.
+    """
+    lines = []
+    for name in _STRATEGIES:
+        logged = run.lab.pod_log(EAST, f"app={name}", 3600)
+        if not logged:
+            raise CheckPending(f"the log of {name} cannot be read")
+        lines += logged
     if count := sum(line.get("model") == MODEL for line in lines):
         raise CheckFailed(f"the APIs got {count} requests while owned capacity was open")
     return Evidence("no background request went to an API", f"{len(lines)} log lines")
@@ -107,7 +117,7 @@ SCENARIO = Scenario(
             checks=(
                 *_at_edge("sim-a and sim-b are closed", checks.closed_to_new(EAST, names=EAST_CLUSTERS)),
                 _sessions_use("remote", [WEST_CLUSTER]),
-                _apis_unused,
+                eventually(_apis_unused, _WAIT_S),
             ),
         ),
         Step(

@@ -5,8 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from e2e.lab.grid_lab import MODEL
 from e2e.lab.http_client import HttpResponse
 from e2e.runner.scenario import CheckFailed, CheckPending, ScenarioContext
+from e2e.scenarios.api_fallback import _apis_unused
 from e2e.steps import checks
 from grid.contract.overlay import Admission
 
@@ -137,3 +139,21 @@ def test_error_code():
     bodies = [b'{"error": {"code": "busy"}}', b'{"error": {"code": "other"}}', b"{}", b"[]", b"busy"]
     check = checks.error_code("answer", "busy")
     assert [body for body in bodies if passes(check, answer=HttpResponse(503, body=body))] == bodies[:1]
+
+
+@pytest.mark.parametrize(
+    ("bearer_models", "key_models", "expected"),
+    [
+        pytest.param(["bearer-api"], ["key-api"], True, id="only the requests of the earlier step"),
+        pytest.param(["bearer-api"], ["key-api", MODEL], False, id="a background request"),
+        pytest.param(["bearer-api"], [], False, id="one log cannot be read"),
+        pytest.param([], [], False, id="no log can be read"),
+    ],
+)
+def test_apis_unused(bearer_models, key_models, expected):
+    served = {"bearer-api": bearer_models, "key-api": key_models}
+
+    def pod_log(_cluster, selector, _since_s):
+        return [{"model": model} for app in served if app in selector for model in served[app]]
+
+    assert passes(_apis_unused, SimpleNamespace(pod_log=pod_log)) is expected
