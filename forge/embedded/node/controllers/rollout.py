@@ -71,11 +71,11 @@ def bounds(deployment: Json) -> RolloutBounds:
     """Return a Deployment's replicas, maxSurge and maxUnavailable as pod counts.
 
     Percentages round the surge up and the unavailability down. If both are 0, one pod may be unavailable.
-    With the Recreate strategy there is no surge, and all pods may be unavailable.
+    With the Recreate strategy both are 0, so the Deployment is Available only with all its pods.
     """
     replicas = int(deployment["spec"].get("replicas") or 0)
     if dig(deployment, "spec", "strategy", "type") == "Recreate":
-        return RolloutBounds(replicas, 0, replicas)
+        return RolloutBounds(replicas, 0, 0)
     rolling = dig(deployment, "spec", "strategy", "rollingUpdate") or {}
     surge = _amount(rolling.get("maxSurge", "25%"), replicas, up=True)
     unavailable = _amount(rolling.get("maxUnavailable", "25%"), replicas, up=False)

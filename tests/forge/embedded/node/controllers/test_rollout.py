@@ -189,3 +189,10 @@ def test_template_comparison_ignores_the_hash_label() -> None:
     }
     assert rollout.current(wanted, [replica_set("n", 1), same]) is same
     assert rollout.template_hash({"a": 1}, 0) != rollout.template_hash({"a": 1}, 1)
+
+
+@pytest.mark.parametrize(("available", "expected"), [(0, "False"), (1, "False"), (2, "True")])
+def test_recreate_is_available_only_with_all_its_pods(available: int, expected: str) -> None:
+    new = replica_set("n", 2, available)
+    status = rollout.status(deployment(2, strategy={"type": "Recreate"}), new, [new], NOW)
+    assert [c["status"] for c in status["conditions"] if c["type"] == "Available"] == [expected]
