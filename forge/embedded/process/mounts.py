@@ -60,11 +60,11 @@ def materialise(root: str, mounts: Sequence[BindMount]) -> None:
         Path(root).mkdir(parents=True, exist_ok=True)
         nested_mounts.write_back(root)
         outer = [target for target in wanted if any(other.startswith(target + "/") for other in wanted)]
-        nested_mounts.record(root, {target: wanted[target].source for target in outer})
         for target in sorted(wanted):
             if not any(target.startswith(outer + "/") for outer in wanted):
                 _remove_path(Path(root + target))
             _link(root, target, wanted[target].source, [t for t in wanted if t.startswith(target + "/")])
+        nested_mounts.record(root, {target: wanted[target].source for target in outer}, wanted)
     except OSError as error:
         raise _mount_error(root, str(error), "check that the path exists and is writable") from error
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import stat
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -149,3 +151,71 @@ def folder(place: Path, **files: str) -> Path:
     for name, text in files.items():
         (place / name).write_text(text)
     return place
+
+
+def contents(place: Path) -> dict[str, str]:
+    return {str(p.relative_to(place)): p.read_text() for p in place.rglob("*") if p.is_file()}
+
+
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [
+        pytest.param("true", {"a": "A", "b": "B", "d/f": "F"}, id="nothing"),
+        pytest.param(
+            "mv a a.1; printf new >a", {"a": "new", "a.1": "A", "b": "B", "d/f": "F"}, id="a rotated log"
+        ),
+        pytest.param("mv a b; printf new >a", {"a": "new", "b": "A", "d/f": "F"}, id="over an older log"),
+        pytest.param("mv a t; mv b a; mv t b", {"a": "B", "b": "A", "d/f": "F"}, id="two swapped names"),
+        pytest.param(
+            "mv d e; mkdir d; printf new >d/f", {"a": "A", "b": "B", "d/f": "new", "e/f": "F"}, id="a folder"
+        ),
+        pytest.param("mkdir old; mv a old", {"old/a": "A", "b": "B", "d/f": "F"}, id="into a new folder"),
+        pytest.param(
+            "mv a d; printf new >a", {"a": "new", "b": "B", "d/a": "A", "d/f": "F"}, id="into an old folder"
+        ),
+        pytest.param("rm d; mv a d", {"d": "A", "b": "B", "d.~1~/f": "F"}, id="a replaced folder is kept"),
+        pytest.param("cp -P a c", {"a": "A", "b": "B", "d/f": "F"}, id="a copied link is no rename"),
+        pytest.param("printf new >t; mv t a", {"a": "new", "b": "B", "d/f": "F"}, id="an atomic write"),
+    ],
+)
+def test_renames_beside_a_nested_mount_reach_the_source(
+    tmp_path: Path, script: str, expected: dict[str, str]
+) -> None:
+    source, inner = folder(tmp_path / "app", a="A", b="B"), folder(tmp_path / "modules", m="M")
+    folder(source / "d", f="F")
+    root = tmp_path / "web" / "root"
+    mounts.materialise(str(root), [BindMount(str(source), "/app"), BindMount(str(inner), "/app/modules")])
+    subprocess.run(["sh", "-ec", script], cwd=root / "app", check=True)
+    mounts.clear(str(root))
+    assert contents(source) == expected
+    assert contents(inner) == {"m": "M"}
+
+
+def test_a_rename_keeps_a_file_that_the_user_edited_later(tmp_path: Path) -> None:
+    source, inner = folder(tmp_path / "app", a="A", b="B"), folder(tmp_path / "modules")
+    root = tmp_path / "web" / "root"
+    mounts.materialise(str(root), [BindMount(str(source), "/app"), BindMount(str(inner), "/app/modules")])
+    (root / "app/a").rename(root / "app/b")
+    later = (root / "app/b").lstat().st_ctime + 60
+    os.utime(source / "b", (later, later))
+    mounts.clear(str(root))
+    assert contents(source) == {"b": "A", "b.~1~": "B"}
+
+
+def test_the_users_own_link_to_a_replaced_file_is_no_rename(tmp_path: Path) -> None:
+    source, inner = folder(tmp_path / "app", a="A"), folder(tmp_path / "modules")
+    (folder(source / "d") / "current").symlink_to(source / "a")
+    root = tmp_path / "web" / "root"
+    mounts.materialise(str(root), [BindMount(str(source), "/app"), BindMount(str(inner), "/app/modules")])
+    subprocess.run(["sh", "-ec", "printf new >t; mv t a"], cwd=root / "app", check=True)
+    mounts.clear(str(root))
+    assert contents(source) == {"a": "new", "d/current": "new"}
+
+
+def test_inner_mounts_of_the_outer_sources_own_files_are_no_renames(tmp_path: Path) -> None:
+    source = folder(tmp_path / "app", a="A", b="B")
+    root = tmp_path / "web" / "root"
+    crossed = [BindMount(str(source / "a"), "/app/b"), BindMount(str(source / "b"), "/app/a")]
+    mounts.materialise(str(root), [BindMount(str(source), "/app"), *crossed])
+    mounts.clear(str(root))
+    assert contents(source) == {"a": "A", "b": "B"}
