@@ -23,7 +23,10 @@ _FILE = "record.json"
 
 @dataclass(frozen=True, slots=True)
 class ProcessRecord:
-    """A process's last status and mount root, with its supervisor's id (`scope`) and the boot ID."""
+    """A process's last status and mount root, with its supervisor's id (`scope`) and the boot ID.
+
+    `root` is empty if the record was taken over from another scope.
+    """
 
     status: ProcessStatus
     root: str
@@ -89,9 +92,13 @@ def recover(folder: Path, scope: str) -> list[ProcessRecord]:
     for location in folder.iterdir():
         if location.name not in kept:
             shutil.rmtree(location, ignore_errors=True)
-    found = [replace(record, status=orphaned_status(record.status), scope=scope) for record in records]
-    for record in found:
-        write(folder, record)
+    found = []
+    for record in records:
+        # The root in a copied or moved record lies in the lab's former folder, which another lab may now use.
+        root = record.root if record.scope == scope else ""
+        recovered = replace(record, status=orphaned_status(record.status), root=root, scope=scope)
+        write(folder, recovered)
+        found.append(recovered)
     return found
 
 

@@ -204,9 +204,10 @@ class Supervisor:
             watcher(status)
 
     def _clear(self, identity: str, root: str) -> None:
-        mounts.clear(root)
-        with contextlib.suppress(OSError):
-            Path(root).parent.rmdir()  # only if empty
+        if root:
+            mounts.clear(root)
+            with contextlib.suppress(OSError):
+                Path(root).parent.rmdir()  # only if empty
         shutil.rmtree(self._folder / identity, ignore_errors=True)
 
 

@@ -385,3 +385,19 @@ async def test_closing_stops_all_processes_concurrently(tmp_path: Path) -> None:
     async with asyncio.timeout(DEADLINE_S):
         await it.close()
     assert all(is_gone(one.pid or 0) for one in made)
+
+
+@pytest.mark.parametrize(("suffix", "is_kept"), [("", False), ("-moved", True)], ids=["own", "foreign"])
+async def test_removal_deletes_only_a_root_of_the_same_scope(
+    tmp_path: Path, suffix: str, is_kept: bool
+) -> None:
+    scope = f"test-{os.getpid()}-{os.urandom(4).hex()}"
+    first = Supervisor(tmp_path / "records", scope)
+    first.create(spec(tmp_path, ("touch", "data")))
+    await reaches(first, ProcessPhase.COMPLETED)
+    await first.close()
+
+    await Supervisor(tmp_path / "records", scope + suffix).close()  # this rewrites the record's scope
+    await Supervisor(tmp_path / "records", scope + suffix).remove("web", 1)
+    assert (tmp_path / "web/root/data").exists() == is_kept
+    assert list((tmp_path / "records").iterdir()) == []
