@@ -142,7 +142,7 @@ def _prepare(running: RunningCluster) -> None:
     fresh = running.cluster.store.version == 1
     bootstrap.ensure(running.cluster)
     for controller in kinds.controllers(running.cluster, running.auth):
-        controller.step()
+        runner.step(controller)
     if fresh:
         # No client can have watched the bootstrap writes, so drop their history.
         running.cluster.store.compact()

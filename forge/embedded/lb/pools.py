@@ -120,9 +120,15 @@ def _advertises(advertisement: Json, pool: Json) -> bool:
     if not names and not chosen:
         return True
     labels = pool["metadata"].get("labels") or {}
-    return pool["metadata"]["name"] in names or any(
-        selectors.label_selector(one).matches(labels) for one in chosen
-    )
+    return pool["metadata"]["name"] in names or any(_selects(one, labels) for one in chosen)
+
+
+def _selects(selector: Json, labels: Mapping[str, str]) -> bool:
+    """Return whether *selector* matches *labels*. An invalid selector matches nothing."""
+    try:
+        return selectors.label_selector(selector).matches(labels)
+    except selectors.BadSelector:
+        return False
 
 
 def choose(service: Json, pools: Sequence[AddressPool], taken: Mapping[str, str]) -> Allocation:

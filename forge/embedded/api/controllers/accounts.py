@@ -10,6 +10,7 @@ from forge.embedded.api.auth.rbac import CLUSTER_ROLES
 from forge.embedded.api.auth.reviews import AuthServices
 from forge.embedded.api.auth.tokens import ISSUER, TokenClaims
 from forge.embedded.api.cluster import Cluster
+from forge.embedded.api.controllers.runner import skipping_invalid
 from forge.embedded.api.local import LocalClient
 from forge.embedded.api.machinery import selectors
 from forge.embedded.api.machinery.values import Event, Json, ObjectKey, Record, dig
@@ -39,7 +40,8 @@ class TokenSecretController:
     def step(self) -> float | None:
         for record in self.cluster.store.records("secrets"):
             if record.object.get("type") == _TOKEN_TYPE and not dig(record.object, "data", "token"):
-                self._fill(record)
+                with skipping_invalid(self, record.key):
+                    self._fill(record)
         return None
 
     def _fill(self, record: Record) -> None:
@@ -79,7 +81,8 @@ class RoleAggregationController:
         for record in records:
             chosen = dig(record.object, "aggregationRule", "clusterRoleSelectors") or []
             if chosen:
-                self._aggregate(record, chosen, records)
+                with skipping_invalid(self, record.key):
+                    self._aggregate(record, chosen, records)
         return None
 
     def _aggregate(self, record: Record, chosen: list[Json], records: list[Record]) -> None:

@@ -7,12 +7,14 @@ delay, and never stops the server.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Protocol
 
 from forge.embedded.api.cluster import Cluster
-from forge.embedded.api.machinery.values import Event
+from forge.embedded.api.machinery.selectors import BadSelector
+from forge.embedded.api.machinery.values import Event, ObjectKey
 from forge.embedded.api.status import ApiError
 
 log = logging.getLogger("forge.embedded.api.controllers")  # a stable name: it appears in the JSON log
@@ -61,18 +63,28 @@ class ControllerLoop:
             if self._controller.debounce_s:
                 await asyncio.sleep(self._controller.debounce_s)
             self._wakeup.clear()
-            requeue_s = self._step()
+            requeue_s = step(self._controller)
 
-    def _step(self) -> float | None:
-        try:
-            return self._controller.step()
-        except ApiError as error:
-            log.info(
-                "controller retries", extra={"controller": self._controller.name, "reason": error.message}
-            )
-        except Exception:
-            log.exception("controller failed", extra={"controller": self._controller.name})
-        return _RETRY_S
+
+def step(controller: Controller) -> float | None:
+    """Run one step of *controller*, logging any error. Returns the seconds after which to run it again."""
+    try:
+        return controller.step()
+    except ApiError as error:
+        log.info("controller retries", extra={"controller": controller.name, "reason": error.message})
+    except Exception:
+        log.exception("controller failed", extra={"controller": controller.name})
+    return _RETRY_S
+
+
+@contextlib.contextmanager
+def skipping_invalid(controller: Controller, key: ObjectKey) -> Iterator[None]:
+    """Log an error that the object *key* causes, so that the step continues with the other objects."""
+    try:
+        yield
+    except (ApiError, BadSelector) as error:
+        details = {"controller": controller.name, "object": key.path, "reason": str(error)}
+        log.warning("controller skips an object", extra=details)
 
 
 async def run(cluster: Cluster, controllers: Sequence[Controller]) -> None:

@@ -136,6 +136,9 @@ def test_pools_of_objects_are_advertised_by_name_label_or_all() -> None:
     assert advertised(says()) == ["a", "b"]
     assert advertised(says(ipAddressPools=["b"])) == ["b"]
     assert advertised(says(ipAddressPoolSelectors=[{"matchLabels": {"zone": "a"}}])) == ["a"]
+    mistyped = {"matchExpressions": [{"key": "zone", "operator": "Exist"}]}
+    assert advertised(says(ipAddressPoolSelectors=[mistyped])) == []
+    assert advertised(says(ipAddressPoolSelectors=[mistyped]), says(ipAddressPools=["b"])) == ["b"]
     [one] = pools.of_objects([pool("b", autoAssign=False)], [says()])
     assert (one.automatic, one.ranges) == (False, (pools.parse_range("127.88.3.1-127.88.3.2"),))
 
