@@ -120,6 +120,8 @@ def _link(root: str, target: str, source: str, inner: Sequence[str]) -> None:
     location.mkdir()
     covered = {t.removeprefix(target + "/").split("/", 1)[0] for t in inner}
     for entry in os.scandir(source):
+        if f"{target}/{entry.name}" in inner:
+            continue  # an inner mount hides this entry
         deeper = [t for t in inner if t.startswith(f"{target}/{entry.name}/")]
         if entry.name in covered and deeper:
             _link(root, f"{target}/{entry.name}", entry.path, deeper)

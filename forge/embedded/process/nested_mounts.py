@@ -61,7 +61,7 @@ def write_back(root: str) -> None:
         _apply_renames(root, sources)
     for target, source in sorted(sources.items(), reverse=True):
         if Path(source).is_dir():
-            _move_new_files(Path(root + target), Path(source))
+            _move_new_files(Path(root + target), Path(source), {Path(root + other) for other in sources})
     _record(root).unlink(missing_ok=True)
 
 
@@ -127,8 +127,9 @@ def _is_newer(original: Path, written: Path) -> bool:
     return os.path.lexists(original) and original.lstat().st_mtime_ns > written.lstat().st_ctime_ns
 
 
-def _move_new_files(location: Path, source: Path) -> None:
+def _move_new_files(location: Path, source: Path, mount_points: Collection[Path]) -> None:
     for folder, folders, files in os.walk(location):
+        folders[:] = [name for name in folders if Path(folder, name) not in mount_points]
         destination = source / Path(folder).relative_to(location)
         for path in (Path(folder, name) for name in (*files, *folders)):
             is_link = path.is_symlink()

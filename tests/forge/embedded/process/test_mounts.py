@@ -219,3 +219,21 @@ def test_inner_mounts_of_the_outer_sources_own_files_are_no_renames(tmp_path: Pa
     mounts.materialise(str(root), [BindMount(str(source), "/app"), *crossed])
     mounts.clear(str(root))
     assert contents(source) == {"a": "A", "b": "B"}
+
+
+@pytest.mark.parametrize("is_in_source", [True, False], ids=["over a folder", "at a new name"])
+def test_three_mounts_can_be_nested(tmp_path: Path, is_in_source: bool) -> None:
+    app, client = folder(tmp_path / "app", a="A"), folder(tmp_path / "client", c="C")
+    modules = folder(tmp_path / "modules", m="M")
+    if is_in_source:
+        folder(app / "client", hidden="H")
+    before = sorted(app.rglob("*"))
+    root = tmp_path / "web" / "root"
+    targets = {"/app": app, "/app/client": client, "/app/client/node_modules": modules}
+    mounts.materialise(str(root), [BindMount(str(source), target) for target, source in targets.items()])
+    assert sorted(p.name for p in (root / "app/client").iterdir()) == ["c", "node_modules"]
+    assert (root / "app/client/node_modules/m").read_text() == "M"
+    folder(root / "app/client/dist", new="N")
+    mounts.clear(str(root))
+    assert contents(client) == {"c": "C", "dist/new": "N"}
+    assert sorted(app.rglob("*")) == before
