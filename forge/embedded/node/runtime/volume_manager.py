@@ -20,6 +20,7 @@ from forge.embedded.node.runtime import atomic_writer, volumes
 from forge.embedded.process.spec import BindMount
 
 _RENEWED_AT = 0.8
+_RETRY_S = 3.0
 
 
 @dataclass(slots=True)
@@ -54,9 +55,13 @@ class VolumeManager:
         return ""
 
     def renew_in_s(self) -> float | None:
-        """Return the seconds until the next token renewal, if any."""
-        times = [at for _, at in self.tokens.values()]
-        return max(0.0, min(times) - self.deps.now()) if times else None
+        """Return the seconds until the next token renewal, if any. Call this after `refresh`.
+
+        A token that is still due could not be renewed, for example because its ServiceAccount was deleted. It
+        is retried after a pause.
+        """
+        now = self.deps.now()
+        return min((at - now if at > now else _RETRY_S for _, at in self.tokens.values()), default=None)
 
     def binds(self, pod: Json, container: Json) -> tuple[BindMount, ...]:
         known = {volume["name"]: volume for volume in pod["spec"].get("volumes") or []}
