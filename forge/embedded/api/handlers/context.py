@@ -108,6 +108,14 @@ def check_crd_active(context: RequestContext) -> None:
         raise status.ApiError(405, "MethodNotAllowed", message, details)
 
 
+def check_may_create(context: RequestContext) -> None:
+    """Raise 403 unless the user has the `create` verb, which a PUT or apply of a new object also needs."""
+    user, target = context.request.user, context.request.target
+    access = rbac.AccessRequest("create", target.group, target.resource, target.namespace, target.name)
+    if not context.auth.authorizer.decide(user, access).allowed:
+        raise rbac.forbidden_error(user, access)
+
+
 def check_escalation(context: RequestContext, document: Json) -> None:
     """Raise 403 if *document* is an RBAC role or binding that grants permissions the user lacks.
 

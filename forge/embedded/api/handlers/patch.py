@@ -12,6 +12,7 @@ from forge.embedded.api.handlers.context import (
     check_crd_active,
     check_escalation,
     check_identity,
+    check_may_create,
     check_namespace,
     prune_and_default,
 )
@@ -151,6 +152,7 @@ def _apply(
     if stored is None:
         if subresource:
             raise status.not_found(resource.group, resource.plural, key.name)
+        check_may_create(context)
         check_crd_active(context)
         _refuse_uid(applied, context)
         document = documents.server_side_apply(cluster, resource, None, applied, opts, subresource)

@@ -9,6 +9,7 @@ from forge.embedded.api.handlers.context import (
     RequestContext,
     check_escalation,
     check_identity,
+    check_may_create,
     check_uid,
     prune_and_default,
 )
@@ -94,6 +95,7 @@ def _update(context: RequestContext, subresource: str = "") -> ApiResponse:
     check_escalation(context, body.document)
     rules = strategy.of(resource)
     if rules.create_on_update and context.cluster.store.get(context.key) is None:
+        check_may_create(context)
         record = writes.create(context.cluster, resource, context.key.namespace, body.document, opts)
         return responses.render_record(context.cluster, request, resource, record, form, 201)
     record = writes.update(

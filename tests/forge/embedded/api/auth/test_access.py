@@ -244,3 +244,20 @@ def test_escalation_is_rejected_before_the_write(machine, method, patch_type, na
     assert write(held, rule("get", "secrets")) == 403
     assert machine.cluster.store.version == version
     assert write(held) == (201 if name == "new" else 200)
+
+
+@pytest.mark.parametrize(("method", "verb"), [("PATCH", "patch"), ("PUT", "update")])
+@pytest.mark.parametrize(
+    ("more", "exists", "expected"), [("", False, 403), ("create", False, 201), ("", True, 200)]
+)
+def test_a_write_that_creates_an_object_needs_create(machine, method, verb, more, exists, expected):
+    grant(machine, rule(f"{verb} {more}", "endpoints", resourceNames=["a"]))
+    path = "/api/v1/namespaces/default/endpoints"
+    body = {"apiVersion": "v1", "kind": "Endpoints", "metadata": {"name": "a"}}
+    if exists:
+        machine.made(path, body)
+    code, _ = machine.call(
+        method, f"{path}/a", body, user=BOT, query={"fieldManager": "bot"}, patch_type=APPLY
+    )
+    assert code == expected
+    assert machine.there(f"{path}/a") == (expected != 403)
