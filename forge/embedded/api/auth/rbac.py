@@ -19,6 +19,10 @@ CLUSTER_ROLES = f"clusterroles.{_GROUP}"
 BINDINGS = f"rolebindings.{_GROUP}"
 CLUSTER_BINDINGS = f"clusterrolebindings.{_GROUP}"
 _WATCHED = {ROLES, CLUSTER_ROLES, BINDINGS, CLUSTER_BINDINGS}
+_FULL_AUTHORITY: tuple[Json, ...] = (
+    {"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]},
+    {"verbs": ["*"], "nonResourceURLs": ["*"]},
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,10 +84,7 @@ class Authorizer:
     def rules(self, user: User, namespace: str) -> list[Json]:
         """List the rules that apply to *user* in *namespace*, cluster-wide rules first."""
         if user.is_admin:
-            return [
-                {"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]},
-                {"verbs": ["*"], "nonResourceURLs": ["*"]},
-            ]
+            return list(_FULL_AUTHORITY)
         return [rule for grant in self.grants(user, namespace) for rule in grant.rules]
 
     def grants(self, user: User, namespace: str) -> Iterator[_Grant]:
@@ -105,14 +106,14 @@ class Authorizer:
 
     def _add(self, index: dict[str, list[_Grant]], binding: Json, key: ObjectKey) -> None:
         ref = binding.get("roleRef") or {}
-        rules = tuple(self.role_rules(ref, key.namespace))
+        rules = tuple(self.role_rules(ref, key.namespace) or ())
         for subject in binding.get("subjects") or []:
             name, message = _subject(subject, key.namespace)
             grant = _Grant(key.name, key.namespace, ref.get("name", ""), ref.get("kind", ""), message, rules)
             index.setdefault(name, []).append(grant)
 
-    def role_rules(self, ref: Json, namespace: str) -> list[Json]:
-        """Return the rules of the role that a binding's roleRef *ref* names, or [] if it is missing."""
+    def role_rules(self, ref: Json, namespace: str) -> list[Json] | None:
+        """Return the rules of the role that a binding's roleRef *ref* names, or None if it is missing."""
         name = ref.get("name", "")
         key = (
             ObjectKey(ROLES, namespace, name)
@@ -120,7 +121,7 @@ class Authorizer:
             else ObjectKey(CLUSTER_ROLES, "", name)
         )
         found = self._store.get(key)
-        return list(dig(found.object, "rules") or []) if found else []
+        return list(dig(found.object, "rules") or []) if found else None
 
 
 def _subject(subject: Json, namespace: str) -> tuple[str, str]:
@@ -194,14 +195,19 @@ def covers(rules: list[Json], wanted: Json) -> bool:
     return True
 
 
-def check_escalation(authorizer: Authorizer, user: User, target: str, document: Json) -> None:
+def check_escalation(
+    authorizer: Authorizer, user: User, target: str, document: Json, old: Json | None
+) -> None:
     """Raise 403 if a role or binding would grant permissions that *user* lacks.
 
     A user with the `escalate` verb on the role, or the `bind` verb on a binding's role, may grant anything.
     *target* is the storage name of the resource being written, such as `roles.rbac.authorization.k8s.io`.
-    Non-RBAC resources always pass.
+    Non-RBAC resources always pass, as do changes to only the finalizers or owners of the stored *old*.
+    Raises 404 if a binding's role does not exist, because its permissions cannot be checked.
     """
     if user.is_admin or target not in _WATCHED:
+        return
+    if old is not None and _without_gc_fields(document) == _without_gc_fields(old):
         return
     namespace = document["metadata"].get("namespace", "")
     plural = target.split(".", maxsplit=1)[0]
@@ -213,6 +219,8 @@ def check_escalation(authorizer: Authorizer, user: User, target: str, document: 
         plural_asked = "roles" if ref.get("kind") == "Role" else "clusterroles"
         if authorizer.decide(user, AccessRequest(right, _GROUP, plural_asked, namespace, named)).allowed:
             return
+        if wanted is None:
+            raise status.not_found(_GROUP, plural_asked, named)
     if (
         right == "escalate"
         and authorizer.decide(user, AccessRequest(right, _GROUP, plural, namespace, named)).allowed
@@ -228,6 +236,17 @@ def check_escalation(authorizer: Authorizer, user: User, target: str, document: 
             f"not currently held:\n{rendered}"
         )
         raise status.forbidden(_GROUP, plural, document["metadata"].get("name", ""), why)
+    # An aggregation rule can collect the rules of any ClusterRole.
+    aggregates = any(dig(role, "aggregationRule", "clusterRoleSelectors") for role in (document, old))
+    if aggregates and not all(covers(current, rule) for rule in _FULL_AUTHORITY):
+        why = "must have cluster-admin privileges to use the aggregationRule"
+        raise status.forbidden(_GROUP, plural, named, why)
+
+
+def _without_gc_fields(document: Json) -> Json:
+    """Return an object without the metadata that garbage collection changes."""
+    ignored = ("finalizers", "ownerReferences", "managedFields")
+    return document | {"metadata": {k: v for k, v in document["metadata"].items() if k not in ignored}}
 
 
 def _go_rule(rule: Json) -> str:

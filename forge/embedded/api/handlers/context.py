@@ -121,4 +121,8 @@ def check_escalation(context: RequestContext, document: Json) -> None:
 
     A user with the `escalate` or `bind` verb is exempt. Call this before writing the document.
     """
-    rbac.check_escalation(context.auth.authorizer, context.request.user, context.resource.storage, document)
+    stored = context.cluster.store.get(context.key)
+    old = stored.object if stored else None
+    rbac.check_escalation(
+        context.auth.authorizer, context.request.user, context.resource.storage, document, old
+    )

@@ -261,3 +261,57 @@ def test_a_write_that_creates_an_object_needs_create(machine, method, verb, more
     )
     assert code == expected
     assert machine.there(f"{path}/a") == (expected != 403)
+
+
+AGGREGATION = {"aggregationRule": {"clusterRoleSelectors": [{"matchLabels": {"a": "b"}}]}}
+EVERYTHING = [
+    {"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]},
+    {"verbs": ["*"], "nonResourceURLs": ["*"]},
+]
+
+
+def rbac_rule(verbs: str) -> dict[str, Any]:
+    return rule(verbs, "*", apiGroups=["rbac.authorization.k8s.io"])
+
+
+@pytest.mark.parametrize(
+    ("held", "allowed"),
+    [
+        pytest.param([rbac_rule("create patch")], False, id="writing roles is not enough"),
+        pytest.param([rbac_rule("create patch escalate")], True, id="escalate"),
+        pytest.param(EVERYTHING, True, id="every permission"),
+    ],
+)
+def test_setting_or_removing_an_aggregation_rule_needs_every_permission(machine, held, allowed):
+    grant(machine, *held, cluster=True)
+    roles = f"{RBAC}/clusterroles"
+    machine.made(roles, {"metadata": {"name": "old"}} | AGGREGATION)
+    created, _ = machine.call("POST", roles, {"metadata": {"name": "new"}} | AGGREGATION, user=BOT)
+    removed, _ = machine.call("PATCH", f"{roles}/old", {"aggregationRule": None}, user=BOT)
+    assert (created, removed) == ((201, 200) if allowed else (403, 403))
+    assert machine.call("POST", roles, {"metadata": {"name": "plain"}}, user=BOT)[0] == 201
+
+
+@pytest.mark.parametrize("kind", ["Role", "ClusterRole"])
+@pytest.mark.parametrize(
+    ("verbs", "role", "expected"),
+    [("create", "missing", 404), ("create bind", "missing", 201), ("create", "empty", 201)],
+)
+def test_binding_a_missing_role_needs_bind(machine, kind, verbs, role, expected):
+    grant(machine, rbac_rule(verbs))
+    machine.made(f"{RBAC}/clusterroles", {"metadata": {"name": "empty"}})
+    machine.made(f"{RBAC}/namespaces/default/roles", {"metadata": {"name": "empty"}})
+    body = {"metadata": {"name": "new"}, "roleRef": {"kind": kind, "name": role}}
+    assert machine.call("POST", f"{RBAC}/namespaces/default/rolebindings", body, user=BOT)[0] == expected
+
+
+def test_only_finalizers_and_owners_can_change_on_a_binding_whose_role_is_gone(machine):
+    grant(machine, rbac_rule("patch"))
+    path = f"{RBAC}/namespaces/default/rolebindings"
+    metadata = {"name": "held", "finalizers": ["lab.test/hold"]}
+    machine.made(path, {"metadata": metadata, "roleRef": {"kind": "Role", "name": "gone"}})
+    assert machine.call("PATCH", f"{path}/held", {"metadata": {"finalizers": None}}, user=BOT)[0] == 200
+    assert (
+        machine.call("PATCH", f"{path}/held", {"subjects": [{"kind": "User", "name": "a"}]}, user=BOT)[0]
+        == 404
+    )
