@@ -101,11 +101,8 @@ def _address(cluster: Cluster, document: Json) -> None:
 
 def _other_specs(cluster: Cluster, document: Json) -> Iterator[Json]:
     """Yield the spec of every stored Service, except the one that *document* updates."""
-    metadata = document["metadata"]
-    is_update = bool(metadata.get("resourceVersion"))
-    own_key = (metadata.get("namespace"), metadata.get("name"))
     for record in cluster.store.records("services"):
-        if not (is_update and (record.key.namespace, record.key.name) == own_key):
+        if record.object["metadata"]["uid"] != document["metadata"]["uid"]:
             yield record.object.get("spec") or {}
 
 

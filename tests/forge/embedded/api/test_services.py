@@ -60,3 +60,20 @@ def test_a_health_check_port_is_taken_too(api):
     theirs = api.made(THEIRS, web(type="LoadBalancer", externalTrafficPolicy="Local"))
     ours = api.made(OURS, web(type="NodePort"))
     assert theirs["spec"]["healthCheckNodePort"] not in node_ports(ours)
+
+
+def test_a_put_without_a_resource_version_keeps_the_address_and_node_port(api):
+    before = api.made(OURS, web(type="NodePort"))
+    code, after = api.call("PUT", f"{OURS}/web", web(type="NodePort", selector={"app": "web"}))
+    assert code == 200
+    assert after["spec"] == before["spec"] | {"selector": {"app": "web"}}
+
+
+def test_a_put_without_a_resource_version_cannot_take_another_services_node_port(api):
+    (taken,) = node_ports(api.made(THEIRS, web(type="NodePort")))
+    api.made(OURS, web())
+    code, refusal = api.call(
+        "PUT", f"{OURS}/web", web(type="NodePort", ports=[{"port": 80, "nodePort": taken}])
+    )
+    assert code == 422
+    assert "provided port is already allocated" in refusal["message"]
