@@ -111,7 +111,8 @@ class NamespaceDeletionController:
             document["status"]["conditions"] = self._conditions(document, left)
             self._client.update_status(self._client.resource("namespaces"), document)
         else:
-            finalize(self.cluster, namespace, [])
+            finalizers = dig(document, "spec", "finalizers") or []
+            finalize(self.cluster, namespace, [name for name in finalizers if name != "kubernetes"])
 
     def _empty(self, namespace: str) -> list[Json]:
         """Delete everything in *namespace* and return the objects held by finalizers or grace periods."""

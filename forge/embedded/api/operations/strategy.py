@@ -123,15 +123,15 @@ def bumps_generation(strategy: Strategy, new: Json, old: Json) -> bool:
 def split_status(strategy: Strategy, new: Json, old: Json | None, subresource: str) -> None:
     """Reset the parts of *new* that a write to *subresource* may not change, from *old*.
 
-    A write to the main resource or to /scale cannot change `status`. A write to /status can change only
-    `status` and metadata. Kinds without a status subresource are left alone.
+    A write to the main resource, /scale or /finalize cannot change `status`. A write to /status can change
+    only `status` and metadata. Kinds without a status subresource are left alone.
     """
     if not strategy.has_status:
         return
     if subresource == "status":
         for key in (set(new) | set(old or {})) - {"apiVersion", "kind", "metadata", "status"}:
             _copy_field(new, old or {}, key)
-    elif subresource in ("", "scale"):
+    elif subresource in ("", "scale", "finalize"):
         _copy_field(new, old or {}, "status")
 
 

@@ -144,7 +144,7 @@ def replace(
     if subresource == "status":
         _only_status(resource, new, old)
     strategy.split_status(rules, new, old, subresource)
-    if subresource != "status":
+    if subresource not in ("status", "finalize"):
         rules.update(cluster, new, old)
     if subresource != "status" and strategy.bumps_generation(rules, new, old):
         new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1

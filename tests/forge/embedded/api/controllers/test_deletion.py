@@ -224,3 +224,27 @@ def test_deleted_bootstrap_objects_are_recreated(machine: InProcessApi, path: st
     assert machine.call("DELETE", path)[0] == 200
     machine.settle()
     assert machine.call("GET", path)[1]["metadata"]["uid"] != before
+
+
+TEAM = "/api/v1/namespaces/team"
+
+
+def team(*finalizers: str) -> dict[str, Any]:
+    return {"metadata": {"name": "team"}, "spec": {"finalizers": list(finalizers)}}
+
+
+def test_only_finalize_changes_a_namespaces_finalizers(machine: InProcessApi) -> None:
+    machine.made("/api/v1/namespaces", team())
+    assert machine.call("PUT", TEAM, team(*HOLD))[1]["spec"] == {"finalizers": ["kubernetes"]}
+    _, after = machine.call("PUT", f"{TEAM}/finalize", team(*HOLD) | {"status": {"phase": "Terminating"}})
+    assert (after["spec"], after["status"]) == ({"finalizers": HOLD}, {"phase": "Active"})
+
+
+def test_a_namespace_stays_until_its_last_finalizer_is_removed(machine: InProcessApi) -> None:
+    machine.made("/api/v1/namespaces", team())
+    machine.call("PUT", f"{TEAM}/finalize", team("kubernetes", *HOLD))
+    machine.call("DELETE", TEAM)
+    machine.settle()
+    assert machine.call("GET", TEAM)[1].get("spec") == {"finalizers": HOLD}
+    assert machine.call("PUT", f"{TEAM}/finalize", team())[0] == 200
+    assert not machine.there(TEAM)
