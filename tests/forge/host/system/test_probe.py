@@ -34,7 +34,11 @@ def listener(answer: bytes | None, address: str = "127.0.0.1") -> Iterator[tuple
         def serve() -> None:
             peer, _ = server.accept()
             with peer:
-                asked.append(peer.recv(4096))
+                request = peer.recv(4096)
+                # bash sends its request line by line, and a close before its end would reset the connection.
+                while request.startswith(b"GET") and not request.endswith(b"\r\n\r\n"):
+                    request += peer.recv(4096) or b"\r\n\r\n"
+                asked.append(request)
                 if answer is None:
                     done.wait(30)
                 else:
