@@ -1,9 +1,8 @@
 """Readiness: whether a traffic manager should send clients to this gateway.
 
 The gateway must be listening and not draining, with valid certificates, its secret files, a fresh overlay and
-the
-required routes. A new gateway also waits for the keys and spend in its shared store. One provider's failure
-does not affect readiness while another candidate is open.
+the required routes. A new gateway also waits for the keys and spend in its shared store. One provider's
+failure does not affect readiness while another candidate is open.
 """
 
 from __future__ import annotations

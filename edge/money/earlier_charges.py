@@ -1,9 +1,9 @@
 """Backfill the per-key usage breakdowns that releases up to 0.7.0 did not write to the usage file.
 
 With them, any gateway can correct those days. Two copies of a file must not both add the charges that they
-have in common. So a day's breakdowns are named
-after the first run (see `edge.money.runs`) that spent anything on that day or later. Copies share that run
-only if they were made after it began. If both then served on that day, the larger breakdown of a key counts.
+have in common. So a day's breakdowns are named after the first run (see `edge.money.runs`) that spent
+anything on that day or later. Copies share that run only if they were made after it began. If both then
+served on that day, the larger breakdown of a key counts.
 
 Every function blocks, and runs within the caller's transaction.
 """

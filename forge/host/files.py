@@ -115,13 +115,12 @@ class LabFiles:
         """Yield (relative name, digest) for each file below *path* that *ignored* does not exclude.
 
         A symbolic link yields its target instead of a digest, and an executable's digest gets a suffix. Only
-        directories are checked against spec.root,
-        because any file that is not a link lies inside its directory.
+        directories are checked against spec.root, because any file that is not a link lies inside its
+        directory.
 
         Editors' temporary files are left out. So are sockets, pipes and files that this user may not read,
         and a build that needs one reports that. Reading is simply attempted, because `os.access` ignores
-        capabilities and errs on network
-        shares.
+        capabilities and errs on network shares.
         """
 
         def walk(inner: str) -> Iterator[tuple[str, str]]:

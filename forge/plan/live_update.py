@@ -2,8 +2,7 @@
 
 A live update changes only files that `build.liveUpdate` maps into the image. The image's history lists its
 versions since its last full build, each with the services and workloads that it restarts. A container is up
-to date as long as no
-later version concerns it, although new containers get the newest one.
+to date as long as no later version concerns it, although new containers get the newest one.
 """
 
 from __future__ import annotations

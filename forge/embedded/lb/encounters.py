@@ -1,8 +1,7 @@
 """Record when a partition or an impaired link last affected a connection to an embedded cluster.
 
 This is the evidence that a network fault affected real traffic. The partition and each link have a file in
-the
-cluster's directory, which holds that Unix time.
+the cluster's directory, which holds that Unix time.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """A blocking client for the supervisor daemon, using one connection per call.
 
 Calls that create, start, stop or remove a process or reserve a subnet start the daemon if needed; others
-never do. Operations are idempotent, so a call is retried on
-a new daemon if the old one dies.
+never do. Operations are idempotent, so a call is retried on a new daemon if the old one dies.
 """
 
 from __future__ import annotations

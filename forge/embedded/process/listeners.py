@@ -98,8 +98,7 @@ class Listeners:
 
         The caller's own listener on the port comes first, and then the service that publishes the port.
         Otherwise the lab's only listener on the port answers, and several are refused as ambiguous. If the
-        lab has none, the connection goes to the
-        machine's localhost.
+        lab has none, the connection goes to the machine's localhost.
 
         Args:
             publisher: The service that publishes this port on the machine, if any.

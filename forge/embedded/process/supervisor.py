@@ -115,8 +115,7 @@ class Supervisor:
 
         *spec* is required for a process that was recovered from an earlier supervisor's records. Otherwise it
         replaces the current spec if it publishes the same ports, except that a process which was stopped on
-        request keeps its PATH. Raises OperationFailed if the process is
-        unknown or cannot start.
+        request keeps its PATH. Raises OperationFailed if the process is unknown or cannot start.
         """
         if name in self._live:
             process = self._live[name]

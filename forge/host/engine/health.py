@@ -110,8 +110,7 @@ def with_image_check(engine: Engine, observed: Observed, check: HealthCheck) -> 
 
     Any other check, or one whose image has no HEALTHCHECK, is returned unchanged. Forge runs the HEALTHCHECK
     command at the check's interval, because Docker's first result may take 30 s, and Podman needs systemd to
-    run it. The
-    service gets as long to start as the engine would give it.
+    run it. The service gets as long to start as the engine would give it.
     """
     container = engine.container(observed.id) if check.type is ProbeType.IMAGE else None
     if container is None:

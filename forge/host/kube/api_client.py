@@ -131,8 +131,7 @@ def _configure_proxy(configuration: Configuration, proxy: str | None) -> None:
     """Set the client's proxy, by kubectl's rules.
 
     *proxy*, the kubeconfig's `proxy-url`, is always used. Without it, HTTPS_PROXY (HTTP_PROXY for an http://
-    server) is used, unless NO_PROXY
-    matches or the server is on this machine.
+    server) is used, unless NO_PROXY matches or the server is on this machine.
     """
     server = urlsplit(configuration.host)
     if proxy:

@@ -16,8 +16,7 @@ def rank(api_version: str, kind: str) -> int:
     """Return a kind's place in the apply order, from 0 (first) to 4 (last).
 
     Namespaces and CRDs get 0, workloads 2, other built-in kinds 1, and custom resources 3. Webhooks and
-    APIServices
-    get 4, because they block requests until their backend runs.
+    APIServices get 4, because they block requests until their backend runs.
     """
     if kind in _DEFINITIONS:
         return 0

@@ -72,8 +72,8 @@ class GarbageCollector:
         """Delete a dependent whose owners are all gone or waiting for its deletion.
 
         A dependent that still has a live owner only loses its references to the others. One with an owner of
-        a kind that is not served is kept too. Returns the seconds
-        to wait if a missing owner may yet be created, and otherwise None.
+        a kind that is not served is kept too. Returns the seconds to wait if a missing owner may yet be
+        created, and otherwise None.
         """
         if dig(record.object, "metadata", "deletionTimestamp"):
             return None

@@ -1,8 +1,7 @@
 """Run and validate x-kubernetes-validations (CEL) rules.
 
 A rule that references `oldSelf` runs only if there is an old value, unless it sets optionalOldSelf. Other
-rules are skipped for values that an update leaves
-unchanged (ratcheting).
+rules are skipped for values that an update leaves unchanged (ratcheting).
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Serve `GET pods/NAME/log` from the supervisor's log files.
 
 `--follow` ends when the container exits, and does not continue after a restart. More lines are read only
-after the client has consumed the previous ones,
-so a slow client uses no extra memory.
+after the client has consumed the previous ones, so a slow client uses no extra memory.
 """
 
 from __future__ import annotations

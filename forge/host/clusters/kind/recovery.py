@@ -122,8 +122,7 @@ def _is_expected(pod: Object, node_started: float) -> bool:
     """Return whether a pod is expected to become ready again after its node has restarted.
 
     A pod that was unready before the restart is not expected back if it is Pending, or has crashed again
-    since. Pending pods are
-    included, because a restarted pod is Pending again while its init containers run.
+    since. Pending pods are included, because a restarted pod is Pending again while its init containers run.
     """
     phase, ready = pod["status"].get("phase"), _ready(pod)
     if phase not in ("Running", "Pending") or "deletionTimestamp" in pod["metadata"]:
