@@ -51,7 +51,12 @@ class LogCursor:
 
     @property
     def resume_ns(self) -> int:
-        return max(self.floor_ns, self.last_ns - _OVERLAP_NS)
+        """The time from which to read the log again, early enough for the last line to come again.
+
+        It may lie before the floor. After `--tail=1` the floor is the time of the last line itself, and
+        Podman, which rounds `--since`, would often leave that line out.
+        """
+        return self.last_ns - _OVERLAP_NS if self._last else self.floor_ns
 
     def advance(self, entries: Iterable[LogEntry]) -> Iterator[LogEntry]:
         """Yield the entries that no earlier call has delivered."""

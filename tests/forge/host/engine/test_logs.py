@@ -62,8 +62,16 @@ def test_resuming_delivers_only_new_entries():
 
 def test_nothing_before_the_floor_is_delivered():
     cursor = LogCursor(2 * SECOND)
-    assert list(cursor.advance([entry(1.9, "before"), entry(2, "from")])) == [entry(2, "from")]
     assert cursor.resume_ns == 2 * SECOND
+    assert list(cursor.advance([entry(1.9, "before"), entry(2, "from")])) == [entry(2, "from")]
+
+
+def test_a_follower_resumes_before_its_last_line_even_if_that_is_the_floor():
+    cursor = LogCursor(2 * SECOND)
+    assert list(cursor.advance([entry(2, "tail")])) == [entry(2, "tail")]
+    assert cursor.resume_ns < 2 * SECOND
+    again = [entry(1.5, "before", "stderr"), entry(2, "tail"), entry(3, "new")]
+    assert list(cursor.advance(again)) == [entry(3, "new")]
 
 
 @pytest.mark.parametrize(
