@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
 
 class MonthAmounts(NamedTuple):
-    """One month's amounts by item: from this file, from other gateways, and from corrections.
+    """One month's daily spend totals in three parts, which `for_all_gateways` adds up.
 
-    These are the arguments of `for_all_gateways`.
+    The parts are this usage file's own spend, other gateways' spend, and the corrections made by `reprice`.
     """
 
     own: dict[Item, float]
@@ -81,8 +81,9 @@ def read_bill(scratch: sqlite3.Connection, prefix: str, since: str, until: str, 
 def read_month(database: sqlite3.Connection, prefix: str, month: str) -> MonthAmounts:
     """Return a month's spend in three parts: this usage file's, other gateways', and corrections.
 
-    If the file's own spend has not been shared through the store yet, the amounts are computed as if it had
-    been. The changes needed for that are rolled back, because only the file's gateway may make them.
+    The file may have received the month's records from the store without having sent its own spend yet. The
+    amounts are then computed as if it had sent it. The changes needed for that are rolled back, because only
+    the file's gateway may make them.
     """
     own = read_books(database, month, {})
     table = ShareTable(database, Sharing(prefix), month)
@@ -115,7 +116,10 @@ def is_shared(database: sqlite3.Connection, prefix: str, month: str) -> bool:
 
 
 def last_prefix(database: sqlite3.Connection) -> str | None:
-    """Return the key prefix of the store that this usage file last used; None if it never had one."""
+    """Return the store key prefix of the latest day of shared spend in the usage file.
+
+    Returns None if the file has no spend totals that were shared through a store.
+    """
     query = "SELECT prefix FROM shares WHERE prefix != '' ORDER BY day DESC LIMIT 1"
     (prefix,) = database.execute(query).fetchone() or (None,)
     return None if prefix is None else str(prefix)

@@ -22,7 +22,10 @@ TENANT_AMOUNTS: Final = {
     ESTIMATED: f"total(usd) FROM charges WHERE basis IN {ESTIMATED_BASES}",
     UNPRICED_REQUESTS: "total(requests) FROM unpriced WHERE 1",
 }
-"""The SQL fragment that sums a tenant's USD, estimated USD or unpriced requests, by item detail."""
+"""The SQL fragments that sum a tenant's USD, its estimated USD and its unpriced requests.
+
+Each is keyed by the `Item.detail` value that names that kind of total.
+"""
 
 _DAILY_SUMS: Final = """
     SELECT period, source, name, detail, owner, amount FROM sums

@@ -1,8 +1,9 @@
 """Decide whether a request fits under its upstream's caps, its account's and its tenant's budget. No I/O.
 
-A request's cost is known only at its end, so parallel requests could pass a cap together. Each one therefore
+A request's cost is known only at its end, so parallel requests could exceed a cap together. Each one
+therefore
 reserves the most that it can cost. A request is sent while the spend plus the other requests' reservations is
-below each cap, so the bill passes a cap by one request at most.
+below each cap, so the bill exceeds a cap by one request at most.
 """
 
 from __future__ import annotations
@@ -162,7 +163,11 @@ def paying_accounts(
 
 
 def settled(booked: Costs, reservations: Iterable[Reservation]) -> Costs:
-    """Return the costs of ended requests: *booked* without the estimates for those that still run."""
+    """Return the costs of the requests that have ended, by day and scope.
+
+    *booked* includes an estimated cost for each running request. Those estimates, which *reservations*
+    record, are subtracted.
+    """
     costs = dict(booked)
     for each in reservations:
         key = (each.day, each.scope)
@@ -201,11 +206,12 @@ def decide(
     configured: Collection[Payee],
     today: str,
 ) -> tuple[dict[Claim, Admission], list[Reservation]]:
-    """Decide for each paid request's claim, oldest first, whether it is admitted, waits or is refused.
+    """Decide for each paid request's claim, in the given order, whether it is admitted, waits or is refused.
 
-    Returns the decisions and the new reservations that they make. The oldest request that waits for a cap
+    Returns the decisions and the new reservations that they make. The first request that waits for a cap
     reserves too, or a busier process would always take its turn. A request that waits for its tenant's budget
-    reserves nothing else, so that it delays no other tenant.
+    reserves nothing else, so that it delays no other tenant. A health probe (`must_fit`) reserves only if it
+    is admitted.
     """
     held = _by_scope(reservations, configured)
     verdicts = {}

@@ -58,7 +58,10 @@ class UsageConnection:
 
     @contextmanager
     def transaction(self) -> Iterator[sqlite3.Connection]:
-        """Run one transaction while no other process writes."""
+        """Yield the SQLite connection inside a write transaction, which is committed when the block ends.
+
+        Other writers wait meanwhile. An exception rolls the transaction back and closes the connection.
+        """
         with self._in_use, _explaining(self._file):
             try:
                 database = self._begin()
@@ -105,7 +108,7 @@ class UsageConnection:
     def _begin_again(self, database: sqlite3.Connection) -> bool:
         """Begin a transaction on the open connection. Return False if the file must be reopened.
 
-        That is the case if it was deleted, or written other than through SQLite.
+        That is the case if it was deleted or replaced, has shrunk, or was written other than through SQLite.
         """
         before = self._status
         now = self._note_status()
@@ -170,7 +173,7 @@ def writing(file: Path) -> Iterator[sqlite3.Connection]:
 
 @contextmanager
 def reading(file: Path) -> Iterator[sqlite3.Connection | None]:
-    """Open the file for reading. Yield None if nothing has been saved yet."""
+    """Yield a connection for reading the usage file, or None if the file is missing or still empty."""
     if not os.path.lexists(file):
         yield None
         return
@@ -211,7 +214,11 @@ def is_writable(file: Path) -> bool:
 
 
 def _is_read_only_and_idle(file: Path) -> bool:
-    """Return whether the usage file is read-only here and has no write-ahead log or journal to read."""
+    """Return whether the usage file is read-only here, and must be opened without SQLite's log files.
+
+    That is so if no write-ahead log or journal has anything to read, and the `-wal` or `-shm` file is missing
+    or unreadable.
+    """
     if is_writable(file) or is_writable(Path(os.path.realpath(file))):
         return False
     if write_ahead_log.has_content(file) or companion(file, "-journal").exists():

@@ -54,10 +54,10 @@ class EarlierSpend(NamedTuple):
         )
 
     def is_covered(self, share: Share) -> bool:
-        """Return whether another usage file's daily total for the same item is large enough to include ours.
+        """Return whether another usage file's daily total for the same item is at least as large as *share*.
 
-        *share* is this file's total. If another file has withdrawn its share, only an equal amount counts,
-        since that file may rely on this one.
+        *share* is this file's total, and the result is False if it is already 0. If `mark-copy` has withdrawn
+        another file's total, only an equal amount counts, since that file may rely on this one.
         """
         amounts = [each.amount for each in self.others.get(share.item, ())]
         if not share.amount or not amounts:
@@ -77,10 +77,10 @@ class EarlierSpend(NamedTuple):
 
 
 def check_earlier_spend(database: sqlite3.Connection, prefix: str, month: str) -> EarlierSpend:
-    """Return a month's shared spend from usage files of 0.6.0 or earlier, and restore any that was lost.
+    """Return a month's shared spend from usage files of 0.6.0 or earlier, and restore any that nobody counts.
 
-    If every copy of a file has withdrawn the same amount as a duplicate, nobody counts it. The file whose
-    writer name sorts first then restores it.
+    That happens if `mark-copy` has withdrawn the same daily total as a duplicate at every copy of a file. If
+    this file's writer name sorts first among them, its amount is set back in the database.
     """
     earlier = _read(database, prefix, month)
     for at, share in enumerate(earlier.own):

@@ -70,9 +70,11 @@ class Correction(NamedTuple):
 
 
 def at_prices(prices: Mapping[Payee, PriceList]) -> Rule:
-    """Return a rule that prices the day's tokens again at *prices*.
+    """Return a correction rule that recomputes the cost of a day's charges from their tokens, at *prices*.
 
-    The rule leaves alone each charge that cannot be computed from its tokens.
+    The rule keeps the costs that an API reported, and skips charges that need details which the usage file
+    lacks, such as media. It raises UsageFileError if it cannot tell which prices applied, as when they depend
+    on the hour.
     """
 
     def recompute_all(charges: Charges) -> Charges:
@@ -148,7 +150,8 @@ def to_total(usd: float, *upstreams: str | None) -> Rule:
 def _billed_by(upstream: str | None, charges: Charges) -> Charges:
     """Return the charges of the upstream named *upstream*, which may be a unique prefix of its name.
 
-    With None, only one upstream may have charged. Raises UsageFileError otherwise.
+    With None, return those of the only upstream that charged. Raises UsageFileError if no upstream or several
+    match.
     """
     if upstream is None:
         paid = {key: each for key, each in charges.items() if key.usage.is_paid or each.usd > ROUNDING_USD}
@@ -262,7 +265,7 @@ def is_running(by_process: Mapping[int, list[Reservation]], day: str, model: str
 
 
 def read_charges(database: sqlite3.Connection, day: str, model: str) -> Charges:
-    """Return the model's charges on *day*, without those that were taken back."""
+    """Return the usage file's itemised charges for *model* on *day*, without the rows that are all zero."""
     charges = {}
     for row in database.execute(_CHARGES, (day, model)):
         _, tenant, key, _, is_paid, billed_as, account, basis, *amounts = row
@@ -308,10 +311,8 @@ def itemise_earlier_releases(database: sqlite3.Connection, day: str, model: str)
 
 
 def _tokens(charge: Charge) -> int:
-    """Return the input and output tokens together."""
     return charge.input_tokens + charge.output_tokens
 
 
 def _total(charges: Charges) -> float:
-    """Return the USD of all *charges*."""
     return sum(charge.usd for charge in charges.values())

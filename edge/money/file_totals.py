@@ -33,9 +33,11 @@ _Versioned = TypeVar("_Versioned", Share, Breakdown)
 def daily_totals(
     files: Mapping[sqlite3.Connection, str | None], since: str, until: str
 ) -> dict[UsageKey, Amounts]:
-    """Return the summed daily usage rows of *files*, which maps each file to its store's prefix.
+    """Add up the usage rows of several usage files by day, from *since* through *until*.
 
-    Raises UsageFileError.
+    *files* maps a scratch copy of each file to its store's key prefix, or None. Usage that copies of one file
+    have in common counts once, and corrections from the store are applied. Raises UsageFileError if common
+    spend of a cent or more cannot be separated.
     """
     totals: dict[UsageKey, Amounts] = defaultdict(Amounts)
     for database in files:

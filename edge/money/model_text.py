@@ -76,7 +76,10 @@ def message_parts(messages: object) -> list[dict[str, object]]:
 
 
 def body_tokens(body: object, bytes_per_token: int) -> int | None:
-    """Estimate the output in a decoded response; None if it shows none, as a background response does."""
+    """Estimate the generated tokens in a decoded response body.
+
+    Returns None if the body has no output field, or is a background response that has not finished.
+    """
     if isinstance(body, dict) and body.get("status") not in _UNFINISHED:
         for name in _OUTPUTS:
             if name in body:
@@ -85,7 +88,10 @@ def body_tokens(body: object, bytes_per_token: int) -> int | None:
 
 
 def event_bytes(event: Event) -> int:
-    """Return the bytes of new output in a stream event. Events that repeat text count as 0."""
+    """Return the bytes of newly generated text in a stream event.
+
+    Audio counts as 0, and so do the events of the Responses API that repeat earlier text.
+    """
     choices = event.choices
     if choices is None:
         is_audio = event.type is not None and event.type.endswith("audio.delta")

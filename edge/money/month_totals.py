@@ -1,7 +1,7 @@
-"""Read the few totals that limit a paid request, for all gateways together.
+"""Read the spend totals that a paid request's caps are checked against, for all gateways together.
 
-Caps need only today and the month, so its other days count as one, EARLIER. The totals of upstreams come
-from the table `sums`, and a tenant's from its own rows.
+Caps need only today and the whole month, so the month's other days are added up under the day key EARLIER.
+The totals of upstreams come from the table `sums`, and a tenant's from its own rows.
 """
 
 from __future__ import annotations
@@ -123,10 +123,12 @@ class MonthTotals:
     def spend(
         self, payees: Mapping[Payee, str], local: list[Reservation], remote: list[Reservation]
     ) -> dict[Scope, Spend]:
-        """Return what ended requests have cost at each upstream and account.
+        """Return today's and this month's cost of ended requests at all gateways, by upstream and account.
 
-        An account's spend is that of its upstreams, so a new account counts their past once, whichever files
-        have it.
+        *payees* maps each configured upstream to its account. *local* and *remote* are the reservations of
+        running requests in this file and at other gateways. An account's spend is computed from that of its
+        upstreams, so a newly configured account counts their earlier spend once, whichever usage files
+        recorded it.
         """
         own = self.ended(self.own, local)
         if self._prefix is None:

@@ -33,7 +33,7 @@ TEXT_UNITS: Final = {
 """The `genai-prices` unit name for each price that an operator can configure."""
 
 SPECIAL_TIERS: Final = frozenset(("flex", "priority", "fast", "ultrafast"))
-"""The tiers that are not billed at a model's standard prices."""
+"""The API service tiers, as in `service_tier: flex`, that are not billed at a model's standard prices."""
 
 _BASE_UNITS: Final = ("input_tokens", "output_tokens", "input_characters", "audio_seconds")
 _MAX_CACHED_RATES: Final = 64
@@ -95,11 +95,14 @@ class PriceList:
         return self.listing is None and bool(self.typed) and "output" not in self.typed
 
     def is_free(self, wall: float) -> bool:
-        """Return whether every price is known to be 0 at the Unix time *wall*."""
+        """Return whether the model has prices, and all of them are 0 at the Unix time *wall*."""
         return self.is_known and not any(self.rates(0, wall).per_unit.values())
 
     def cost(self, units: Units, tier: Tier, wall: float) -> Cost:
-        """Return what *units* cost in *tier* at the Unix time *wall*."""
+        """Return the cost of the usage counts *units*, in the service *tier* and at the Unix time *wall*.
+
+        Usage without a price adds nothing, and the result is then marked as incomplete.
+        """
         rates = self.rates(int(units.get("input_tokens", 0)), wall, tier)
         has_unpriced_output = self.lacks_output_price and bool(units.get("output_tokens"))
         if not any(rates.per_unit.values()):
@@ -176,7 +179,11 @@ class PriceList:
         )
 
     def _covers(self, units: Units, tier: Tier, rates: Rates) -> bool:
-        """Return whether there is a price for the model's work, for each tool call and for the tier."""
+        """Return whether *rates* price enough of the usage in *units* for its cost to count as complete.
+
+        There must be a price for each tool call, for one-hour cache writes and for a special service tier.
+        There must also be a price per request, or one for a basic unit that was used, such as input tokens.
+        """
         if any(unit in units and unit not in rates.per_unit for unit in TOOL_CALLS.values()):
             return False
         if units.get("cache_write_1h_tokens") and not self.covers_long_writes(rates):
@@ -228,7 +235,6 @@ class PriceList:
         return ModelPrice(**table)
 
     def _look_up_rates(self, prompt_tokens: int, wall: float, tier: Tier) -> Rates:
-        """Compute the result of `rates`, without its cache."""
         per_unit = {TEXT_UNITS[name]: usd / 1e6 for name, usd in self.typed.items()}
         if self.listing is not None:
             from genai_prices.data_units import unit_data
@@ -262,7 +268,10 @@ def find_prices(
 
 
 def _rate_for(rate: Decimal | TieredPrices, prompt_tokens: int) -> float:
-    """Return the rate for a prompt of that length. A long prompt has the higher rate for all its tokens."""
+    """Return the price from *rate* that applies to a prompt of *prompt_tokens* tokens.
+
+    If the price has steps by prompt length, the last step that the prompt exceeds applies to all its tokens.
+    """
     if isinstance(rate, Decimal):
         return float(rate)
     reached = [step.price for step in rate.tiers if prompt_tokens > step.start]

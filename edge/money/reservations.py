@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 
 
 def read_live(database: sqlite3.Connection, liveness_lock: LivenessLock) -> dict[int, list[Reservation]]:
-    """Return the reservations of live processes, and delete those of dead ones.
+    """Return the spending reservations of live processes by process, and delete those of dead ones.
 
-    The estimates that a dead process had booked stay.
+    The estimated charges that a dead process had booked for its running requests stay in the usage file.
     """
     by_process: dict[int, list[Reservation]] = {}
     for process, day, model, billed_as, *rest in database.execute("SELECT * FROM reservations"):
@@ -37,7 +37,7 @@ def read_live(database: sqlite3.Connection, liveness_lock: LivenessLock) -> dict
 
 
 def store(database: sqlite3.Connection, process: int, reservations: Iterable[Reservation]) -> None:
-    """Replace the reservations of *process*."""
+    """Replace all rows of *process* in the usage file's reservation tables with *reservations*."""
     database.execute("DELETE FROM reservations WHERE process = ?", (process,))
     database.execute("DELETE FROM payer_reservations WHERE process = ?", (process,))
     for day, scope, *rest in reservations:

@@ -35,9 +35,10 @@ def start_run(database: sqlite3.Connection, month: str, books: Mapping[Item, flo
 
 
 def credit_run(database: sqlite3.Connection, month: str, books: Mapping[Item, float]) -> None:
-    """Credit the spend in *books* that no share covers yet to the file's last run. Blocks.
+    """Attribute the usage file's spend that belongs to no run yet to the gateway's latest run. Blocks.
 
-    A run is one start of a gateway, and a share is its part of a daily total.
+    A run lasts from one start of the gateway to the next. *books* are the file's daily totals for *month*. If
+    the file has recorded no run, the spend goes to a new writer name that begins with UNNAMED.
     """
     last = database.execute("SELECT name FROM run").fetchone()
     writer = last[0] if last else UNNAMED + secrets.token_hex(8)

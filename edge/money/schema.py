@@ -7,7 +7,7 @@ shares, run                       what every gateway of a store has spent: see `
 breakdowns                        which process booked what: see `breakdowns`
 sums                              the totals over all tenants, for each day and month
 
-A paid request reads `sums`, so that its cost does not grow with the people or the days. Triggers maintain
+A paid request reads `sums`, so that its check does not slow down with more tenants or days. Triggers maintain
 that table, so it stays right when an earlier release or an operator writes to the file.
 """
 
@@ -28,7 +28,10 @@ CORRECTION: Final = "correction:"
 Gateways exchange these rows through the store, as they exchange their spend.
 """
 UNNAMED: Final = "unnamed-"
-"""The prefix of the writer name for spend that was booked before the file recorded its runs."""
+"""The prefix of the `writer` column for spend that cannot be attributed to a run of the gateway.
+
+A run lasts from one start to the next. Releases up to 0.6.0 did not record runs in the usage file.
+"""
 
 _TABLES: Final = (
     """usage (
@@ -113,7 +116,10 @@ _PERIODS: Final = ("@.day", f"substr(@.day, 1, 7) || '{WHOLE_MONTH}'")
 
 
 def create(database: sqlite3.Connection) -> None:
-    """Create any tables and triggers that the file lacks, within the caller's transaction. Blocks."""
+    """Create the usage file's missing tables and triggers, within the caller's transaction. Blocks.
+
+    A file that has the `sums` table is taken to be complete, and is left unchanged.
+    """
     if has_table(database, "sums"):
         return
     database.execute(f"PRAGMA user_version = {VERSION}")

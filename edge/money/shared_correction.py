@@ -1,10 +1,11 @@
 """Correct one model's recorded cost for one day across all gateways of a store, even stopped ones.
 
-No gateway's books change. The difference becomes the shares of one writer, which is named after the model.
-A later correction replaces them, wherever it is made, so repeating one changes nothing.
+No gateway's own usage totals change. The difference is published as spend records (shares) under a writer
+name that is derived from the model. A later correction replaces those records, wherever it is made, so
+repeating a correction changes nothing.
 
-The charges come from the breakdowns. Spend that has none, because 0.7.0 or earlier booked it, shows as the
-*rest* between them and the shares. Functions that take a database block.
+The charges come from the per-key usage breakdowns. Spend that has none, because 0.7.0 or earlier booked it,
+is called the *rest*: the daily totals minus the breakdowns. Functions that take a database block.
 """
 
 from __future__ import annotations
@@ -104,7 +105,11 @@ class SharedDay:
             self._rest[item] -= amount
 
     def _break_down_own_rest(self, database: sqlite3.Connection) -> list[Breakdown]:
-        """Add breakdowns for this file's charges that lack one, unless a copy of the file has done so."""
+        """Backfill per-key breakdowns for this file's charges that lack one, and return the new breakdowns.
+
+        None are added if those charges exceed the day's shared spend that lacks a breakdown, as when a copy
+        of the file has already added them.
+        """
         paid_models = "SELECT DISTINCT model FROM usage WHERE day = ? AND (is_paid OR usd > 0)"
         for (model,) in database.execute(paid_models, (self._day,)).fetchall():
             itemise_earlier_releases(database, self._day, model)
@@ -132,9 +137,10 @@ class SharedDay:
         return {item.detail: usd for item, usd in self._rest_of("upstream").items() if item.name == model}
 
     def _rest_as_charges(self, model: str) -> Entries:
-        """Turn the model's spend that has no breakdown into charges, divided among the tenants.
+        """Turn the model's spend that has no per-key breakdown into charges, divided among the tenants.
 
-        This works only if such spend has a single model or a single tenant. Raises UsageFileError otherwise.
+        Raises UsageFileError if it is unknown who spent it. That is so if the day's spend without a breakdown
+        involves both several models and several tenants, or if the tenants' totals do not show it.
         """
         entries = Entries()
         upstreams = self._rest_by_upstream(model)

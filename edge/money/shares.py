@@ -67,7 +67,10 @@ NO_STORE: Final = ""
 ESTIMATED: Final = "estimated"
 UNPRICED_REQUESTS: Final = "unpriced"
 PAID_THROUGH: Final = "paid_through"
-"""The kind of item which records that an account (its name) has paid an upstream (its detail)."""
+"""The `Item.kind` of a record that says which vendor account has paid an upstream.
+
+The item's `name` is the account, and its `detail` is the upstream's `Payee` as JSON.
+"""
 
 
 class Item(NamedTuple):
@@ -250,20 +253,21 @@ class ShareTable:
         return [Share(Item(*row[:4]), *row[4:]) for row in stored]
 
     def spent_elsewhere(self) -> dict[Item, float]:
-        """Return the amounts that other usage files have booked, by item."""
+        """Return the month's daily totals that other usage files have booked, without corrections."""
         return self._add_to({}, f"writer NOT GLOB '{CORRECTION}*'")
 
     def corrections(self) -> dict[Item, float]:
         return self._add_to({}, f"writer GLOB '{CORRECTION}*'")
 
     def uncredited(self, books: Mapping[Item, float]) -> dict[Item, float]:
-        """Return the part of this file's totals for the month, *books*, that no share covers yet."""
+        """Return this file's daily totals, *books*, minus the spend already recorded as shares."""
         return self._add_to(books, "writer = ''")
 
     def uncredited_of_kind(self, kind: str, books: Mapping[Item, float]) -> dict[Item, float]:
-        """Return the part of *books* that is in no share yet, for upstream or account items only.
+        """Return the daily totals of one *kind* in *books*, minus the spend already recorded as shares.
 
-        Unlike `uncredited`, this does not slow down with the number of tenants.
+        *kind* is `upstream` or `account`. Unlike `uncredited`, this does not slow down with the number of
+        tenants.
         """
         of_kind = {item: usd for item, usd in books.items() if item.kind == kind}
         return self._add_to(of_kind, "kind = ? AND writer = ''", kind)

@@ -113,7 +113,7 @@ class Tariff:
 
     @property
     def account(self) -> str:
-        """The account's name; empty without one."""
+        """The name of the vendor account that pays for this upstream; empty without one."""
         return self.spending.account or ""
 
     @property
@@ -122,14 +122,14 @@ class Tariff:
         return self.spending.has_cap or self.account_caps.has_cap or self.budgets.are_set
 
     def shared_caps(self) -> dict[Scope, Caps]:
-        """Return the scopes that count every tenant's requests, with their caps."""
+        """Return the caps that all tenants share: the upstream's, and its account's if it has one."""
         caps: dict[Scope, Caps] = {self.payee: self.spending}
         if self.account:
             caps[Payer("account", self.account)] = self.account_caps
         return caps
 
     def caps_for(self, tenant: str) -> dict[Scope, Caps]:
-        """Return the scopes that count a request of *tenant*, with their caps."""
+        """Return the caps on a request of *tenant*: the upstream's, any account's, and the tenant's."""
         caps = self.shared_caps()
         caps[Payer("tenant", tenant)] = self.budgets.of(tenant)
         return caps

@@ -28,7 +28,10 @@ Tokens = tuple[int, int]
 """(prompt, completion) token counts. Embeddings have 0 completion tokens."""
 
 USAGE_HINT: Final = b"_tokens"
-"""The text that every usage object contains and few other events do, used to skip parsing."""
+"""A substring of the token count fields in a usage report, such as `prompt_tokens`.
+
+A stream event without it is not parsed, unless its text is needed for an estimate.
+"""
 
 _BATCH_BYTES: Final = 8 * 1024
 _MAX_PARSED: Final = 1024 * 1024  # a larger body or event is scanned as it passes
@@ -59,6 +62,7 @@ class UsageReader(BodyObserver):
     has_begun: True once the body has more than whitespace and comment lines.
     is_answering: True if the stream has had answer text, and no reasoning since. Needs `bytes_per_token`.
     is_done: True once the stream's last event, `[DONE]`, has arrived. Clients often leave right after it.
+        Reliable only with `bytes_per_token`.
     has_other_model: True if `tokens` includes those of a further model, such as Anthropic's advisor.
     error: the error text in the body or in an event, despite a 2xx status; empty if there is none.
     batch_output: with `is_batch`, the estimated output tokens of a body, or the text events of a stream.
@@ -113,16 +117,20 @@ class UsageReader(BodyObserver):
         return len(self.error) > 0
 
     def is_paid(self, is_external: bool) -> bool:
-        """Return whether the answer costs money.
+        """Return whether the request counts as paid.
 
-        It does if the API reported a cost, or the upstream is external or priced and not known to be free.
+        It does if the API reported a cost above 0. Otherwise the upstream must be external or priced, and
+        must not be known to be free.
         """
         if self.reported_usd:
             return True
         return (is_external or self.is_priced_upstream) and not self.is_free_upstream
 
     def is_report_next(self) -> bool:
-        """Return whether a priced stream has finished its text, so that only its usage is still to come."""
+        """Return whether a stream from a priced upstream has sent `finish_reason`, but no usage yet.
+
+        The result is False once the stream has ended or failed, and for a batch request.
+        """
         if not self.is_priced_upstream or self.is_batch:
             return False
         self.catch_up()

@@ -145,10 +145,11 @@ def commit(
 
 
 def commit_past_month(connection: UsageConnection, month: str, sharing: Sharing) -> list[Share | Breakdown]:
-    """Return the spend records of an ended month that must still be sent to the store.
+    """Sync an ended month in the usage file, and return the spend records to send to the store.
 
-    A month can change after its end, as when a request runs across midnight. A file that had not joined the
-    store in that month adds nothing, since its copies would add the same spend.
+    In one transaction, this saves the records received from the store, and turns the file's unshared spend
+    into new shares. A month can change after its end, as when a request runs across midnight. A file that had
+    not joined the store in that month adds nothing, since its copies would add the same spend.
     """
     news: list[Share | Breakdown] = []
     with connection.transaction() as database:
@@ -178,9 +179,9 @@ def _check_and_reserve(
     totals: MonthTotals,
     sharing: Sharing | None,
 ) -> tuple[CommitResult, Entries]:
-    """Decide on the batch's claims, and store this process's reservations.
+    """Decide which of the batch's paid requests may be sent, and save this process's reservations.
 
-    Returns the result, and the estimates that were booked for the admitted requests.
+    An estimated cost is booked for each admitted request. Returns the result and those estimates.
     """
     by_process = reservations.read_live(database, liveness_lock)
     own_before = by_process.pop(liveness_lock.id, [])
@@ -274,6 +275,9 @@ def _credit(
 def _has_uncredited_upstreams(
     database: sqlite3.Connection, table: ShareTable, month: str, gains: dict[Item, float]
 ) -> bool:
-    """Return whether the file has upstream spend, other than *gains*, that is in no share."""
+    """Return whether the file's upstream totals differ from its shared ones by other than *gains*.
+
+    *gains* is the spend that the current transaction has booked, and has yet to record as shares.
+    """
     found = table.uncredited_of_kind("upstream", read_upstream_books(database, month, {}))
     return any(abs(usd - gains.get(item, 0.0)) > DRIFT_USD for item, usd in found.items())

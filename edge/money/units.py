@@ -31,7 +31,7 @@ TOOL_CALLS: Final = {
     "code_interpreter_call": "code_executions",
     "image_generation_call": "generated_images",  # the package has no such unit, so it stays unpriced
 }
-"""The unit for each type of item in a response's output that is billed beside the tokens."""
+"""Maps each type of billed tool call in a Responses API output to its pricing unit."""
 
 # By the end of a path: the package's name for that format, and the vendor who defined it.
 _FORMATS: Final = {
@@ -47,14 +47,14 @@ _MAX_COUNT: Final = 10**9
 
 
 class _OutputItem(msgspec.Struct):
-    """An item in the output of a response."""
+    """One entry of the `output` list in a Responses API response, such as a web search call."""
 
     type: str = ""
     action: Any = None
 
 
 class _Answer(msgspec.Struct):
-    """The members of a body or an event that bear on its price."""
+    """The fields of a JSON response body or stream event that affect the request's cost."""
 
     usage: dict[str, Any] | None = None
     service_tier: Any = None
@@ -81,7 +81,7 @@ class UsageReport:
 
 
 def read_report(texts: Iterable[bytes], path: bytes, listing: Listing | None) -> UsageReport:
-    """Read the usage of an answer to a request for *path*.
+    """Return the billable usage counts and the service tier that a response to *path* reports.
 
     Args:
         texts: The JSON body, or a stream's events that have usage. A later one updates an earlier one.
@@ -111,7 +111,10 @@ def read_report(texts: Iterable[bytes], path: bytes, listing: Listing | None) ->
 
 
 def within_totals(units: Units, totals: Units) -> Units:
-    """Return *units* with the token *totals* filled in, and each token count capped at its total."""
+    """Return the usage counts *units* merged with the token *totals*, which take precedence.
+
+    Each detailed token count, such as that of audio tokens, is capped at the input or output total.
+    """
     fitted: Units = {}
     for unit, count in units.items():
         if not unit.endswith("_tokens"):
@@ -145,7 +148,11 @@ def _count_tool_calls(output: Iterable[_OutputItem]) -> Units:
 
 
 def _extract(usage: dict[str, Any], path: bytes, listing: Listing) -> Units:
-    """Read *usage* with the vendor's extractor, or else with that of the vendor whose API it imitates."""
+    """Convert a response's *usage* object into counts by pricing unit, using `genai-prices`.
+
+    The vendor's own extractor is tried first, and then that of the vendor who defined the API at *path*. The
+    result is empty if the path is unknown or no extractor can read the object.
+    """
     from genai_prices.data_snapshot import get_snapshot
 
     known_format = _FORMATS.get(path[path.rfind(b"/") :])

@@ -68,7 +68,10 @@ class Usage(msgspec.Struct, gc=False):
 
 
 class Nested(msgspec.Struct, gc=False):
-    """The response in a Responses event, or the message in `message_start`."""
+    """The object inside a stream event that holds its `usage`.
+
+    This is `response` in a Responses API event, or `message` in Anthropic's `message_start` event.
+    """
 
     usage: Usage | None = None
 
@@ -124,7 +127,10 @@ def read_event(text: bytes) -> Event:
 
 
 def read_json(text: bytes | bytearray) -> object:
-    """Decode JSON as leniently as a provider may. Raises one of INVALID."""
+    """Decode JSON, tolerating invalid UTF-8, control characters and NaN, as model servers may.
+
+    Raises one of the exceptions in INVALID if the text still cannot be parsed.
+    """
     try:
         return msgspec.json.decode(text)
     except INVALID:
@@ -167,7 +173,11 @@ def usage_of(body: Body) -> Usage | None:
 
 
 def reported_usd(usage: Usage) -> float | None:
-    """Return what the API says that the request cost, as OpenRouter, Perplexity and DeepInfra do."""
+    """Return the USD cost that the API reports in *usage*, or None if it is missing or invalid.
+
+    OpenRouter, Perplexity and DeepInfra report one. With the customer's own key at OpenRouter, the result is
+    the sum of its fee and the upstream's cost, and None if the latter is missing.
+    """
     if usage.cost is None:
         return _usd(usage.estimated_cost)
     cost = _usd(usage.cost.get("total_cost") if isinstance(usage.cost, dict) else usage.cost)

@@ -37,7 +37,7 @@ __all__ = [
 ROUNDING_USD: Final = 1e-9
 """The largest USD amount that is treated as zero, to allow for floating-point rounding."""
 DRIFT_USD: Final = 1e-6
-"""The most USD by which two sums of the same charges may differ."""
+"""The tolerance in USD for comparing two sums of the same charges, which differ by rounding."""
 
 ESTIMATED_BASES: Final = ("estimate", "detailed_estimate", "running")
 """The values of `edge.money.charges.Basis` for charges that no API reported."""
