@@ -40,9 +40,10 @@ class InvalidSessionId(Exception):
 
 
 def read_session(value: bytes | None, *, repeated: bool, max_bytes: int = MAX_SESSION_BYTES) -> bytes | None:
-    """Validate and return the session ID, if any. *repeated* means that the header was sent twice.
+    """Return the session ID in the session header's *value*, or None if there is no such header.
 
-    Raises InvalidSessionId, because silently ignoring the requested affinity would be worse.
+    Raises InvalidSessionId if the header is *repeated*, empty or too long, or has control characters.
+    Silently ignoring the requested affinity would be worse.
     """
     if value is None:
         return None
@@ -99,13 +100,13 @@ def session_key(secret: AffinitySecret, tenant: str, session: bytes, kind: str, 
 
 @lru_cache(maxsize=1024)
 def _key_prefix(tenant: str) -> bytes:
-    """Encode the key input before the session ID. The configuration bounds the number of tenants."""
+    """Return the part of the affinity key's HMAC input that precedes the session ID."""
     return _HEAD + lp(tenant.encode())
 
 
 @lru_cache(maxsize=1024)
 def _key_suffix(kind: str, name: str) -> bytes:
-    """Encode the key input after the session ID. The overlay bounds the number of capabilities."""
+    """Return the part of the affinity key's HMAC input that follows the session ID."""
     return lp(kind.encode()) + lp(name.encode()) + lp(ROUTE_CLASS)
 
 

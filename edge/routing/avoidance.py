@@ -115,10 +115,11 @@ def dead_ends(
 
 
 def _may_still_work(troubles: _Troubles, query: RouteQuery, policy: SelectionPolicy) -> StableIds:
-    """Return the candidates whose problem is too weak a reason to fall back to a paid API.
+    """Return the troubled candidates whose problem does not justify a fallback to a paid API.
 
-    High load is also too weak, unless the operator allows spilling. With least-request selection,
-    `_only_load_would_pay` covers that case.
+    These are the candidates whose failure is unproven. Those that shed load are included too, unless the
+    operator lets load spill to paid APIs, or selection is least-request, where `_only_load_would_pay` covers
+    that case.
     """
     if _is_least_request(query) or policy.spills_outside:
         return troubles.unproven
@@ -205,7 +206,11 @@ def _third_parties_to_skip(route: Route, query: RouteQuery, troubles: _Troubles)
 def _only_load_would_pay(
     route: Route, query: RouteQuery, policy: SelectionPolicy, troubles: _Troubles
 ) -> bool:
-    """Return whether all working own servers are busy, and load may not spill to a paid API."""
+    """Return whether a request must wait for our own busy servers, instead of going to a paid API.
+
+    That is so only with least-request selection, and if load may not spill to a paid API. At least one own
+    server must still work, and all that do must be busy or have declined this request.
+    """
     if not _is_least_request(query) or policy.spills_outside:
         return False
     has_free_own = has_own(route, without=(*query.tried, *troubles.unable, *troubles.busy), policy=policy)

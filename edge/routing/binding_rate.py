@@ -1,7 +1,8 @@
-"""Limit how fast each tenant creates session bindings, with one token bucket per tenant tag.
+"""Limit how fast each tenant creates sticky-session bindings, with one token bucket per tenant.
 
-Otherwise a tenant that sends a new session ID per request would fill the table. Full buckets are evicted.
-While there is no room for a bucket, a new tenant only loses stickiness.
+Otherwise a tenant that sends a new session ID per request would fill the table of bindings. Buckets are keyed
+by a hash of the tenant's name, and are evicted once they have refilled. While there is no room for another
+bucket, a new tenant's requests are still routed, but get no binding.
 """
 
 from __future__ import annotations
@@ -12,7 +13,10 @@ from dataclasses import dataclass, field
 
 @dataclass(frozen=True, slots=True)
 class BindingRate:
-    """Sustained bindings per second, burst size and the maximum number of buckets."""
+    """The limits on creating sticky-session bindings: each tenant's rate per second and burst size.
+
+    `max_tenants` is the most tenants whose token buckets are tracked at once.
+    """
 
     per_s: float = 50.0
     burst: int = 1_000
@@ -32,7 +36,10 @@ class BindingRateLimiter:
         return len(self._rows)
 
     def may_create(self, tag: bytes, rate: BindingRate, now: float) -> bool:
-        """Take a token. Return False if the tenant has none, or there is no room for its bucket."""
+        """Return whether the tenant *tag* may create a session binding, and spend a token if so.
+
+        The result is False if its token bucket is empty, or it has none and the table of buckets is full.
+        """
         row = self._rows.get(tag)
         if row is None:
             if not self._has_room(rate, now):
@@ -44,7 +51,7 @@ class BindingRateLimiter:
         return tokens >= 1
 
     def _has_room(self, rate: BindingRate, now: float) -> bool:
-        """Evict full buckets from the oldest end, and return whether there is room."""
+        """Evict the oldest token buckets that have refilled, and return whether another tenant fits."""
         while self._rows and _tokens(next(iter(self._rows.values())), rate, now) >= rate.burst:
             self._rows.popitem(last=False)
         return len(self._rows) < rate.max_tenants

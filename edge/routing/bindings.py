@@ -20,7 +20,10 @@ from edge.routing.binding_rate import BindingRate, BindingRateLimiter
 
 
 class BindingOutcome(StrEnum):
-    """The result of a binding lookup, as a metric label. FULL and LIMITED sessions are routed unbound."""
+    """What happened to a request's sticky-session binding, as a metric label.
+
+    With FULL or LIMITED, the request is still routed, but no binding is created.
+    """
 
     NO_SESSION = "no_session"
     CREATED = "created"

@@ -55,7 +55,8 @@ def coverage(
 def coverage_by_model(snapshot: Snapshot, policy: SelectionPolicy = ANYWHERE) -> tuple[Covered, ...]:
     """Count each model's or tool's candidates, in total and open to new requests, for `/status`.
 
-    They are in overlay order. If that page cannot hold them all, those that lack a cluster come first.
+    The entries are in overlay order. Beyond MAX_CANDIDATES routes the list is cut off, and routes that have a
+    candidate without a configured cluster are moved to the front so that they stay in it.
     """
     routes = list(snapshot.routes.values())
     # The status page holds only so many routes. Those that lack a configured cluster are kept first, because

@@ -1,7 +1,9 @@
-"""Candidate filters for selection. Each preserves Grid's order.
+"""Filters that narrow a route's candidates during selection. Each preserves Grid's order.
 
-`resident` and `untried` depend on the request, and return the same tuple when they have nothing to apply. The
-others depend only on the snapshot, which precomputes their result per route as `Choices`.
+Three take further input: `resident` the gateway's allowed sites, `untried` the request's failed attempts, and
+`ramped` a number drawn for the request. The first two return the same tuple if they have no sites or no
+attempts to apply. The other filters depend only on the candidates, so a snapshot precomputes their result for
+each route as `Choices`.
 """
 
 from __future__ import annotations
@@ -44,8 +46,8 @@ class Choices:
 def choices(candidates: Candidates, *, tiered: bool, grouped: bool = True) -> Choices:
     """Precompute which of a route's *candidates* get new requests, bound sessions and overflow.
 
-    The result depends only on the snapshot, not on a request. Without tiers, only the top-ranked candidate
-    gets new work.
+    The result depends only on the arguments, so it can be reused across requests. Unless *tiered* is set, no
+    candidates rank as equals, and the top-ranked one is the only first choice for new work.
 
     Args:
         grouped: Also compute the groups of equal candidates, which only least-request selection reads.
@@ -80,7 +82,11 @@ def _groups(new: Candidates, overflow: Candidates, tiered: bool) -> Groups:
 
 
 def _by_tier(candidates: Candidates, tiered: bool) -> dict[object, Candidates]:
-    """Group by tier and model, in the order of each group's best rank."""
+    """Group the candidates that rank as equals, in the order of each group's best rank.
+
+    Equals have the same locality tier and model, and are all paid APIs or none is. Unless *tiered* is set,
+    each candidate is a group of its own.
+    """
     groups: dict[object, list[Candidate]] = {}
     for each in candidates:
         groups.setdefault((each.tier, each.name, is_paid_api(each)) if tiered else each.stable_id, []).append(
@@ -143,9 +149,10 @@ def ramped(candidates: Candidates, draw: int) -> Candidates:
 
 
 def best_tier(candidates: Candidates) -> Candidates:
-    """Keep the candidates that rank as equals of the first one.
+    """Keep the first candidate, and those that rank as its equals.
 
-    They have its locality tier and its model, and are paid APIs only if it is one.
+    An equal has the same locality tier and model as the first candidate, and either both or neither are paid
+    APIs.
     """
     if not candidates:
         return ()
@@ -158,5 +165,8 @@ def best_tier(candidates: Candidates) -> Candidates:
 
 
 def is_paid_api(candidate: Candidate) -> bool:
-    """Return whether *candidate* is a third party's API. Its tier alone does not tell."""
+    """Return whether *candidate* is a third party's API: marked `external`, with the tier `unknown`.
+
+    The locality tier alone does not tell.
+    """
     return candidate.external is True and candidate.tier is Tier.UNKNOWN

@@ -35,7 +35,11 @@ class HardExpiry(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class AgePolicy:
-    """Age thresholds in seconds, or None. `expires_after_s` covers formats without `valid_until`."""
+    """The ages in seconds at which a routing overlay becomes degraded, not ready and expired.
+
+    None turns a threshold off. `expires_after_s` applies in addition to the overlay's own `valid_until`,
+    which not every format has. `hard_expiry` says whether an expired overlay still serves requests.
+    """
 
     degraded_after_s: float | None = 60.0
     not_ready_after_s: float | None = 300.0
@@ -74,7 +78,10 @@ def check_freshness(snapshot: Snapshot | None, policy: AgePolicy, now: float) ->
 
 
 def may_serve(snapshot: Snapshot, policy: AgePolicy, now: float) -> bool:
-    """Return whether the overlay may route a request. Only the reject policy needs the age."""
+    """Return whether the overlay may still route requests.
+
+    The result is False only if the overlay has expired and the policy is `hard_expiry: reject`.
+    """
     return policy.hard_expiry is not HardExpiry.REJECT or check_freshness(snapshot, policy, now).serves
 
 

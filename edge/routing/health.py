@@ -40,11 +40,11 @@ _ABANDONED_IN_A_ROW: Final = 3
 _REFUSED_IN_A_ROW: Final = 3
 _MAX_ROUTES: Final = 64
 TO_A_PROBE: Final = " to a probe"
-"""The suffix of a failure's cause if the gateway's own probe met it."""
+"""The text appended to a failure's logged cause when the failed request was a health probe."""
 
 
 class State(StrEnum):
-    """What a server can do. The values are metric labels and log fields."""
+    """A model server's health state. The values are metric labels and log fields."""
 
     SERVING = "serving"
     BUSY = "busy"
@@ -189,16 +189,22 @@ class ServerHealth:
         return bool(self.refusals) and path not in self.refusals and self.good_paths.issuperset(self.refusals)
 
     def is_known_to_refuse(self, result: Result, wording: bytes, tenant: str | None) -> bool:
-        """Return whether a refusal only repeats a failure that is already known of this server.
+        """Return whether an error response only repeats a failure that is already known of this server.
 
-        The request may then be sent to another server, instead of the client getting the error.
+        A refusal that blames the request (REFUSED) must have the *wording* with which the server refuses
+        everybody. For any other *result*, it is enough that the server has a confirmed failure, or has failed
+        for *tenant*, since it last answered. The request may then be sent to another server, instead of the
+        client getting the error.
         """
         if result is Result.REFUSED:
             return wording in self.refusals.values()
         return self._failure is not None or tenant in self._witnesses
 
     def is_known_error(self, cause: str, tenant: str | None) -> bool:
-        """Return whether the server has already failed with this *cause*, and has not answered since."""
+        """Return whether the server has already failed with this *cause*, and has not answered since.
+
+        The earlier failure must have been confirmed, or have happened to this *tenant*.
+        """
         if self._failure is not None and self._failure.removesuffix(TO_A_PROBE) == cause:
             return True
         return self._witnesses.get(tenant) == cause
@@ -210,10 +216,10 @@ class ServerHealth:
         return failure
 
     def observe(self, report: AttemptReport, now: float) -> None:
-        """Update the server's health after a client's request got no good answer.
+        """Update the server's health after a client's request has failed or been refused there.
 
-        Depending on the result, the server becomes suspect, busy, failing or down. Good answers go to
-        `progress`.
+        Depending on the result and on earlier ones, the server becomes suspect, busy, failing or down, or the
+        result is only counted. Successful responses are reported to `progress` instead.
         """
         result = report.result
         self.is_circuit_open = result is Result.CIRCUIT_OPEN
@@ -242,10 +248,11 @@ class ServerHealth:
             self._observe_no_answer(report, now)
 
     def progress(self, sent_at: float, now: float, *, is_complete: bool, path: bytes = b"") -> None:
-        """Update the server's health after it has begun or completed a good answer to a client.
+        """Update the server's health after it has begun or completed a successful response to a client.
 
-        A complete answer returns a failing or down server to SERVING, unless its request was sent before the
-        failure.
+        A complete response returns a failing or down server to SERVING, unless its request was sent before
+        the failure, or the failure is limited to other request paths. A busy server can recover as soon as a
+        response begins.
         """
         self.progress_at = now
         self.is_circuit_open = False
@@ -311,7 +318,11 @@ class ServerHealth:
         tenants.clear()
 
     def probe_failed(self, failure: AttemptReport, now: float) -> None:
-        """Update the state for a failure of the gateway's own probe, which no client can have caused."""
+        """Update the server's health after the gateway's own probe has failed, which no client can cause.
+
+        The server becomes failing, or busy if it merely sheds load. If it rejected the probe as a bad
+        request, its state does not change, and clients' requests have to decide.
+        """
         if failure.result is Result.REFUSED:
             self._probe_refused(failure, now)
             return
@@ -324,7 +335,10 @@ class ServerHealth:
             self._note_refusal(failure)
 
     def probe_denied(self, evidence: AttemptReport | None, now: float) -> None:
-        """Judge a suspect server without a probe, because the probe's cost would exceed a spending cap.
+        """End the wait for a health probe that cannot be sent, because it would exceed a spending cap.
+
+        If the server was suspect, *evidence* is evaluated again by the rules for servers that cannot be
+        probed.
 
         Args:
             evidence: The last failure of a client's request.
@@ -404,13 +418,22 @@ class ServerHealth:
             self._run.add(now)
 
     def _refuses_everything(self, report: AttemptReport, now: float) -> bool:
-        """Return whether the server has claimed overload for so long, while idle, that it must be broken."""
+        """Return whether the server has claimed overload for so long, while idle, that it must be broken.
+
+        An unexplained 503 counts as such a claim. The result is False while an earlier request may still run
+        there.
+        """
         if report.result not in (Result.SHED, Result.UNAVAILABLE) or report.may_be_working:
             return False
         return self._run.is_long(now)
 
     def _observe_bad_request(self, report: AttemptReport, now: float) -> None:
-        """Count a refusal that blames the request. Several in a row start a probe, as all may be refused."""
+        """Count a refusal that blames the request, such as a 400, in case the server refuses everything.
+
+        Several in a row make the server suspect, so that it is probed. It is marked as failing if the wording
+        is already known as its refusal of everybody. Without a probe, that also happens if several tenants
+        keep being refused at a path that should work.
+        """
         if not report.wording:
             return
         route = self.route(report.path)
@@ -441,10 +464,10 @@ class ServerHealth:
         self.refuses_probes = True
 
     def _observe_refused_account(self, report: AttemptReport, now: float) -> None:
-        """Handle a 401 or an "out of credit" error: mark the server as suspect, or at once as failing.
+        """Handle a 401 or an "out of credit" error, which one client's request may have caused.
 
-        It is only suspect if a probe or another tenant can confirm the error, because one client's header can
-        cause a 401, and its output limit a 402.
+        A client's header can cause a 401, and its output limit a 402. So the error needs confirmation, if a
+        probe or another tenant can provide that. Otherwise the server becomes failing at once.
         """
         if report.can_probe or not report.is_only_tenant:
             self._suspect(report, now, _AFTER_SILENCE_S)
@@ -452,7 +475,11 @@ class ServerHealth:
             self._avoid(State.FAILING, report, now, _AFTER_SILENCE_S)
 
     def _observe_unavailable(self, report: AttemptReport, now: float) -> None:
-        """Handle an unexplained 503: the server is busy if it works for others, and else suspect."""
+        """Handle a 503 that gives no reason.
+
+        The server becomes busy if it is serving other requests and is not already failing. Otherwise the 503
+        is recorded as a failure that needs confirmation.
+        """
         works_for_others = report.has_other_requests or self.progress_at > report.sent_at
         if works_for_others and self.state is not State.FAILING:
             self._avoid(State.BUSY, report, now, BRIEFLY_S)
@@ -462,8 +489,9 @@ class ServerHealth:
     def _observe_open_circuit(self, report: AttemptReport, now: float) -> None:
         """Mark the server as suspect when its circuit breaker is open, so that it gets probed.
 
-        An open circuit hides the errors that would start a probe. A server without errors is left alone if it
-        has recently answered or been probed.
+        An open circuit hides the errors that would start a probe. Nothing happens if the server cannot be
+        probed, or is already suspect or failing. A server without errors is also left alone if it has
+        recently answered or been probed.
         """
         if not report.can_probe or self.suspicion is not None or self.state is State.FAILING:
             return
@@ -477,9 +505,11 @@ class ServerHealth:
         self._probed_at = now
 
     def _observe_error(self, report: AttemptReport, now: float) -> None:
-        """Count a server error.
+        """Count a server error, such as a 500, at the request's path.
 
-        After several in a row on one route, the server becomes suspect or failing.
+        It is treated as a failure after five in a row there, or at once if the server is already failing. If
+        the server is free and cannot be probed, and the gateway has several tenants, at least two must have
+        met the errors.
         """
         route = self.route(report.path)
         route.errors += 1

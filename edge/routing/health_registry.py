@@ -81,7 +81,11 @@ class HealthRegistry:
             server.start_trial(now, tenant)
 
     def expire(self, listed_at: Mapping[str, float], now: float) -> None:
-        """Drop the failures that are old, or that Grid has since seen the server recover from."""
+        """Clear the servers' failures that are old, or that are out of date according to Grid.
+
+        *listed_at* says since when Grid has reported each server as up. If that time has advanced since a
+        server failed, Grid has seen it come back.
+        """
         for key, server in list(self.troubled.items()):
             if listed_at.get(key, 0.0) > server.listed_at:
                 server.clear("listed again by Grid")

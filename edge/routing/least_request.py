@@ -36,10 +36,12 @@ _OVERFLOW_MARGIN: Final = 2
 
 
 def least_request(groups: Groups, view: LoadView, key: bytes | None, reason: Reason) -> Decision:
-    """Choose in the first group that has room: by hash for a session, and otherwise the cheapest.
+    """Choose a candidate by load, from the first of the *groups* of equal candidates that has room.
 
-    If no group has room, choose a crowded candidate. One can also win in two other cases: our own server with
-    one late stream beats a spill to a third party, and a cached prompt may justify a queue that is moving.
+    A session is placed by a hash of its *key*. Any other request goes to the candidate that should start to
+    answer first. If no group has room, a crowded candidate is chosen, and if all are full, the decision has
+    no candidate. A crowded one can also win in two other cases: our own server with one late stream beats a
+    spill to a third party, and a cached prompt may justify a queue that is moving.
 
     *groups* are in order of preference, and hold a paid provider only if the caller allows that. *reason*
     says what *key* stands for: a session, a prompt's prefix or nothing. A choice in a later group is a spill.
@@ -78,7 +80,10 @@ def _with_room(group: Sequence[Candidate], view: LoadView, slow_after_s: float) 
 
 
 def _own_that_may_have_room(groups: Groups, view: LoadView, slow_after_s: float) -> list[Candidate]:
-    """Return the own candidates that would have room if one late stream did not count as a queue."""
+    """Return the self-hosted candidates that are below their limits and have no proven queue.
+
+    One stream that is late with its first event does not prove a queue, since its prompt may just be long.
+    """
     found: list[Candidate] = []
     for group in groups:
         found += [
@@ -90,7 +95,10 @@ def _own_that_may_have_room(groups: Groups, view: LoadView, slow_after_s: float)
 def _with_room_or_moving_queue(
     group: Sequence[Candidate], view: LoadView, slow_after_s: float
 ) -> list[Candidate]:
-    """Return the candidates with room, and those with a moving queue, which a cached prompt may justify."""
+    """Return the candidates that have room, or whose queue is moving.
+
+    Waiting in a moving queue can be worthwhile if that server has the prompt cached.
+    """
     return [each for each in group if view.has_room(each, slow_after_s) or view.advances(each, slow_after_s)]
 
 

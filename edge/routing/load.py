@@ -68,7 +68,10 @@ class Backend:
         self.prefill = PrefillQueue(self.profile)
 
     def is_backed_up(self, now: float, slow_after_s: float) -> bool:
-        """Return whether a stream has waited for its first event unusually long, and over *slow_after_s*."""
+        """Return whether the oldest stream that awaits its first event is late, which suggests a queue.
+
+        It is late once it has waited longer than both *slow_after_s* and twice the backend's usual wait.
+        """
         if not self.unanswered:
             return False
         waited_s = now - next(iter(self.unanswered)).sent_at
@@ -144,7 +147,10 @@ class Load:
         """Tell other workers that the backend's queued tokens have changed; a no-op in this class."""
 
     def has_work_from_before(self, backend: Backend, moment: float) -> bool:
-        """Return whether a client may still wait for a request from before *moment*, in any worker."""
+        """Return whether a client may still be waiting for a request sent to *backend* by *moment*.
+
+        Any request that another worker has open there counts, since its start time is unknown.
+        """
         if self.in_flight(backend) > backend.in_flight:
             return True
         for attempt in backend.open:
@@ -196,7 +202,8 @@ class ActiveAttempt:
     def count_prompt(self, estimate: PromptEstimate) -> None:
         """Record that the prompt goes to this backend, and add its uncached tokens to the prefill queue.
 
-        They count until the first event arrives. A short prompt is not added.
+        They count until a stream's first event, or for the estimated prefill time if the request does not
+        stream. A short prompt is not added.
         """
         backend = self._backend
         held = estimate.send_to(backend.key)
@@ -210,7 +217,11 @@ class ActiveAttempt:
         self._load.publish_tokens(backend)
 
     def learn(self, prompt_tokens: int, cached_tokens: int | None, now: float) -> None:
-        """Correct the backend's estimates from its reported usage. Unreported counts are 0 and None."""
+        """Update the backend's estimates of token counts, prefill speed and caching from reported usage.
+
+        If the server reported none, *prompt_tokens* is 0 and *cached_tokens* is None. Nothing is learned from
+        a prompt that was too short to be counted.
+        """
         if self._prefill is not None:
             self._backend.profile.learn(self._prefill, prompt_tokens, cached_tokens, now)
 
@@ -224,9 +235,10 @@ class ActiveAttempt:
         return self._load.in_flight(backend) > backend.in_flight or next(iter(backend.open), self) is not self
 
     def answered(self, now: float) -> None:
-        """Record a stream's first event, and learn the backend's usual wait from it.
+        """Record that this stream has received its first event.
 
-        Earlier streams that still wait no longer count as queued, since they must be slow by themselves.
+        If no other stream was waiting when it was sent, its wait updates the backend's usual wait. Earlier
+        streams that still wait no longer count as queued, since they must be slow by themselves.
         """
         backend = self._backend
         backend.answered_at = now
@@ -269,5 +281,5 @@ class ActiveAttempt:
 
 
 def _moving_mean(mean: float, sample: float) -> float:
-    """Return *mean* moved toward *sample*. A mean of 0 has had no sample yet."""
+    """Return the exponential moving average *mean* updated with *sample*, or *sample* if it is 0."""
     return mean + _NEW_SAMPLE_SHARE * (sample - mean) if mean else sample

@@ -46,13 +46,21 @@ class LoadView:
         return without_cache({each.key: each.profile.cache for each in backends})
 
     def is_full(self, candidate: Candidate) -> bool:
-        """Return whether the candidate is at its declared concurrency limit, or awaits a probe."""
+        """Return whether the candidate must not get this request, even as a last resort.
+
+        That is so if it awaits a health probe, or has reached its declared concurrency limit. For a candidate
+        with such a limit, having just refused a request counts as reaching it.
+        """
         if candidate.stable_id in self.suspects:
             return True
         return self._reached(candidate, self.backend(candidate), candidate.max_concurrency)
 
     def has_room(self, candidate: Candidate, slow_after_s: float) -> bool:
-        """Return whether the candidate is below its concurrency limits and has no late stream."""
+        """Return whether the candidate can take the request without a wait.
+
+        It must be below its concurrency limits, and have no stream that is late with its first event. It must
+        not await a health probe, nor be heavily loaded according to Grid.
+        """
         backend = self.backend(candidate)
         return self._is_below_limits(candidate, backend) and not backend.is_backed_up(self.now, slow_after_s)
 
@@ -102,8 +110,8 @@ class LoadView:
     def _is_at_ceiling(self, candidate: Candidate, backend: Backend, ceiling: int) -> bool:
         """Return whether a backend has reached a candidate's ceiling on concurrent requests.
 
-        If a server's models have different ceilings, each counts only its own model's requests. Otherwise a
-        busier model would keep it full forever.
+        If a server's models have different ceilings, each ceiling counts only its own model's requests, or a
+        busier model would keep it full forever. All requests together are then held to the highest ceiling.
         """
         at_server = self.load.in_flight(backend)
         if not self.server_ceilings or candidate.cluster not in self.server_ceilings:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 KNOWN_VERSIONS: Final = ("2024-11-05", "2025-03-26", "2025-06-18", "2025-11-25")
-"""The protocol versions that begin with `initialize`, oldest first."""
+"""The MCP protocol versions whose sessions start with an `initialize` request, oldest first."""
 
 
 @dataclass(slots=True)

@@ -23,7 +23,10 @@ class ResponseReader:
         self.size = 0
 
     def feed(self, piece: bytes, *, last: bool) -> Json | None:
-        """Return the response once it is complete. Raises ValueError if there is none, or it is too large."""
+        """Add a *piece* of the MCP reply, and return the JSON-RPC response once complete, or else None.
+
+        Raises ValueError if the reply exceeds 4 MiB, or if the *last* piece has come without a response.
+        """
         self.size += len(piece)
         if self.size > MAX_BYTES:
             raise ValueError("the response is larger than 4 MiB")

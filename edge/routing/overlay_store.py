@@ -91,7 +91,11 @@ class OverlayStore:
         return min((view.snapshot.unconfigured for view in self._views if view.snapshot), default=0)
 
     def was_offered(self, model: str, now: float) -> bool:
-        """Return whether *model* is declared but down, or has left the overlay only lately."""
+        """Return whether *model* is known but unavailable, as opposed to a name that does not exist.
+
+        That is so if the overlay lists it as unavailable, or if a recently replaced overlay had a candidate
+        for it.
+        """
         overlay = self.overlay
         if overlay is not None and model in overlay.unavailable_models:
             return True
@@ -104,7 +108,8 @@ class OverlayStore:
         """Parse the overlay file's *content*, and make it the current overlay if it is valid.
 
         Otherwise the last good overlay stays. None means a missing file; times are Unix seconds. Repeated
-        content is neither parsed nor counted again. Restoring the accepted content does not reset its age.
+        content is neither parsed nor counted again, unless it was rejected for clock skew. Restoring the
+        accepted content does not reset its age.
         """
         seen = _MISSING if content is None else sha256(content).digest()
         if seen in (self._seen, self._good):

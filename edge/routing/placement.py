@@ -85,7 +85,10 @@ def place(
     *,
     usable: bool = True,
 ) -> Placement:
-    """Select a candidate and bind the session to it.
+    """Select a candidate for a request, and create or renew its session's binding to that candidate.
+
+    No binding is made if there is no affinity secret, no candidate is chosen, the route lacks locality tiers,
+    or a limit on bindings is reached.
 
     session: the request's session; None disables affinity.
     now: seconds on the binding table's clock.

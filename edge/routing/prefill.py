@@ -50,7 +50,10 @@ class PrefillQueue:
         self.tokens = self.tokens - prefill.tokens if self._waiting else 0.0
 
     def expire(self, now: float) -> None:
-        """Drop the non-streaming requests whose estimated prefill time has passed."""
+        """Remove non-streaming requests from the head of the queue once their prefill should be done.
+
+        This stops at the first stream, which leaves the queue when its first event arrives.
+        """
         while self._waiting:
             oldest = next(iter(self._waiting))
             done_at = self._turn_began_at + oldest.tokens * self._profile.token_s

@@ -61,7 +61,10 @@ def read_prompt(secret: AffinitySecret, scope: str, model: str, body: bytes | by
 
 
 def _block_ends(parts: list[bytes]) -> list[int]:
-    """Return the offsets at which blocks end. Each depends only on earlier text, so longer prompts match."""
+    """Return the byte offsets at which the prompt's blocks end, given its messages as *parts*.
+
+    Each offset depends only on the text before it, so a continued conversation keeps its earlier blocks.
+    """
     ends: list[int] = []
     start = 0
     block_end = _MIN_BLOCK_BYTES

@@ -44,7 +44,7 @@ class Reuse:
         self._requests = self._requests * _REUSE_MEMORY + 1.0
 
     def trust(self) -> float:
-        """Return the expectation, from 0 to 1, that other requests will share the next prompt."""
+        """Return an estimate, from 0 to 1, of how likely a prompt of this size is to be repeated."""
         return min(1.0, self._hope + _REUSE_GAIN * self._repeats / self._requests)
 
 
@@ -129,7 +129,7 @@ class PrefixIndex:
         return blocks
 
     def share(self, key: bytes, model: str) -> float:
-        """Return the share of *model*'s recent requests that had this block."""
+        """Return the fraction of *model*'s recent requests whose prompt had the block with the hash *key*."""
         return self._uses(key) / max(1, self._requests(model))
 
     def _requests(self, model: str) -> int:
@@ -164,7 +164,10 @@ class PrefixIndex:
 
 
 def _opening_in(blocks: set[bytes], keys: list[bytes]) -> int:
-    """Return how many leading *keys* are in *blocks*. A block is there only if all before it are."""
+    """Return how many of a prompt's leading block hashes, *keys*, are in the set *blocks*.
+
+    The binary search assumes that a block is in the set only if all blocks before it are.
+    """
     low = 0
     high = len(keys)
     while low < high:

@@ -33,16 +33,16 @@ class PromptEstimate:
         self.trust = 0.0
 
     def send_to(self, backend: str) -> int:
-        """Note that the prompt is sent to *backend*, and return how many of its bytes are cached there.
+        """Return how many bytes of the prompt *backend* probably has cached, if it has a prefix cache.
 
-        That number assumes that the backend has a prefix cache.
+        Call this when the prompt is sent there. `PrefixEstimate` then also records that in its index.
         """
         return self.held.get(backend, 0)
 
     def refresh(self) -> None:
-        """Look the prompt up again after a wait in the queue, during which other prompts were sent.
+        """Update `held`, the bytes cached at each backend, after the request has waited in the queue.
 
-        This base class has nothing to look up.
+        Other prompts were sent in the meantime. This does nothing in the base class, which has no index.
         """
 
 

@@ -44,7 +44,10 @@ _encode: Final = msgspec.json.Encoder(order="sorted").encode
 
 
 def prompt_parts(body: bytes | bytearray) -> list[bytes]:
-    """Return the tools, the system prompt and each message. Empty if *body* has no readable prompt."""
+    """Return a request's tool definitions, system prompt and messages as byte strings, in that order.
+
+    The list is empty if *body* has no readable prompt.
+    """
     try:
         return _parts(_read_body(body))
     except (ValueError, RecursionError):

@@ -60,8 +60,11 @@ class FairQueue:
     def admit(self, flow: FlowKey, waiter: Waiter, limit: int, now: float) -> bool:
         """Queue a new request and return True, or return False to refuse it.
 
-        It is refused if its flow's oldest request has used half of its time. At the *limit*, it is refused
-        unless a longer flow gives up its newest request, which is then refused instead.
+        It is refused if the oldest request in its *flow* has used over half of its waiting time. If the queue
+        already holds *limit* requests, the new one gets in only by evicting another, which is refused
+        instead. The evicted request is the newest in the longest flow of the tenant with the most requests,
+        if that tenant has at least two more than this one. Otherwise it is the newest in this tenant's own
+        longest flow, if that has at least two more than *flow*.
         """
         own = self._flows.get(flow, [])
         if own and _has_used_half_its_time(own[0], now):
@@ -79,10 +82,11 @@ class FairQueue:
         return True
 
     def _gives_way_to(self, flow: FlowKey) -> FlowKey | None:
-        """Return the flow that must give up a place for *flow*, or None.
+        """Return the flow whose newest request is evicted to make room for *flow*, or None.
 
-        That is the longest flow of the tenant with the most requests, or else of *flow*'s own tenant.
-        Either must lead by two or more. With a lead of one, taking a place would only swap the two counts.
+        That is the longest flow of the tenant with the most requests, if that tenant leads *flow*'s tenant by
+        two or more. Otherwise it is the longest flow of *flow*'s own tenant, if it leads *flow* by two or
+        more. With a lead of one, taking a place would only swap the two counts.
         """
         by_tenant: Counter[str] = Counter()
         for each, waiters in self._flows.items():

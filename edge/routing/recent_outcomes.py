@@ -48,7 +48,7 @@ class RecentOutcomes:
         self._refusals: dict[str, _Latest] = {}
 
     def note_refusal(self, model: str, cause: str, now: float) -> None:
-        """Note a 5xx response that the gateway made itself."""
+        """Record that the gateway itself answered a request for *model* with a 5xx, as at a spending cap."""
         if model not in self._refusals and len(self._refusals) >= _MAX_CANDIDATES:
             del self._refusals[next(iter(self._refusals))]
         refusal = self._refusals.setdefault(model, _Latest())
@@ -81,18 +81,22 @@ class RecentOutcomes:
         latest.path_misses = 0
 
     def note_path_miss(self, key: str) -> None:
-        """Count a 404 or 405 from a server at the request path where it last answered.
+        """Count a 404 or 405 from a server at the request path where it last answered successfully.
 
-        After several of these, the server's refusals count as its own failures instead of clients' mistakes.
+        After five of these, its refusals count as its own failures instead of clients' mistakes. Those with
+        status 400, 413 or 422 still do not.
         """
         self._entry(key).path_misses += 1
 
     def note_no_answer(
         self, key: str, result: Result, cause: str, now: float, listed_at: float, *, is_troubled: bool
     ) -> None:
-        """Record a request that got no answer.
+        """Record a request that failed at the candidate *key*: it got an error response, or none at all.
 
-        *is_troubled* says whether the server's health is now in doubt.
+        This counts as a failure of the candidate, except in three cases. A client that left is ignored unless
+        *is_troubled* is set, which says that the server's health is in doubt. A 400, 413 or 422 that blames
+        the request never counts. Nor does another refusal that blames the request, if the server is not in
+        doubt, has no failures, and either succeeded last time or sent the refusal as an error event.
         """
         if result is Result.ABANDONED and not is_troubled:
             return
@@ -118,10 +122,11 @@ class RecentOutcomes:
         health: HealthRegistry,
         now: float,
     ) -> list[Outcome]:
-        """Return the outcomes of those *candidates* that have had requests.
+        """Return the latest request outcome of each of the *candidates* that has had requests, for `/status`.
 
-        A failure no longer counts once Grid has seen the server come back. Nor does an old one at a server
-        that is not avoided, while others answer for its model: no request may ever come to refute it.
+        A failure is left out once Grid has seen the server come back. So is a failure that is over a minute
+        old, if the server is not avoided and another has since answered for its model: no request may ever
+        come to refute it. The gateway's own 5xx responses are counted against the candidates of their model.
         """
         tried = [each for each in candidates if each.stable_id in self._latest]
         answered_at: dict[str, float] = {}
@@ -153,9 +158,10 @@ class RecentOutcomes:
         return self._with_refusals(outcomes, candidates) if self._refusals else outcomes
 
     def _with_refusals(self, outcomes: list[Outcome], candidates: Sequence[Candidate]) -> list[Outcome]:
-        """Return *outcomes* with the gateway's own 5xx refusals counted against each model's candidates.
+        """Return *outcomes* with the gateway's own 5xx responses counted against each model's candidates.
 
-        A server's own failure stays, since it may be what led to them.
+        A candidate that has a failure of its own keeps that outcome, since it may have caused those
+        responses.
         """
         by_key = {outcome.candidate: outcome for outcome in outcomes}
         for candidate in candidates:

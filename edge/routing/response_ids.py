@@ -1,6 +1,6 @@
-"""Encrypt the provider into the IDs of the Responses API, so that any edge can route a follow-up request.
+"""Encode the serving provider in Responses API IDs, so that any edge can route a follow-up request.
 
-Edges thus need no shared state.
+The IDs are encrypted, and edges need no shared state to read them.
 
 `ID = "resp_g1_" base64url(AES-SIV(provider tag, provider's ID, " ", model; associated data: the tenant))`
 
@@ -42,7 +42,10 @@ match_path: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class StoredResponse:
-    """Where a response or an item is stored: a `provider_tag`, that provider's own ID and the model."""
+    """The decrypted content of a Responses API ID, which says where a response or an item is stored.
+
+    `provider` is a `provider_tag`, `id` is that provider's own ID for it, and `model` is the model's name.
+    """
 
     provider: bytes
     id: str

@@ -11,7 +11,7 @@
     9  choice among equals               prefer; or least_request, which may go on to further tiers
 
 An edge only narrows Grid's list. The best tier is that of the top-ranked remaining candidate, which may not
-be the nearest when Grid ranks by score. A stale candidate is chosen only if no fresh one is open.
+be the nearest when Grid ranks by score. A stale candidate gets new work only if no fresh one is open.
 
 Nothing here reads a clock or changes stored state.
 """
@@ -58,8 +58,8 @@ class SelectionPolicy:
     """The gateway's own selection settings. `sites` restricts the serving sites unless it is None.
 
     spills_outside: True if load alone may send work to providers outside the grid.
-    holds_outside: True if a session stays with such a provider, unless that is a paid API and a self-hosted
-        server is open to new work.
+    holds_outside: True if a session stays with such a provider, unless that is a paid API and the best
+        candidate for new work is self-hosted.
     """
 
     sites: frozenset[str] | None = None
@@ -154,8 +154,8 @@ def select(
 def _keeps_session(bound: Candidate, open_: Choices, policy: SelectionPolicy) -> bool:
     """Return whether a session stays on the candidate that it is *bound* to.
 
-    It leaves a paid API once an own server is open to new work, and any external provider unless the policy
-    has `holds_outside`.
+    It leaves any external provider unless the policy has `holds_outside`. Even then, it leaves a paid API
+    once the best candidate for new work is a self-hosted server.
     """
     if not bound.external:
         return True
@@ -165,7 +165,10 @@ def _keeps_session(bound: Candidate, open_: Choices, policy: SelectionPolicy) ->
 
 
 def has_own(route: Route, without: Collection[str], policy: SelectionPolicy) -> bool:
-    """Return whether least-request selection has one of our own servers left, outside *without*."""
+    """Return whether a self-hosted candidate of *route* can still get new work or overflow.
+
+    Candidates whose stable IDs are in *without*, and those outside the policy's sites, do not count.
+    """
     left = choices(untried(resident(route.candidates, policy.sites), without), tiered=route.tiered)
     return any(not each.may_be_external for group in left.own_groups for each in group)
 
@@ -196,9 +199,10 @@ def bound_decision(open_: Choices, bound: str) -> Decision | None:
 
 
 def prefer(open_: Choices, first: Decision, asked: RouteQuery, spread: Spread, key: bytes | None) -> Decision:
-    """Choose among equal candidates: by the session's *key*, else by *spread*, else by rank.
+    """Choose among equal candidates: by hashing the session's *key*, or without one as *spread* says.
 
-    This is step 9 of selection. *first* is the decision for the top-ranked candidate.
+    This is step 9 of selection. *first* is the decision for the top-ranked candidate, which deterministic
+    spreading returns.
     """
     if key is not None:
         return Decision(_hashed(key, open_), _AFFINITY, first.considered)
@@ -220,7 +224,11 @@ def _hashed(key: bytes, open_: Choices) -> Candidate:
 
 
 def _refusal(route: Route, asked: RouteQuery, policy: SelectionPolicy) -> Reason:
-    """Return why no candidate is eligible: the reason of the first selection step that left none."""
+    """Return the reason why a route has no eligible candidate.
+
+    In order, the route may be empty, have no candidate in an allowed site, or have one that already failed
+    for this request. Otherwise its candidates are closed to new work.
+    """
     if not route.candidates:
         return route.if_empty
     allowed = resident(route.candidates, policy.sites)

@@ -78,9 +78,11 @@ class ServerProfile:
         return self._fill * math.exp(-age_s / _FILL_MEMORY_S)
 
     def begin(self, size: int, held: int, is_credited: bool, is_stream: bool, now: float) -> Prefill:
-        """Estimate the prefill work for a prompt of *size* bytes, and add it to the cache's `fill`.
+        """Return the estimated prefill work for a prompt of *size* bytes that is being sent to the server.
 
-        The *held* bytes count as already cached only if *is_credited* is set.
+        *held* is the number of its bytes that the server probably has cached. They are subtracted only if
+        *is_credited* is set. The remaining tokens are also added to `fill`, the count of recently cached
+        tokens.
         """
         uncached = size - held if is_credited else size
         tokens = uncached * self.tokens_per_byte
@@ -89,7 +91,11 @@ class ServerProfile:
         return Prefill(tokens, size, held, is_stream)
 
     def learn_from_wait(self, prefill: Prefill) -> None:
-        """Infer a cache hit or miss from the time to the first event, unless the server reports it."""
+        """Infer a prefix cache hit or miss from how long a stream waited for its first event.
+
+        This applies only to a long prompt that was expected to be mostly cached, at a server whose speed has
+        been measured and that has never reported a cache hit.
+        """
         if self.reports_cache or prefill.took_s <= 0 or not self._was_measured():
             return
         total = prefill.size * self.tokens_per_byte
@@ -102,7 +108,8 @@ class ServerProfile:
     def learn(self, prefill: Prefill, prompt_tokens: int, cached_tokens: int | None, now: float) -> None:
         """Update the backend's tokens per byte, prefill speed and cache evidence from a finished request.
 
-        If the server reported no usage, *prompt_tokens* is 0 and *cached_tokens* is None.
+        A prompt of under 1,000 tokens changes nothing. If the server reported no usage, *prompt_tokens* is 0
+        and *cached_tokens* is None.
         """
         total = float(prompt_tokens) if prompt_tokens else prefill.size * self.tokens_per_byte
         if total < _MIN_SAMPLE_TOKENS:
@@ -125,7 +132,10 @@ class ServerProfile:
             self._measure_speed(total - expected, prefill.took_s, now)
 
     def _was_too_fast(self, tokens: float, took_s: float) -> bool:
-        """Return whether a prefill was so fast that *tokens*, which this worker never sent, were cached."""
+        """Return whether a prefill of *tokens* took so little time that they were probably cached.
+
+        The caller passes tokens that this worker never sent to the server, so a hit reveals another sender.
+        """
         if tokens < _MIN_SAMPLE_TOKENS or not self._was_measured():
             return False
         return 0 < took_s < tokens * self.token_s * _LIKELY_HIT_SHARE

@@ -4,7 +4,7 @@ A reload builds it off the request path and swaps one reference, which each requ
 independent of the request is precomputed.
 
 Candidates without a configured cluster are skipped and counted. They never reject an update, since one
-unknown site must not freeze the routes to all others. A cluster that leads to another site than the
+unknown site must not freeze the routes to all others. A cluster that points at a different site than the
 candidate's counts as not configured: the overlay and the topology are separate files, and either may lag.
 """
 
@@ -46,7 +46,10 @@ class Route:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """An indexed overlay. `accepted_at` is Unix seconds; `unconfigured` is summed over all routes.
+    """A routing overlay, indexed into a route for each model or tool.
+
+    `accepted_at` is Unix seconds. `unconfigured` counts the candidates that were skipped for lack of a
+    cluster.
 
     prior_age_s: how old the process's first overlay already was when accepted; counts towards expiry.
     is_derived: True for a copy made for some requests only: with a tenant's restrictions and the logical
@@ -106,10 +109,11 @@ def _route(
 def _with_known_cluster(
     candidate: Candidate, clusters: Container[str], sites: Mapping[str, str]
 ) -> Candidate:
-    """Return the candidate, switched to its former cluster name if this gateway's config uses that name.
+    """Return the candidate, switched to its `former_cluster` name if the gateway's config relies on it.
 
-    This concerns paid APIs. The config may list its clusters by hand, or override the address that the
-    topology gives the site.
+    This concerns paid APIs. The switch happens if a cluster with the former name is configured, and either
+    none has the current name, or that one comes from the topology while the former one is written by hand to
+    override its address.
     """
     former = candidate.former_cluster
     if not former or former not in clusters:

@@ -125,11 +125,12 @@ def _with_cache_room(home: int, candidates: Sequence[Candidate], backends: list[
 
 
 def _discounted_prefix_bytes(backends: list[Backend], view: LoadView) -> list[int]:
-    """Return, for each backend, the bytes of the prompt's popular opening that cost nothing there.
+    """Return, for each backend, how many bytes of the prompt's popular prefix are left out of its cost.
 
-    The popular opening is a prefix that many requests share. A backend gets what it has cached, or all of it
-    if a further copy is needed. That copy serves many later requests, and if one request had to pay for it,
-    that server would stay idle.
+    The popular prefix is the part that many requests share, such as a system prompt. Normally a backend is
+    credited with what it has cached. If too few servers have that prefix and one of them has open requests,
+    every backend with a cache is credited with all of it. A further copy serves many later requests, and if
+    one request had to pay for it, that server would stay idle.
     """
     estimate = view.estimate
     held = [min(_held(each, estimate), estimate.popular) for each in backends]
@@ -146,7 +147,10 @@ def _held(backend: Backend, estimate: PromptEstimate) -> int:
 
 
 def _slowness(backends: list[Backend], now: float) -> list[float]:
-    """Return each backend's time per token relative to the fastest one's, or 1 if it is unknown or close."""
+    """Return each backend's prefill time per token, relative to the fastest backend's.
+
+    The factor is 1 for a backend without a recent measurement, and for one that is less than twice as slow.
+    """
     times = [each.profile.token_s if each.profile.has_recent_speed(now) else 0.0 for each in backends]
     measured = [each for each in times if each > 0]
     if not measured:
