@@ -1,4 +1,4 @@
-"""Edge, the AI gateway. It routes from memory and does no I/O to decide a request.
+"""Edge, the AI gateway. It chooses a provider for each request from data in memory.
 
 `wire` is the HTTP engine, `chain` and `filters` process requests, and `routing` selects a provider from the
 overlay that `overlay_reload` watches. `config`, `server`, `clusters`, `admin` and `telemetry` run the

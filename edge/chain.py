@@ -1,8 +1,9 @@
 """The filter chain, and the types and functions that a filter imports.
 
 A filter implements one or more of the hooks below. Hooks are synchronous and do no I/O. A Response from
-on_head or on_body ends the request. Each Exchange field has one writer and is None until that filter runs;
-`edge.filters.order` rejects chains that read a field too early.
+on_head or on_body ends the request, unless it is WAIT or the filter has called `Exchange.skip_candidate`. An
+Exchange field keeps its initial value until the filter that sets it runs; `edge.filters.order` rejects chains
+that read a field too early.
 
     on_head     before the body is read: identity, limits
     on_body     once the body is complete: model, route
@@ -14,7 +15,7 @@ on_head or on_body ends the request. Each Exchange field has one writer and is N
 
 The body phase has two parts. Filters up to the one that sets `next_upstream` run once per request. The
 filters after it run once per attempt, each time on the request as it was before any of them changed it.
-A filter in the first part may return WAIT, and must then call `Exchange.resume` within a deadline. A head
+A body filter may return WAIT, and must then call `Exchange.resume` within a deadline. A head
 filter that returns WAIT calls `Exchange.retry_head` instead, which runs it again; no body is read meanwhile.
 """
 

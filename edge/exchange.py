@@ -23,7 +23,7 @@ log = logging.getLogger("edge.chain")
 
 REFUSAL_STATUSES: Final = frozenset((*range(400, 500), 501, 503, 529))
 ERROR_STATUSES: Final = frozenset((500, 502))
-"""Server error statuses that allow a failover, if the server has already failed with that status."""
+"""HTTP statuses after which a request fails over only if the server is already known to return them."""
 _SESSION_HEADER: Final = b"x-praxis-session-id"
 _NO_RETRY: Final = (b"x-should-retry", b"false")
 
@@ -49,7 +49,10 @@ class _Checkpoint:
 
 
 class Exchange(RequestState):
-    """One request on its way through the filter chain; the engine drives it as a Handler."""
+    """One HTTP request on its way through the filter chain, with the methods that run the filters.
+
+    The HTTP engine calls these methods as the request's Handler, once for each phase.
+    """
 
     __slots__ = (
         "_chain",
@@ -88,7 +91,10 @@ class Exchange(RequestState):
         return self._chain
 
     def on_head(self) -> Response | None:
-        """Run the head filters until one responds. An exception is logged and becomes a 500."""
+        """Run the filters' `on_head` hooks, and return the first response that one gives, or None.
+
+        An exception is logged and becomes a 500.
+        """
         filters = self._chain.head
         try:
             for on_head in filters[self._resume_at :] if self._resume_at else filters:
@@ -103,7 +109,11 @@ class Exchange(RequestState):
         return None
 
     def on_body(self) -> Response | Cluster:
-        """Run the body filters and return the chosen cluster or a local response."""
+        """Run the filters' `on_body` hooks, and return the upstream cluster to send the request to.
+
+        The result is a Response instead if the gateway answers itself, or WAIT if a filter holds the request.
+        An exception is logged and becomes a 500.
+        """
         try:
             return self._run_body(0)
         except Exception:
@@ -131,11 +141,11 @@ class Exchange(RequestState):
         proceed(self._or_first_refusal(outcome) if isinstance(outcome, Response) else outcome)
 
     def withheld_header(self) -> bytes:
-        """Return the name of the session header if it must not be forwarded, or else empty bytes.
+        """Return `x-praxis-session-id` if the request has that header and must not forward it, or else b"".
 
-        A model server must not get the session's ID, but a provider gateway may balance by it.
-
-        A chain that reads no model is a plain proxy, which may stand in front of other gateways.
+        A model server must not get the session's ID, but a trusted provider gateway may balance by it. The
+        header is also forwarded if the request has no model and no candidate, because the gateway is then a
+        plain proxy, which may stand in front of other gateways.
         """
         if _SESSION_HEADER not in self.request.fields or self.trusts_unsent:
             return b""
@@ -222,7 +232,11 @@ class Exchange(RequestState):
             attempt.end(self.clock())
 
     def _run_body(self, start: int) -> Response | Cluster:
-        """Run the body filters from index *start*, saving the request once a route offers failover."""
+        """Run the `on_body` hooks from index *start*, and return the chosen cluster or a local response.
+
+        Once a routing filter has enabled failover, a copy of the request is saved, so that a later attempt
+        can undo the changes of the filters that follow.
+        """
         chain = self._chain
         filters = chain.body
         for index in range(start, len(filters)):
@@ -237,7 +251,10 @@ class Exchange(RequestState):
         return self.upstream or refuse(self, 404, "no_route")
 
     def _skip_or_respond(self, response: Response) -> Response | Cluster:
-        """Return a body filter's response, or try the next candidate if it called `skip_candidate`."""
+        """Handle a body filter's *response*: return it, unless the filter has called `skip_candidate`.
+
+        In that case the request fails over, and *response* is returned only if that is not possible.
+        """
         fault = self._skip_fault
         if fault is None:
             return response
@@ -287,9 +304,10 @@ class Exchange(RequestState):
         return outcome or self.on_failed(fault)
 
     def _or_first_refusal(self, response: Response) -> Response:
-        """Replace the gateway's "no server is available" by a server's earlier error about a long prompt.
+        """Return a server's earlier "prompt too long" error in place of the gateway's own 429 or 5xx.
 
-        A client that shortens its prompt on that error would otherwise wait for a server in vain.
+        A client that shortens its prompt on that error would otherwise wait for a server in vain. *response*
+        is returned unchanged if it has another status, or if no server gave that error.
         """
         first = self.first_refusal
         if first is None or response is WAIT or (response.status != 429 and response.status < 500):
@@ -342,7 +360,8 @@ class Exchange(RequestState):
         """Return whether to discard the upstream's response and send the request again.
 
         If the `amend` callback has changed the request, it is resent to the same upstream. If the `take_back`
-        callback rejects the response, the request goes to another upstream.
+        callback rejects the response, the request fails over to another upstream, or gets an error if it
+        cannot.
         """
         if self.amend is not None and self.amend(self, reply):
             self.amend = None

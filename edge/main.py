@@ -77,11 +77,15 @@ _DNS_THREADS = 16
 An unresponsive server blocks a thread for seconds, so the default of 4 is too few.
 """
 READINESS_INTERVAL_S = 1.0
-"""Interval between readiness checks; probes poll only every few seconds."""
+"""The seconds between the gateway's checks that its secret files exist, and logs of readiness changes."""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run the command. Return 1 if the configuration is invalid or an address cannot be bound."""
+    """Run the `praxis-edge` command line, and return its exit code.
+
+    The code is 1 if, for example, the configuration is invalid, an address cannot be bound, or a key or usage
+    command fails.
+    """
     parser = build_parser()
     args = parser.parse_args(argv)
     if args.command and (args.validate or args.dump or args.expand):
@@ -349,7 +353,7 @@ async def monitor_readiness(readiness: Readiness) -> None:
 
 
 def _warn(config: RuntimeConfig) -> None:
-    """Log the settings that are unsafe for production."""
+    """Log a warning for each `insecure_options` setting that is on, and for each `demo_tenant`."""
     for name, is_on in config.loaded.gateway.insecure_options.model_dump().items():
         if is_on:
             log.warning("insecure option", extra={"option": name})

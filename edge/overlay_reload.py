@@ -59,9 +59,9 @@ class OverlayFile:
     _lock: Lock = field(default_factory=Lock)
 
     def reload(self, now: float) -> ReloadOutcome:
-        """Read the overlay file, and make it the active overlay if it is valid. Blocks.
+        """Read the routing overlay file, and make it the active overlay if it is valid and new.
 
-        *now* is in Unix seconds.
+        Returns the outcome, such as accepted or rejected. *now* is in Unix seconds. This call blocks.
         """
         content, modified_at = self.read()
         return self.offer(content, now, modified_at)
@@ -71,9 +71,9 @@ class OverlayFile:
         return read(self.path), _modified_at(self.path)
 
     def offer(self, content: bytes | None, now: float, modified_at: float | None) -> ReloadOutcome:
-        """Make *content* the active overlay if it is valid, and return the outcome. Blocks.
+        """Make *content* the active routing overlay if it is valid and new, and return the outcome.
 
-        *content* is None if the file could not be read.
+        *content* is None if the file could not be read. This call blocks.
         """
         with self._lock:
             return self.accepted.offer(content, now, modified_at)
@@ -201,7 +201,10 @@ class _ChangeSignal:
     debounced: int = 0
 
     async def debounce(self, quiet_s: float) -> None:
-        """Wait until no change has arrived for *quiet_s*, at most ten times; return at once after a poll."""
+        """Wait until no file change has arrived for *quiet_s* seconds, but no longer than ten such periods.
+
+        This returns at once if there has been no change, as when only the periodic poll woke the reload loop.
+        """
         for _ in range(_MAX_DEBOUNCE_ROUNDS):
             if self.debounced == self.changes or quiet_s <= 0:
                 return
@@ -248,7 +251,10 @@ def _inode(folder: Path) -> int:
 
 
 def _log_changes(file: OverlayFile) -> None:
-    """Log each accepted or rejected overlay once, including those read during a configuration build."""
+    """Log the active overlay if it has changed, and the latest rejection of an overlay if it is new.
+
+    This also covers overlays that were read while a configuration was being built.
+    """
     accepted, known = file.accepted, file.accepted.overlay
     if known is not None and known.digest != file.logged_digest:
         file.logged_digest = known.digest

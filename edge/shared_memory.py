@@ -85,15 +85,16 @@ class SharedTable:
         self._found: dict[str, tuple[int, int]] = {}
 
     def row(self, key: str, idle: float) -> int:
-        """Return the row of *key*, adding it if needed; -1 if the table is full.
+        """Return the index of *key*'s row in the shared table, adding the key if needed.
 
-        Another key's row may be reused if no worker's value in it is above *idle*.
+        A new key may take over another key's row if no worker's value in that row is above *idle*. Returns -1
+        if there is no room for the key.
         """
         row = self.find(key)
         return row if row >= 0 else self._add(key, idle)
 
     def find(self, key: str) -> int:
-        """Return the row of *key*, or -1."""
+        """Return the index of *key*'s row in the shared table, or -1 if the key is not in the table."""
         found = self._found.get(key)
         if found is not None and self._hashes[found[0]] == found[1]:
             return found[0]
@@ -124,11 +125,11 @@ class SharedTable:
         return highest
 
     def set(self, row: int, value: float) -> None:
-        """Set this worker's value."""
+        """Set this worker process's number in *row* of the shared table. Other workers' numbers stay."""
         self._values[self._memory.worker][row] = value
 
     def add(self, row: int, amount: float) -> None:
-        """Add to this worker's value."""
+        """Add *amount* to this worker process's number in *row* of the shared table."""
         column = self._values[self._memory.worker]
         value: float = column[row]
         column[row] = value + amount

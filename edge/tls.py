@@ -63,7 +63,10 @@ class CertificateFiles:
 
 @dataclass(frozen=True, slots=True)
 class ListenerFiles:
-    """Listener TLS files. One certificate can serve every name; client authentication needs `client_ca`."""
+    """The certificate files and TLS settings of one listener. Client authentication needs `client_ca`.
+
+    A listener's only certificate is used for every server name if it lists no `server_names`.
+    """
 
     certificates: tuple[CertificateFiles, ...]
     client_ca: Path | None = None
@@ -107,7 +110,7 @@ class ListenerTls:
     """A listener's reloadable TLS. Calls `untrusted` for each missing or unverifiable client certificate."""
 
     def __init__(self, files: ListenerFiles) -> None:
-        """Load the files. Raises TlsConfigError."""
+        """Load a listener's certificates, keys and client CA. Raises TlsConfigError if one is unusable."""
         self._files = files
         self._by_name, self._default = _load(files)
         self.context = _front(files)
@@ -120,7 +123,10 @@ class ListenerTls:
         self._chains: WeakKeyDictionary[ssl.SSLObject, VerifiedChain] = WeakKeyDictionary()
 
     def reload(self) -> None:
-        """Reload the files for new connections. On TlsConfigError the old ones stay in use."""
+        """Read the certificate, key and client CA files again, for use by new connections.
+
+        If one is unusable, this raises TlsConfigError and the old ones stay in use.
+        """
         by_name, default = _load(self._files)
         if self._anchors is not None:
             loaded = default or next(iter(by_name.values()), self.context)
@@ -130,10 +136,11 @@ class ListenerTls:
         self._verified = {}
 
     def verify_session(self, tls: ssl.SSLObject) -> bool:
-        """Return whether a connection may proceed after its handshake.
+        """Return whether a client's TLS connection may proceed after its handshake.
 
         Resumed sessions skip verification, and Python cannot disable the TLS 1.2 session cache. So a resumed
-        session is accepted only if its certificate was verified since the last reload.
+        session with a client certificate is accepted only if that certificate was verified since the last
+        reload, and is still valid. A connection without a client certificate always passes this check.
         """
         certificate = tls.getpeercert(binary_form=True)
         if certificate is None:
@@ -173,7 +180,7 @@ class UpstreamContext:
     """A callable that returns the current upstream TLS context, for `edge.wire.pool.UpstreamTls`."""
 
     def __init__(self, files: UpstreamFiles) -> None:
-        """Load the files. Raises TlsConfigError."""
+        """Load an upstream's CA and client certificate, if set. Raises TlsConfigError if one is unusable."""
         self._files = files
         self._chains: WeakKeyDictionary[ssl.SSLObject, VerifiedChain | None] = WeakKeyDictionary()
         self.reload()
@@ -182,7 +189,10 @@ class UpstreamContext:
         return self._context
 
     def reload(self) -> None:
-        """Reload the files for new connections. On TlsConfigError the old ones stay in use."""
+        """Read the CA and client certificate files again, for use by new upstream connections.
+
+        If one is unusable, this raises TlsConfigError and the old ones stay in use.
+        """
         context = _upstream(self._files)
         self._anchors = _anchors(context, self._files.ca if self._files.verify else None)
         self._context = context

@@ -14,9 +14,9 @@ from edge.server.runtime_config import RuntimeConfig
 
 @dataclass(frozen=True, slots=True)
 class CertificateExpiry:
-    """The certificates' expiry times in Unix seconds, in groups.
+    """The expiry times of the gateway's TLS certificates in Unix seconds, grouped for the readiness check.
 
-    There is one group for each listener, and one for all upstream client certificates.
+    There is one group for each TLS listener, and one for all upstream client certificates if there are any.
     """
 
     not_after: tuple[tuple[float, ...], ...] = ()

@@ -40,7 +40,7 @@ class ServerView(Protocol):
 
     @property
     def overload_reason(self) -> str | None:
-        """The resource limit that is shedding new requests, or None."""
+        """The name of the resource limit because of which new requests are refused; None if there is none."""
 
 
 class ReloaderView(Protocol):
@@ -114,7 +114,7 @@ def usage_page(ledger: UsageLedger, started_at: float) -> AdminResponse:
 
 
 def details(server: ServerView, reloader: ReloaderView) -> dict[str, object]:
-    """Build the `/details` document."""
+    """Build the admin `/details` page: version, listeners, clusters and configuration reload status."""
     return server_details(server) | {"config": config_details(server.config, reloader)}
 
 

@@ -101,10 +101,10 @@ def _tariffs_of(chain: Chain, candidate: Candidate) -> Iterator[Tariff]:
 
 
 def _passes_budgets(chain: Chain, quotas: list[Quota], candidate: Candidate) -> bool:
-    """Return whether a route uses up a tenant's budget although the budget cannot stop it.
+    """Return whether requests to *candidate* count against tenants' budgets without being stopped by them.
 
-    Call this for a route without a tariff, that is, without prices in the `usage` filter. The `quota`
-    filter's prices add to the budget, but only a tariff enforces it.
+    Call this for a candidate that has no prices in the `usage` filter. The `quota` filter's prices add to a
+    tenant's spend, but a budget is enforced only for upstreams that `usage` prices.
     """
     usages = [step.filter for step in chain.steps if isinstance(step.filter, Usage)]
     if not any(read_budgets(usage.options).are_set for usage in usages):
@@ -113,7 +113,11 @@ def _passes_budgets(chain: Chain, quotas: list[Quota], candidate: Candidate) -> 
 
 
 def _is_unpriced_api(chain: Chain, candidate: Candidate) -> bool:
-    """Return whether an unpriced route goes to an external API that may bill, bypassing the budgets."""
+    """Return whether *candidate* is an external API whose bills would escape the tenants' budgets.
+
+    Call this for a candidate without prices. The result is False if no budgets are set, or if its cluster is
+    listed in `free_clusters`.
+    """
     if not candidate.external:
         return False
     for step in chain.steps:

@@ -48,14 +48,20 @@ class ServerView(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class RouteHealth:
-    """Overlay freshness and model coverage of one grid_route. Static candidates have no freshness."""
+    """How fresh one grid_route filter's routing overlay is, and whether its models can be served.
+
+    `freshness` is None if the filter has static candidates instead of an overlay.
+    """
 
     freshness: Freshness | None
     coverage: Coverage
 
 
 def route_health(route: GridRoute, now: float) -> RouteHealth:
-    """Return a grid_route filter's overlay freshness and model coverage at *now*, in Unix seconds."""
+    """Return how fresh a grid_route filter's routing overlay is, and whether its models can be served.
+
+    *now* is in Unix seconds.
+    """
     snapshot, age = route.view.snapshot, route.routing.age
     required = [(INFERENCE_MODEL, name) for name in route.options.required_models]
     return RouteHealth(
@@ -108,7 +114,10 @@ def _route_reasons(standing: RouteHealth) -> Iterator[NotReady]:
 
 @dataclass(slots=True)
 class Readiness:
-    """Readiness of a running server. `wall` returns Unix seconds."""
+    """Decides whether the running gateway is ready for traffic, and logs when that changes.
+
+    `wall` returns Unix seconds.
+    """
 
     server: ServerView
     wall: Callable[[], float]

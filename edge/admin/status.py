@@ -33,7 +33,10 @@ _NO_COVERAGE = Coverage(routes=0, open=0, missing=0)
 
 
 def status(readiness: Readiness) -> GatewayStatus:
-    """Return the current status. Without a grid_route there is no overlay or coverage."""
+    """Return the gateway's `/status` report: its readiness, routing overlay, store and spend.
+
+    The overlay and model coverage are those of the first grid_route filter, and are empty if there is none.
+    """
     routes, reasons = readiness.routes(), readiness.reasons()
     route = routes[0] if routes else None
     snapshot = route.view.snapshot if route else None
@@ -78,10 +81,11 @@ def full_status(readiness: Readiness) -> GatewayStatus:
 
 
 def as_asked(full: GatewayStatus, query: bytes) -> GatewayStatus:
-    """Remove the optional status fields that *query* did not ask for.
+    """Return the `/status` report without the optional fields that the URL's *query* did not ask for.
 
-    An older operator rejects unknown fields. The operator of 0.1.0 does not know `spend` either, so prices in
-    `usage` alone do not add that field to a plain `/status`.
+    An older Grid operator rejects unknown fields, so `outcomes` and `limits` are sent only on request. The
+    operator of 0.1.0 does not know `spend` either, so that is sent only with `outcomes`, or if a `quota`
+    filter has prices.
     """
     asked = query.decode(errors="replace").split("&")
     has_quota_prices = full.limits is not UNSET and full.limits.has_quota_prices

@@ -42,7 +42,10 @@ def register_gauges(metrics: EdgeMetrics, readiness: Readiness) -> None:
 
 
 class _StatusGauges:
-    """Gauge callbacks. The revision and digest labels allow only current values, so old series disappear."""
+    """The callbacks that read the readiness, overlay, session and certificate gauges at each scrape.
+
+    The overlay's revision and digest labels allow only the current values, so old series disappear.
+    """
 
     def __init__(self, readiness: Readiness) -> None:
         self._readiness = readiness

@@ -1,4 +1,4 @@
-"""The dependencies passed to a filter when it is built, which is its only chance to do I/O.
+"""The dependencies passed to a filter when it is built, which is its only chance to do blocking I/O.
 
 A filter class has an options model `config` and a method `build(options, context)`. State that must survive a
 reload, such as rate limit buckets, comes from `context.state`.
@@ -111,7 +111,10 @@ class SecretReader:
 
 @dataclass(frozen=True, slots=True)
 class GeneratedRouting:
-    """The clusters and provider routes of the topology files, and the directory of mounted Secrets."""
+    """The upstream clusters and provider routes from the topology files that the Grid operator writes.
+
+    `credentials_dir` is the directory in which the Secrets with those clusters' credentials are mounted.
+    """
 
     upstreams: Mapping[str, Upstream]
     topologies: tuple[Topology, ...]
@@ -121,7 +124,7 @@ class GeneratedRouting:
         return {name for name, upstream in self.upstreams.items() if upstream.provider_hop}
 
     def sites(self) -> dict[str, str]:
-        """Map each cluster that leads to a known site to that site."""
+        """Return the name of each upstream cluster's site, for the clusters whose topology names one."""
         return {name: upstream.site for name, upstream in self.upstreams.items() if upstream.site}
 
     def credential_files(self) -> dict[str, Path]:
@@ -175,7 +178,7 @@ class FilterContext:
 
 
 class FilterType(Protocol):
-    """A filter class in the registry."""
+    """The interface of a configurable filter's class: its options model and its `build` method."""
 
     @property
     def config(self) -> type[BaseModel]:

@@ -1,4 +1,4 @@
-"""Decide which of the operator's default parameters, such as `max_tokens`, a request is given.
+"""Decide which of the configured default parameters, such as `max_tokens`, a request is given.
 
 The same decision is used to rewrite the request body and to estimate the tokens to reserve for it.
 """
@@ -19,7 +19,8 @@ def missing_defaults(defaults: Mapping[str, object], given: Iterable[str], path:
     """Return the default parameters that the request did not set itself.
 
     *given* has the request's parameter names. All names of the output token limit count as one parameter, and
-    a default limit is given the name that the API at *path* uses.
+    a default limit is given the name that the API at *path* uses, or is left out if that API has no such
+    limit.
     """
     taken = {fold_key(name) for name in given}
     limit_names = output_limit_names(path)

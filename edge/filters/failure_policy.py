@@ -1,7 +1,7 @@
 """Classify each attempt's outcome as evidence of its server's health. See docs/architecture/server-health.md.
 
-`edge.routing.health` and the circuit breaker both read these results. The failed request itself moves to
-another candidate only if no backend has worked on it (`RemoteFault.unsent`).
+`edge.routing.health` and the circuit breaker both read these results. Whether the failed request itself moves
+to another candidate is decided in `edge.filters.grid_route.failover`.
 """
 
 from __future__ import annotations
@@ -94,7 +94,10 @@ def has_begun_well(exchange: Exchange) -> bool:
 
 
 def _answer_so_far(exchange: Exchange) -> UsageReader | None:
-    """Return the up-to-date usage reader of a model's 2xx response; None for any other response."""
+    """Return the parser that follows a model's 2xx response, after it has read all bytes so far.
+
+    Returns None for any other response.
+    """
     answer = exchange.usage
     if answer is None or exchange.observer is None:
         return None

@@ -1,9 +1,9 @@
 """The extra routing headers from an edge to a provider gateway, and header filtering for paid APIs.
 
-A client's headers can name the user. Only the provider gateway can filter them, because its own file may keep
-some that the edge knows nothing about. So the edge lists the headers that its configuration sets or keeps,
-and the provider gateway passes on those, the ones that its own configuration sets or keeps, and the standard
-API headers in `API_HEADERS`.
+A client's headers can identify the user, so a paid API should not get them. Only the provider gateway can
+filter them, because its own configuration may keep some that the edge knows nothing about. So the edge lists
+the headers that its configuration sets or keeps, and the provider gateway passes on those, the ones that its
+own configuration sets or keeps, and the standard API headers in `API_HEADERS`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,10 @@ ROUTING_PREFIX: Final = b"x-ai-routing-"
 KEEP: Final = b"x-ai-routing-keep"
 """The header that marks a request to a paid API, and lists the headers that the edge sets or keeps."""
 FORMER_CANDIDATE: Final = b"x-ai-routing-former-candidate"
-"""The header with the stable ID that a paid API had up to 0.9.0, for hand-written routes."""
+"""The request header that gives a provider gateway the ID that a paid API's candidate had up to 0.9.0.
+
+Hand-written routes in the provider gateway's configuration may still use that older stable ID.
+"""
 OWN_SERVER: Final = b"x-ai-routing-own-server"
 """The header that tells a provider gateway to use the site's self-hosted server, and never a paid API."""
 NAME_BACKEND: Final = b"x-ai-routing-name-backend"
@@ -40,9 +43,10 @@ def configured_headers(exchange: Exchange) -> set[bytes]:
 
 
 def keep_list(exchange: Exchange) -> bytes:
-    """Return the value of the `x-ai-routing-keep` header: the request headers that a paid API may get.
+    """Return the value of `x-ai-routing-keep`: the names of the headers that this edge sets or keeps.
 
-    It is a comma-separated list of names, by which a provider gateway filters the request.
+    The names are separated by commas, and always include `content-type`. A provider gateway lets these
+    headers through when it strips the client's headers from a request to a paid API.
     """
     return b",".join(sorted(configured_headers(exchange) | {b"content-type"}))
 

@@ -41,7 +41,11 @@ def encoded(value: object) -> msgspec.Raw:
 
 
 def read_value(members: Members, name: str) -> object:
-    """Decode one member; None if absent. Raises ValueError if a lenient parser could read another key."""
+    """Decode the member *name* of a JSON object, or return None if it is absent.
+
+    Raises ValueError if the object has another spelling of the key, such as `Model` for `model`, because a
+    lenient parser at the backend could read that one instead.
+    """
     folded = fold_key(name)
     if any(key != name and fold_key(key) == folded for key in members):
         raise ValueError(f"'{name}' must appear in exactly this spelling")

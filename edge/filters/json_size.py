@@ -39,9 +39,10 @@ def _has_too_much_punctuation(text: bytes | bytearray) -> bool:
 
 
 def without_long_strings(body: bytes | bytearray) -> bytes | None:
-    """Return *body* with long strings emptied, or None if it has too many quotes for that to be faster.
+    """Return the JSON *body* with its strings of about 1 KiB or more emptied, so that it parses quickly.
 
-    Only string boundaries are examined: quotes preceded by an even number of backslashes. The backend
+    Returns None if the body has too many quotes for that to be faster, or if the end of a string cannot be
+    found. Only string boundaries are examined: quotes preceded by an even number of backslashes. The backend
     validates the contents.
     """
     kept: list[bytes | bytearray] = []

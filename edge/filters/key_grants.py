@@ -1,6 +1,7 @@
 """Restrict an API key to the models that it lists.
 
-This built-in filter runs directly before routing, in a chain with API keys.
+This built-in filter runs directly before routing, in a chain where some API key has a model list or an expiry
+time.
 """
 
 from __future__ import annotations

@@ -30,7 +30,11 @@ def is_multipart(content_type: bytes) -> bool:
 
 
 def find_field(content_type: bytes, body: bytes | bytearray, name: str) -> slice | None:
-    """Return the position of the field's value, or None if it is absent. Raises ValueError."""
+    """Return the slice of a multipart *body* that holds the text field *name*, or None if it is absent.
+
+    Raises ValueError if the form is malformed, or if the field is repeated, spelled differently or not plain
+    text.
+    """
     found = None
     for headers, value in _parts(content_type, body):
         disposition = _DISPOSITION.fullmatch(headers.get(b"content-disposition", b""))
@@ -62,7 +66,10 @@ def _fold(name: str) -> str:
 
 
 def _parts(content_type: bytes, body: bytes | bytearray) -> Iterator[tuple[dict[bytes, bytes], slice]]:
-    """Yield each part's headers and content position. The boundary may occur only as a delimiter."""
+    """Yield the headers of each part of a multipart form, with the slice of *body* that holds its content.
+
+    Raises ValueError if the form is malformed, which includes a boundary string inside a part's content.
+    """
     match = _CONTENT_TYPE.fullmatch(content_type)
     if match is None or content_type.lower().count(b"boundary=") > 1 or not body.startswith(b"--" + match[2]):
         raise ValueError(_MALFORMED)

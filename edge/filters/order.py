@@ -13,7 +13,7 @@ ClientCertMode = Literal["none", "request", "require"]
 
 @dataclass(frozen=True, slots=True)
 class OrderProblem:
-    """An ordering problem at step index `at`."""
+    """A problem with the order of a filter chain: the filter's index `at`, and the message `why`."""
 
     at: int
     why: str
@@ -81,7 +81,10 @@ def _check_optional_inputs(steps: Sequence[Step]) -> Iterator[OrderProblem]:
 
 
 def _check_load_balancer(steps: Sequence[Step]) -> Iterator[OrderProblem]:
-    """Require a load balancer after routing; otherwise every request would get 404."""
+    """Yield a problem for each routing filter if the chain has no `load_balancer` filter.
+
+    Without a load balancer, every request would get 404.
+    """
     if any(_is_unknown(step) or "upstream" in step.filter.traits.writes for step in steps):
         return
     for at, step in enumerate(steps):

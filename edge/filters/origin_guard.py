@@ -12,9 +12,10 @@ from edge.chain import Exchange, Response, Traits, refuse
 
 
 class OriginGuard:
-    """The built-in filter that refuses requests from web pages that have no credential.
+    """The built-in filter that refuses a web page's request unless it has a valid API key or JWT.
 
-    It runs first in the body phase, after `cors` and authentication.
+    A request from an origin that the `cors` filter allows passes too. This filter runs first in the body
+    phase, after `cors` and authentication.
     """
 
     traits: ClassVar[Traits] = Traits()

@@ -129,7 +129,11 @@ def _step(
     context: FilterContext,
     problems: list[ConfigProblem],
 ) -> Step:
-    """Build one step. On failure, append to *problems* and use a placeholder filter."""
+    """Build the filter that a configuration *entry* describes, with its conditions, as a chain Step.
+
+    Errors are appended to *problems*. A filter that cannot be built is replaced with a placeholder, so that
+    the rest of the chain can still be checked.
+    """
     document = loaded.document
     filter_ = _filter(entry, path, loaded, context, problems)
     reply_test = compile_reply(entry.response_conditions)
@@ -268,7 +272,7 @@ def _order_problems(
 def _route_problems(
     loaded: LoadedConfig, located: Mapping[str, list[LocatedStep]], context: FilterContext
 ) -> Iterator[ConfigProblem]:
-    """Yield a problem for each route to an undefined cluster."""
+    """Yield a problem for each route of a `router` filter that names an undefined cluster."""
     for steps in located.values():
         for at in steps:
             if not isinstance(at.step.filter, Router):

@@ -104,7 +104,7 @@ class RequestMetrics(_FilterMetadata):
     def _count_response(
         self, exchange: Exchange, series: RequestSeries, reply_at: float, ended_at: float
     ) -> None:
-        """Count an upstream response of any status."""
+        """Count an upstream response of any status, and record its latencies, such as time to first byte."""
         series.responses.value += 1
         series.first_byte.values.append(reply_at - exchange.started_at)
         series.stream.values.append(ended_at - reply_at)
@@ -120,7 +120,11 @@ class RequestMetrics(_FilterMetadata):
         completion.value += tokens[1]
 
     def _count_failovers(self, exchange: Exchange) -> None:
-        """Count the attempts that failed over, even if the request then succeeded."""
+        """Add the attempts from which the request failed over to the connection failure metrics.
+
+        They count even if the request then succeeded. Attempts that a server declined as busy or unable, or
+        that a spending limit stopped, are left out.
+        """
         for attempt in exchange.attempts:
             cluster = attempt.cluster or "none"
             if attempt.cause not in _NO_CONNECT_FAILURE:

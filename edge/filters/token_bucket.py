@@ -52,7 +52,10 @@ class TokenBuckets:
         return None if row is None else row[0]
 
     def _make_room(self, rate: float, burst: float, max_entries: int, now: float) -> bool:
-        """Evict full buckets, at most once a second, and return whether there is room."""
+        """Evict the buckets that have refilled completely, and return whether a new bucket fits.
+
+        The table is searched at most once a second.
+        """
         if now - self.swept_at >= _SWEEP_S:
             self.swept_at = now
             full = [key for key, row in self.rows.items() if row[0] + (now - row[1]) * rate >= burst]
@@ -62,10 +65,10 @@ class TokenBuckets:
 
 
 class SharedTokenBuckets(TokenBuckets):
-    """Buckets that all workers take from.
+    """Rate limit token buckets in shared memory, so that a limit holds across all worker processes.
 
     A bucket is one number, the time at which it is full again (GCRA), multiplied by the rate. Each worker
-    stores the value after its own last request, and the highest counts.
+    stores the value after its own last request, and the highest value applies.
     """
 
     def __init__(self, table: SharedTable, burst: float) -> None:
@@ -100,7 +103,10 @@ class SharedTokenBuckets(TokenBuckets):
 
 
 def token_buckets(context: FilterContext, name: str, rate: float, burst: float, keys: int) -> TokenBuckets:
-    """Return the bucket table called *name*. It survives reloads, and all workers share it."""
+    """Return the table of token buckets called *name*, which survives configuration reloads.
+
+    With several worker processes, the table is in shared memory, and a change of *rate* starts a new one.
+    """
     shared = context.state.shared
     if shared is None:
         return context.state.get_or_create(name, TokenBuckets, TokenBuckets)

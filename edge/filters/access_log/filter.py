@@ -140,7 +140,10 @@ class AccessLog(_FilterMetadata):
         return self._at
 
     def shared_fields(self, key: _Key) -> str:
-        """Return the cached JSON for the fields that repeat across requests."""
+        """Format the access log fields that repeat across requests, such as path and status, as JSON.
+
+        *key* holds the fields' values. The text is cached, and ends with a comma.
+        """
         shared_fields = self._shared_cache.get(key)
         if shared_fields is None:
             if len(self._shared_cache) >= _CACHE_SIZE:
@@ -261,7 +264,7 @@ def _phase(exchange: Exchange, fault: RemoteFault) -> str:
 
 
 def _text(value: str) -> str:
-    """Reduce *value* to at most 256 printable ASCII characters."""
+    """Cut *value* to 256 characters, and replace spaces and all but printable ASCII with `?`."""
     return _UNPRINTABLE.sub("?", value[:_MAX_TEXT])
 
 

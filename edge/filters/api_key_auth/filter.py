@@ -179,7 +179,10 @@ class ApiKeyAuth(_FilterMetadata):
 
 
 def _strip_key(fields: dict[bytes, bytes], key: bytes) -> None:
-    """Remove every header that repeats the client's key."""
+    """Remove every request header whose value contains the client's API key.
+
+    A key shorter than 8 bytes can occur in a header by chance, so it must equal the whole value.
+    """
     size = len(key)
     repeats: tuple[bytes, ...] = ()
     for name, value in fields.items():

@@ -68,7 +68,10 @@ def revocations_file(keys_file: Path | str) -> Path:
 
 
 def read_revoked(keys_file: Path | str, reader: SecretReader) -> set[str]:
-    """Return the hashes of the keys that were revoked for good. Raises FilterConfigError."""
+    """Return the SHA-256 hashes in the list of revoked API keys that is kept beside *keys_file*.
+
+    The set is empty if there is no such list. Raises FilterConfigError if the list is unreadable or invalid.
+    """
     file = revocations_file(keys_file)
     if not os.path.lexists(file):
         return set()

@@ -123,8 +123,9 @@ class CircuitBreaker(_FilterMetadata):
     def _admit_probe(self, exchange: Exchange, rule: CircuitRule) -> int | None:
         """Decide on a request to an open circuit: return None to admit it, or else the seconds to wait.
 
-        It is admitted as the probe, or because the circuit is open only for another tenant. A circuit that
-        has seen no request for three recovery windows is closed provisionally.
+        The request is admitted as the half-open probe, or because the circuit is open only for another
+        tenant. It is also admitted if the circuit has seen no request for three recovery windows. The circuit
+        then closes, and a single failure opens it again.
         """
         if rule.circuit.exempts(exchange.tenant):
             return None
@@ -190,7 +191,10 @@ class CircuitBreaker(_FilterMetadata):
             self._update(rule, after, exchange.tenant if is_one_tenant else None)
 
     def _update(self, rule: CircuitRule, breaker: BreakerState, tenant: str | None) -> None:
-        """Store the new state, logging and counting any transition."""
+        """Store a circuit's new breaker state, and log and count a change such as closed to open.
+
+        *tenant* is the one tenant to which the current failures belong, or None.
+        """
         circuit = rule.circuit
         before = circuit.state()
         circuit.breaker, circuit.tenant = breaker, tenant
@@ -203,7 +207,11 @@ class CircuitBreaker(_FilterMetadata):
 
 
 def _outcome(exchange: Exchange, attempt: int) -> str | None:
-    """Classify an attempt as "ok", a "tenant" or "cluster" failure, or None if it does not count."""
+    """Classify an attempt for the circuit breaker, or return None if the attempt does not count.
+
+    The result is "ok", "tenant" for a failure that the tenant's own request could have caused, or "cluster"
+    for a failure that no request can cause.
+    """
     if attempt < len(exchange.attempts):
         return BY_CAUSE[exchange.attempts[attempt].cause].breaker
     if exchange.fault is not None:

@@ -68,7 +68,10 @@ def admit(breaker: BreakerState, settings: BreakerSettings, now: float) -> Break
 def record(
     breaker: BreakerState, settings: BreakerSettings, now: float, *, ok: bool, probe: bool
 ) -> BreakerState:
-    """Return the state after the outcome of an admitted request."""
+    """Return the circuit breaker's new state after an admitted request has succeeded or failed.
+
+    While the circuit is open, only the outcome of the half-open *probe* changes the state.
+    """
     if breaker.opened_at is not None:
         if not probe:
             return breaker

@@ -115,7 +115,11 @@ class CredentialInject(_FilterMetadata):
 
 
 def _cluster_fields(topology: GeneratedRouting) -> dict[str, tuple[bytes, bytes] | None]:
-    """Read each cluster's credential. A bad one fails only that cluster, not the reload or readiness."""
+    """Read the credential files of the topology's clusters, and return a (header, value) by cluster.
+
+    An unusable file is logged and gives None, so that it fails only that cluster, and not the reload or
+    readiness.
+    """
     fields: dict[str, tuple[bytes, bytes] | None] = {}
     for name, file in topology.credential_files().items():
         try:

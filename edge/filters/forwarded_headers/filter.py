@@ -1,7 +1,7 @@
 """Set the X-Forwarded-* headers, keeping existing values only from trusted proxies.
 
-The client address is the last X-Forwarded-For entry that is not a trusted proxy. The client could have forged
-any entry before it.
+For a request from a trusted proxy, the client address is the last X-Forwarded-For entry that is not a trusted
+proxy, or the first entry if all are trusted. The client could have forged any entry before that one.
 """
 
 from __future__ import annotations
@@ -62,10 +62,11 @@ class ForwardedHeaders(_FilterMetadata):
         return None
 
     def _client(self, chain: str, nearest: str) -> str:
-        """Return the last X-Forwarded-For address in *chain* that is not a trusted proxy.
+        """Return the client's address, found by reading the X-Forwarded-For *chain* from right to left.
 
-        The search goes from right to left, and stops before an entry that is not an IP address. *nearest*,
-        the peer's address, is returned if the last entry is invalid.
+        The client is the first address found that is not a trusted proxy. If the entries run out first, or
+        one is not an IP address, the result is the trusted proxy that was read last, or the peer's address
+        *nearest* if there was none. Only the last 32 entries are read.
         """
         hops = [_without_port(hop.strip()) for hop in chain.split(",")[-_MAX_CHAIN:]]
         client = nearest

@@ -223,7 +223,8 @@ class BalancedFailover(RequestFailover):
     def _update_candidate_set(self, now: float) -> str:
         """Update `candidate_set`, a key that is equal for queued requests that can use the same servers.
 
-        Returns the stable ID of the candidate that the request's session is bound to, or "" if there is none.
+        Returns the stable ID of the candidate that the request's session is bound to. Returns "" if there is
+        none, or if this request has only just made the binding itself.
         """
         query = self._query()
         bound = self._bound_to(query.kind, now)

@@ -19,7 +19,11 @@ from grid.contract.overlay import Candidate
 
 @dataclass(slots=True)
 class DecisionFormatter:
-    """Formatter of routing log fields. The overlay's site takes precedence over the configured `site`."""
+    """Formats the access log fields that say which candidate a request was routed to.
+
+    `site` and `region` are this gateway's own, from its configuration. If the routing overlay names the
+    gateway's site, that name is logged instead.
+    """
 
     site: str
     region: str

@@ -20,9 +20,10 @@ def route_probe(
     snapshot: Snapshot,
     ticket: bytes,
 ) -> Response | None:
-    """Route a probe request to the candidate that its signed *ticket* names.
+    """Route a client's test request to the one candidate that the signed *ticket* in its header names.
 
-    Returns None if it was routed, 204 for a valid ticket without a model, and otherwise 403. *snapshot*
+    Returns None if the request was routed. A request that has a valid ticket but names no model gets 204. The
+    response is 403 if the ticket is invalid, or if the candidate may not serve the request now. *snapshot*
     contains only the candidates that the tenant may use.
     """
     stable_id: str | None = None

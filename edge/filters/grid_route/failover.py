@@ -250,7 +250,10 @@ class RequestFailover:
         )
 
     def _has_alternative(self) -> bool:
-        """Return whether a candidate other than the current one could serve the request, now or soon."""
+        """Return whether the request could fail over to a candidate that it has not tried yet.
+
+        A candidate that is at its concurrency limit counts too, because the request can queue for it.
+        """
         routing, policy, query = self._routing, self._routing.rules.policy, self._query()
         query.tried = (*query.tried, self.candidate.stable_id)
         query.circuit_open = self._circuit_open
@@ -294,11 +297,15 @@ class RequestFailover:
         return True
 
     def _without_candidate(self, reason: Reason, now: float) -> Response | None:  # noqa: ARG002
-        """Return the response for when no other candidate is left; None to report the last failure."""
+        """Return None, so that the client gets the last attempt's error when no other candidate is left.
+
+        `BalancedFailover` overrides this method to queue the request if the remaining candidates are only
+        full.
+        """
         return None
 
     def record(self) -> str:
-        """Format the decision as access log fields."""
+        """Format the request's routing decision and its failed attempts as JSON fields for the access log."""
         routing, snapshot = self._routing, self._snapshot
         age_s = None if routing.age is None else routing.wall() - snapshot.accepted_at
         text = routing.records.record(snapshot, self._target, self._outcome, self._exchange.attempts, age_s)
@@ -346,7 +353,11 @@ class RequestFailover:
         return query
 
     def _name_model(self, model: str) -> None:
-        """Write the candidate's model into the request, replacing a logical or earlier model name."""
+        """Write the chosen candidate's *model* into the request, in place of a logical model's name.
+
+        On a failover, this replaces the model of the previous attempt. If the client asked for *model* itself
+        and no attempt has renamed it, the request is left unchanged.
+        """
         exchange, header = self._exchange, self._routing.model_header
         if model != self._model or self._is_renamed:
             self._is_renamed, exchange.model, exchange.logical_model = True, model, self._model
@@ -390,7 +401,12 @@ class RequestFailover:
         self._is_retry = True
 
     def _set_headers(self, target: RouteTarget) -> None:
-        """Add the routing headers for a provider gateway, or remove those that a server must not get."""
+        """Adjust the request's headers for the route *target*.
+
+        A provider gateway gets the routing headers, and an external API that is called directly loses the
+        headers that reveal the client's location. `Origin` and an earlier attempt's routing headers are
+        always removed.
+        """
         routing, exchange = self._routing, self._exchange
         fields = exchange.request.fields
         # Ollama and Anthropic take an Origin header to mean that a web page is calling them, and refuse the

@@ -267,9 +267,10 @@ class GridRoute(_FilterMetadata):
         return self.options.debounce_ms
 
     def _classify(self, reason: Reason, model: str) -> Reason:
-        """Return *reason*, but replace UNKNOWN with CLOSED for a required or recently offered model.
+        """Return why routing failed, changing "unknown model" to "closed" for a model that should exist.
 
-        The client then gets a 503 instead of a 404, which it would not retry.
+        Such a model is in `required_models`, or was in the routing overlay recently. The client then gets a
+        503, which it retries, instead of a 404. Any other *reason* is returned unchanged.
         """
         if reason is not Reason.UNKNOWN:
             return reason
@@ -299,7 +300,10 @@ class GridRoute(_FilterMetadata):
         return None if tenant is None and affinity.secret_file else Session(tenant or "", value)
 
     def _without_model(self, exchange: Exchange, snapshot: Snapshot) -> Response:
-        """Serve the models endpoint, and reject any other request that names no model."""
+        """Answer a request that names no model: serve `GET /v1/models`, and reject anything else.
+
+        `GET /v1/models/NAME` is served too.
+        """
         path = exchange.request.path
         if exchange.request.method not in (b"GET", b"HEAD"):
             return refuse(exchange, 400, "model_required", "'model' is required.", param="model")

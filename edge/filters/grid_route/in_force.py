@@ -8,7 +8,11 @@ from edge.filters.grid_route.state import RoutingState
 
 
 def move_to_current_config(exchange: Exchange, routing: RoutingState) -> RoutingState | Response:
-    """Move *exchange* to the chain in force and return that chain's routing, or return a refusal."""
+    """Switch a request to the latest reloaded filter chain, and return that chain's routing state.
+
+    The client is authenticated and authorized again, even if there was no reload. An error response is
+    returned instead if that fails, or if a reload has removed the listener or its grid_route filter.
+    """
     chain = exchange.configuration.in_force()
     if not isinstance(chain, Chain):
         return refuse(exchange, 503, "configuration_changed", retry_after_s=1)

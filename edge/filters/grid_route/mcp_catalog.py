@@ -27,7 +27,8 @@ Ask = Callable[[Candidate], Awaitable[Listing]]
 class Tool:
     """The cached definition and protocol version of one MCP tool candidate.
 
-    A failed fetch keeps the last answer. `definition` is None if the server does not have the tool.
+    A failed fetch keeps the last answer. `definition` is None until the server has answered, and also if it
+    has no valid definition of the tool.
     """
 
     definition: Json | None = None

@@ -104,7 +104,11 @@ class _Client:
         raise ValueError(f"the list has more than {_MAX_PAGES} pages or 4 MiB")
 
     async def _call(self, method: str, params: Json) -> Json:
-        """Return the JSON-RPC response, or an empty one if the method is refused."""
+        """Send a JSON-RPC request to the MCP server, and return its response.
+
+        The result is empty for HTTP 400, 404, 405 or 501, which mean that the method is not supported. Raises
+        ValueError for any other status but 200.
+        """
         self._requests += 1
         message = {"jsonrpc": "2.0", "id": self._requests, "method": method, "params": params}
         async with self._send("POST", message) as reply:

@@ -133,9 +133,10 @@ class McpEndpoint:
         return min([wanted, *(self.catalog[each].version or wanted for each in candidates)])
 
     def _list(self, exchange: Exchange, message: McpMessage, candidates: list[Candidate]) -> Response:
-        """Answer `tools/list`, taking each definition from the best candidate that has one.
+        """Answer MCP's `tools/list`, taking each tool's definition from the first candidate that has one.
 
-        If no server has answered, this returns 503, because clients would keep an empty list for good.
+        If there are candidates but none of their servers has ever answered, this returns 503, because clients
+        would keep an empty list for good.
         """
         if candidates and not any(self.catalog[each].has_answered for each in candidates):
             return refusal(exchange, Reason.CLOSED)

@@ -30,7 +30,10 @@ def model_response(name: str, context_lengths: Mapping[str, int]) -> Response:
 
 
 def _model(name: str, context_lengths: Mapping[str, int]) -> dict[str, object]:
-    """Build a model object, with neutral values for the fields that the grid does not know."""
+    """Build one model's entry for the `/v1/models` response, with its context length if configured.
+
+    The OpenAI API requires `created` and `owned_by`, so those get placeholder values.
+    """
     model: dict[str, object] = {"id": name, "object": "model", "created": 0, "owned_by": "grid"}
     # The OpenAI API has no field for the context length. Clients read either OpenRouter's name for it or
     # vLLM's, so both are set.

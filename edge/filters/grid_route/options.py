@@ -327,7 +327,8 @@ class Options(StrictModel):
     def enabled_affinity(self) -> AffinityOptions | None:
         """The settings of `affinity` or `session_affinity`, whichever is enabled; None if neither is.
 
-        An empty `secret_file` stands for a random or a public key.
+        `session_affinity` has no secret file, so its `secret_file` is empty. Its sessions are hashed with a
+        random key, or with a fixed, public one if it is `portable`.
         """
         local = self.session_affinity
         if local is not None and local.enabled:

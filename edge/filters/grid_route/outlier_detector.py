@@ -102,9 +102,11 @@ class OutlierDetector:
         self._record(exchange, result, fault.cause.value)
 
     def awaits_proof(self, exchange: Exchange, fault: RemoteFault) -> bool:
-        """Return whether *fault* is an open circuit breaker whose server is not yet proven down.
+        """Return whether an open circuit breaker stopped the attempt although the server may still work.
 
-        A probe, or another tenant's request, may still show that the server works.
+        That requires a circuit that was opened by failures which the requests themselves could have caused.
+        It also requires a way to find out: the server can be probed, or the circuit is open for one tenant
+        only and other tenants send requests.
         """
         if not fault.is_unproven:
             return False
@@ -132,10 +134,12 @@ class OutlierDetector:
             self._record_refusal(exchange, reply, self._result_of(exchange, reply))
 
     def _note_own_refusal(self, exchange: Exchange, status: int) -> None:
-        """Record a 5xx from one of the gateway's own filters against the requested model, for `/status`.
+        """Record that the gateway itself answered a request for a model with a 5xx, for `/status` to show.
 
-        For a logical model, it counts against each real model. Errors that `/status` shows in another way, or
-        that concern only one request, are left out.
+        For a logical model (an alias), the error counts against each of its real models. Only POST requests
+        count, and not MCP calls or directed probes. Also left out are 501, errors that `/status` already
+        shows as a state, such as an expired overlay, and errors that concern only this request, such as a
+        reload while it waited.
         """
         code = exchange.refusal
         snapshot = self._view.snapshot
@@ -201,7 +205,11 @@ class OutlierDetector:
         return True
 
     def was_trial(self, exchange: Exchange, reply: Reply) -> bool:
-        """Record an error response, and return whether the server was already known to refuse in that way."""
+        """Record an error response for server health, and return whether it repeats a known refusal.
+
+        True means that the server was already known to refuse requests in this way, so this client's request
+        only tested whether it had recovered.
+        """
         server = self.registry.server(exchange.candidate or "", exchange.cluster or "", exchange.model or "")
         result = self._result_of(exchange, reply)
         is_known = server.is_known_to_refuse(result, wording(reply.status, exchange.excerpt), exchange.tenant)
@@ -279,8 +287,9 @@ class OutlierDetector:
     ) -> None:
         """Report an attempt's *result* to the health registry, and start a probe if the server is in doubt.
 
-        Each attempt is reported once. A connection failure counts against the whole cluster, and any other
-        failure against the candidate.
+        Each attempt is reported at most once. A connection failure counts against the whole cluster, and any
+        other failure against the candidate. A *result* of None is not reported, and neither is the refusal of
+        a request that runs no model.
         """
         cluster, key = exchange.cluster, exchange.candidate
         is_unjudged, exchange.is_unjudged = exchange.is_unjudged, False
@@ -343,7 +352,9 @@ class OutlierDetector:
     def _may_be_working(self, exchange: Exchange, result: Result) -> bool:
         """Return whether the attempt's server may still be busy with requests that were sent earlier.
 
-        Later requests do not count, since they may be about to be refused as well.
+        Later requests do not count, since they may be about to be refused as well. A self-hosted server that
+        may have requests which this process cannot see, from other edges or workers, is assumed to be busy,
+        unless *result* is `REFUSED`.
         """
         attempt = exchange.active_attempt
         has_unseen_clients = exchange.trusts_unsent or (attempt is None and self.has_other_workers)
@@ -407,7 +418,9 @@ def _wording_of(exchange: Exchange, status: int, error: bytes) -> bytes:
 def _client_can_cause_404(exchange: Exchange) -> bool:
     """Return whether a 404 could be the request's fault rather than the server's.
 
-    A request can name a missing response or voice, or need something that none of a vendor's hosts has.
+    It is the server's fault only for a self-hosted server that is asked to run a model through a known
+    inference API other than the Responses API. Other requests can name a stored response or a voice that does
+    not exist, or ask an external API for a feature that it lacks.
     """
     if exchange.is_external or not runs_model(exchange.request, exchange.model):
         return True

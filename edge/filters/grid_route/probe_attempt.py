@@ -61,7 +61,10 @@ class ProbeAttempt:
         self._on_outcome(outcome, body)
 
     def _book(self, end: End, answer: bytes = b"") -> None:
-        """End the exchange once, so that the `usage` filter replaces its reservation by the cost."""
+        """Run the filters' `on_end` hooks for the probe request, unless it has already ended.
+
+        For a paid probe, the `usage` filter then replaces the reserved amount of money with the actual cost.
+        """
         exchange = self._exchange
         if exchange.end is None:
             exchange.is_forwarded = self._request is not None and self._request.is_sent

@@ -87,7 +87,7 @@ def api_of(path: bytes) -> bytes:
 
 
 def build_probe(target: ProbeTarget, path: bytes, now: Callable[[], float], given: Input) -> Exchange | None:
-    """Build a probe's Exchange, whose filters will bill it and address it to the server.
+    """Build the Exchange for a health probe, with the filters that forward it and, if it is paid, bill it.
 
     *given* selects the variant of the body. Returns None if the chain no longer routes to the server, or no
     probe can be built for the API at *path*.
@@ -144,7 +144,8 @@ def _billers(chain: Chain, candidate: Candidate) -> list[Step]:
 def _members(api: bytes, given: Input, *, is_paid: bool) -> dict[str, object]:
     """Return the JSON fields of a health probe's body, other than `model`.
 
-    A probe to a paid server keeps an output token limit in every variant, so that its cost is bounded.
+    If the API has an output token limit, a probe to a paid server keeps it in every variant, so that the
+    probe's cost is bounded.
     """
     smallest = _BODIES.get(api, {})
     limit = {name: value for name, value in smallest.items() if name in OUTPUT_LIMITS}

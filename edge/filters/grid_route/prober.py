@@ -162,9 +162,10 @@ class Prober:
         return bool(refused.wording) and refused.wording == self._server.route(refused.path).wording
 
     def _send_variants(self, refused: AttemptReport, given: Input) -> None:
-        """Send a probe that the server refused again, with the body variant *given*.
+        """Retry a health probe that the server refused, using the different request body *given*.
 
-        It goes to the same path, or to all inference paths if the server has never answered at any.
+        The retry goes to the same URL path, or to all inference paths if no request to the server has ever
+        succeeded.
         """
         self._refused = refused
         for path in [refused.path] if self._server.good_paths else all_routes(refused.path):
@@ -245,7 +246,7 @@ class Prober:
         self._end(keeps_late=True)
 
     def _conclude_silence(self) -> None:
-        """End a probe that got no answer, and count it as a failure unless the server may just be busy.
+        """End a health probe that timed out, and count it as a failure unless the server may just be busy.
 
         A busy server can keep the probe queued behind other requests that are making progress.
         """

@@ -25,9 +25,10 @@ _MAX_ISSUED: Final = 1024
 
 
 class ResponseIdRewriter:
-    """A BodyRewriter that replaces a provider's response and item IDs with public ones.
+    """A BodyRewriter that replaces a provider's Responses API IDs with IDs issued by the gateway.
 
-    It buffers one line of a stream, or a whole JSON body. Item IDs change only if *public_item_id* is given.
+    The gateway's ("public") IDs record which provider holds the response. The rewriter buffers one line of a
+    stream, or a whole JSON body. Item IDs change only if *public_item_id* is given.
     """
 
     def __init__(
@@ -76,7 +77,7 @@ class ResponseIdRewriter:
                 event[name] = msgspec.Raw(_edit(bytes(event[name]), change))
 
     def _response(self, response: Members) -> None:
-        """Replace the IDs in a response object, or in a list of its input items."""
+        """Replace the provider's IDs with the gateway's in a Responses API response or list of items."""
         _replace(response, self._public_id, "id", "previous_response_id")
         if self._public_item_id is None:
             return
@@ -98,7 +99,10 @@ class ResponseIdRewriter:
 
 
 def _edit(text: bytes, change: Callable[[Members], None]) -> bytes:
-    """Apply *change* to a JSON object. Anything else passes unchanged."""
+    """Parse *text* as a JSON object, let *change* edit its members, and return it encoded again.
+
+    *text* is returned unchanged if it is not a JSON object, or if *change* finds it invalid.
+    """
     try:
         members = read_members(text)
         change(members)

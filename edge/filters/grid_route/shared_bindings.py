@@ -77,9 +77,10 @@ class SharedBindings:
     now: Callable[[], float]
 
     def missing_keys(self, session: Session, kind: str, name: str) -> list[bytes] | None:
-        """Return the keys under which to look up a session's binding in the store, one per secret.
+        """Return the keys under which to look up a session's binding in the store, one per affinity secret.
 
-        Returns None if the session is already bound here, or the store cannot be asked.
+        Returns None if this process already has a binding for the session, if the store is unavailable, or if
+        too many lookups are waiting.
         """
         rules, now = self.rules, self.now()
         key = session.affinity_key(rules, kind, name)

@@ -171,7 +171,11 @@ class RoutingState:
         return cache.by_model.get(model)
 
     def target(self, snapshot: Snapshot, candidate: Candidate) -> RouteTarget:
-        """Return the candidate's target, from the cache if possible. Raises UnsafeField."""
+        """Return the cluster, headers and credential with which to forward a request to *candidate*.
+
+        They come from the cache if possible. Raises UnsafeField if the candidate's ID must be sent to a
+        provider gateway, but is not a valid header value.
+        """
         cache = self._cache
         found = cache.by_id.get(candidate.stable_id) if cache.snapshot is snapshot else None
         return found or build_target(snapshot, candidate, self.hops, self.clusters, self.metrics)

@@ -55,9 +55,11 @@ def resolve_items(
 
 
 def _resolve(item: Members, decode: Callable[[str], StoredResponse | None], named: NamedItems) -> None:
-    """Replace the gateway's IDs in one input item, and note in *named* if it needs its provider.
+    """Replace the gateway's IDs in one Responses API input item with the provider's own IDs.
 
-    An item that is sent whole can go to any provider, so a replayed history can still fail over.
+    An item that only refers to stored content is added to `named.required`, and a reasoning item without
+    encrypted content to `named.preferred`. Any other item can go to any provider, so a replayed history can
+    still fail over. Raises NotFound if a required ID cannot be decoded.
     """
     kind = read_value(item, "type")
     is_reference = kind == "item_reference" or (kind is None and "role" not in item)

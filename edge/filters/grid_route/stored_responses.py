@@ -115,8 +115,8 @@ class StoredResponses:
     ) -> Response:
         """Return the error for a request whose stored response is at a provider that cannot take it.
 
-        The error is 429 if the tenant's budget rules that provider out, 400 if the provider does not serve
-        *model*, and otherwise 503.
+        The error is 429 if the tenant's budget rules that provider out. It is 400 if the provider is
+        available for the stored response's model but not for *model*, and otherwise 503.
         """
         if exchange.tenant in snapshot.overlay.exhausted_tenants:
             with_paid = self.routing.snapshot_for(exchange.tenant, model)

@@ -43,7 +43,8 @@ class RouteTarget:
         `revision`.
     trusts_unsent: True for a provider gateway over TLS, whose `x-ai-provider-unsent` header is trusted.
     credential: the reference of the credential to inject; None for a provider gateway, or if there is none.
-    selected: the metric that counts this candidate's selections; None until its model and site are labels.
+    selected: the metric that counts this candidate's selections; None if its model or site is not registered
+        as a label value.
     hop_fields: further headers that let a provider gateway tell a site's paid API from its self-hosted
         server.
     log_fields: cached access log fields per binding outcome.
@@ -100,7 +101,11 @@ def build_target(
     clusters: Mapping[str, Cluster],
     metrics: EdgeMetrics,
 ) -> RouteTarget:
-    """Build a candidate's target. Raises UnsafeField, since older overlay formats allow arbitrary IDs."""
+    """Work out the cluster, headers and credential with which to forward requests to *candidate*.
+
+    *hops* are the clusters that are provider gateways. Raises UnsafeField if the candidate is behind one and
+    its ID is not a valid header value, which older overlay formats allow.
+    """
     is_hop = candidate.cluster in hops
     candidate_header = candidate.stable_id.encode()
     if is_hop:
@@ -129,6 +134,6 @@ def _hop_fields(candidate: Candidate) -> dict[bytes, bytes]:
 
 
 def _reference(candidate: Candidate) -> str | None:
-    """Return the candidate's credential reference for `credential_inject`."""
+    """Return the `namespace/name/key` of the candidate's credential, or None if it has no credential."""
     of = candidate.credential
     return None if of is None else f"{of.namespace}/{of.name}/{of.key}"

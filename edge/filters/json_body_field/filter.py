@@ -118,7 +118,11 @@ class JsonFieldReader:
         return masked, members
 
     def _refuse_aliases(self, members: dict[str, msgspec.Raw]) -> None:
-        """Raise ValueError if a backend could read another top-level key as this field."""
+        """Raise ValueError for a top-level key that a lenient parser could take for the wanted field.
+
+        An example is `Model` for `model`. A body with too many top-level keys is rejected too. With
+        `guards_model`, this also sets `found_other_models` if a field or tool would run another model.
+        """
         if len(members) > _MAX_FIELDS:
             raise ValueError(f"The body has more than {_MAX_FIELDS:,} top-level members")
         for key, value in members.items():
@@ -157,7 +161,10 @@ class JsonFieldReader:
             raise ValueError(f"'{self.name}' appears twice")
 
     def _check(self, value: str) -> None:
-        """Validate and cache a value. Raises ValueError."""
+        """Raise ValueError if the field's *value* is empty, too long or has control characters.
+
+        A valid value is added to the `validated` cache.
+        """
         if not value or len(value.encode()) > _MAX_VALUE:
             raise ValueError(f"'{self.name}' must be 1 to {_MAX_VALUE} bytes long")
         if _CONTROL.search(value):
@@ -267,9 +274,10 @@ def _needs_no_body(request: Request) -> bool:
 
 
 def _decompress(exchange: Exchange, limit: int) -> Response | None:
-    """Replace a gzip body with its content, so that the backend reads exactly what was checked.
+    """Decompress a gzip request body in place, so that the backend reads exactly what was checked.
 
-    Returns an error response if the content exceeds *limit* bytes or the gzip stream is invalid.
+    `Content-Encoding` is removed in any case, but a body with another encoding is left as it is. Returns an
+    error response if the content exceeds *limit* bytes or the gzip stream is invalid.
     """
     request = exchange.request
     coding = request.fields.pop(b"content-encoding").lower()
@@ -300,7 +308,11 @@ def _alias_pattern(name: str) -> re.Pattern[str]:
 
 
 def _top_level(body: bytes | bytearray) -> tuple[bytes | bytearray, dict[str, msgspec.Raw]]:
-    """Parse the outermost object, skipping long strings. Return the text that was parsed and its members."""
+    """Parse the top level of a JSON object, and return the text that was parsed and the members.
+
+    In a body of more than 64 KiB, long strings may be emptied first for speed, so the returned text can
+    differ from *body*.
+    """
     if len(body) <= _HUGE:
         return body, _MEMBERS(body)
     skeleton = without_long_strings(body)
@@ -313,7 +325,10 @@ def _top_level(body: bytes | bytearray) -> tuple[bytes | bytearray, dict[str, ms
 
 
 def _error_response(exchange: Exchange, name: str, error: Exception) -> Response:
-    """Build a 400 response without msgspec's message, which may quote the body."""
+    """Build the 400 response for a body in which the field *name* could not be read.
+
+    A parser's error gets a fixed message, because its own text may quote the body.
+    """
     if isinstance(error, msgspec.DecodeError | UnicodeError | RecursionError):
         return refuse(exchange, 400, "invalid_body", "The body is not a valid JSON object.")
     return refuse(exchange, 400, "invalid_body", f"{error}.", param=name)

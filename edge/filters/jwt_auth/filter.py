@@ -165,7 +165,10 @@ class JwtAuth(_FilterMetadata):
             self.retried.pop(exchange, None)
 
     def _record(self, exchange: Exchange, reason: JwtRefusal, issuer: Issuer | None) -> None:
-        """Count and log a refusal. The issuer's name comes from the configuration, never from the token."""
+        """Count a refused JWT in the metrics, and add the reason and the issuer to the access log entry.
+
+        The issuer's name comes from the configuration, never from the token.
+        """
         self.refusals.add(str(reason))
         text = f',"auth_error":"{reason}"'
         if issuer is not None:
@@ -174,7 +177,10 @@ class JwtAuth(_FilterMetadata):
 
 
 def _sent_token(fields: dict[bytes, bytes]) -> bytes:
-    """Return the bearer token, or else `x-api-key`, where the Anthropic SDK puts its `api_key`."""
+    """Return the client's token from `Authorization: Bearer`, or empty bytes if it sent none.
+
+    Only if there is no Authorization header is `x-api-key` read, where the Anthropic SDK puts its `api_key`.
+    """
     sent = fields.get(b"authorization")
     if sent is None:
         return fields.get(b"x-api-key", b"").strip()
@@ -182,7 +188,10 @@ def _sent_token(fields: dict[bytes, bytes]) -> bytes:
 
 
 def read_token(path: str, files: SecretReader) -> str:
-    """Read the bearer token for an issuer. Raises FilterConfigError."""
+    """Read the bearer token that the gateway sends when it fetches a JWT issuer's signing keys.
+
+    Raises FilterConfigError if the file at *path* is unreadable or holds anything but one token.
+    """
     token = files.read(path, "token_file").strip()
     if not _BEARER_TOKEN.fullmatch(token):
         raise FilterConfigError(f"{path} must hold only the token, on one line", "token_file")

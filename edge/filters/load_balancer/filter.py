@@ -24,7 +24,11 @@ class _FilterMetadata:
 
 @dataclass(frozen=True, slots=True)
 class LoadBalancer(_FilterMetadata):
-    """The load balancer filter. `timeout_variants` share a cluster's connections under a shorter timeout."""
+    """The `load_balancer` filter, which looks up the upstream cluster that routing has named.
+
+    `timeout_variants` caches copies of clusters, by name and seconds, that have a `timeout` filter's
+    first-byte timeout. A copy shares the original's connections.
+    """
 
     clusters: Mapping[str, Cluster]
     timeout_variants: dict[tuple[str, float], Cluster] = field(default_factory=dict)
@@ -44,7 +48,7 @@ class LoadBalancer(_FilterMetadata):
         return None
 
     def _with_timeout(self, cluster: Cluster, seconds: float) -> Cluster:
-        """Return *cluster* with a shorter first-byte timeout, cached per `timeout` filter."""
+        """Return a cached copy of *cluster* whose first-byte timeout is at most *seconds*."""
         key = (cluster.name, seconds)
         found = self.timeout_variants.get(key)
         if found is None:

@@ -60,7 +60,8 @@ def most_units(path: bytes, request: RequestCost) -> Units:
 def with_media_parts(units: Units, path: bytes, request: RequestCost) -> Units:
     """Return the billable *units* plus the media units that the API *path* implies.
 
-    For example, the output tokens of a speech request are also counted as audio output tokens.
+    For example, the output tokens of a speech request are also counted as audio output tokens, unless *units*
+    already has that count.
     """
     implied: Units = {}
     if path.endswith(SPEECH):

@@ -2,7 +2,8 @@
 
 Output is estimated only from the moment that an answer began. Before that, a silent API cannot be told from
 one that works, and an outage must not use up anybody's budget. For the same reason, an answer that the API
-breaks off is charged only for what arrived.
+breaks off is charged only for what arrived. The exception is an API with `read_after_hang_up`, which bills a
+whole answer even if the client leaves before it begins.
 """
 
 from __future__ import annotations
@@ -168,8 +169,11 @@ class TokenMeter(UsageReader):
 
         The estimate includes hidden reasoning. A stream whose client left is charged for the time from its
         headers to *until*: at least its visible text, and at most its output limit. A stream that ended
-        normally is charged only its visible text, because no disconnect prevented a report. A non-streamed
-        answer is fully generated once its body begins, so it is charged its output limit.
+        normally is charged only its visible text, because no disconnect prevented a report.
+
+        A whole answer, which is the output limit or else 8,192 tokens, is charged in three cases: a
+        non-streamed body has begun, the response runs in the background, or the client left an API that has
+        `read_after_hang_up`.
         """
         has_ended = self.is_done or (exchange.end is End.COMPLETE and bool(self.unreported))
         is_left = exchange.fault is None and exchange.end not in (None, End.COMPLETE)
@@ -187,11 +191,12 @@ class TokenMeter(UsageReader):
         return (0 if self.tokens is None else self.tokens[1]) + (self.unreported or 0)
 
     def _within_limit(self, output: int) -> int:
-        """Cap an estimate of *output* tokens at the request's output limit for all its answers.
+        """Cap an estimate of *output* tokens at the request's output limit, times its number of answers.
 
-        A request without a limit is capped at 65,536 tokens for each answer. Some APIs ignore some names of
-        the limit. If the API may have done so, and the output seen is well over the limit, the cap rises to
-        the most output that was reserved, or to the output seen if that is higher.
+        A request without a limit is capped at 65,536 tokens for each answer. Some APIs ignore a limit that is
+        sent as `max_completion_tokens` rather than `max_tokens`. If the API may have ignored the limit, and
+        the output seen is well over it, the cap rises to the most output that was reserved, or to the output
+        seen if that is higher.
         """
         visible = self._visible_output()
         limit = self._output_for(self._paid_limit or _LONGEST_ANSWER)
@@ -254,7 +259,8 @@ class TokenMeter(UsageReader):
     def _is_priced(self, exchange: Exchange) -> bool:
         """Return whether the attempt went to a paid upstream, which may bill for output that it hides.
 
-        A quota's prices alone are not enough, because they also apply to our own servers.
+        An upstream counts if the `usage` filter has marked it as priced, and not as free. A quota's prices
+        also apply to self-hosted servers, so they count only for a stream from an external API.
         """
         if self.is_free_upstream:
             return False

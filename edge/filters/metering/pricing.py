@@ -1,7 +1,9 @@
 """Price a request: its reservation beforehand, an estimate while it runs, and its final charges.
 
-At the end, what the API reported is priced first, and then the same with the estimate of the rest. The
-difference is booked as estimated, so both parts have the tier of the whole and no fee counts twice.
+A final price is computed twice: for the usage that the API reported, and for that usage plus the estimate of
+the unreported rest. The difference is recorded as the estimated charge. So the total uses the rates for the
+request's full size, and no per-request fee counts twice. If the API reports a cost itself, that cost is
+normally used instead.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ _MEDIA_INPUTS: Final = ("input_audio_tokens", "input_image_tokens", "input_video
 
 
 def most_usd(meter: TokenMeter, prices: PriceList, wall: float) -> float:
-    """Return the US dollars to reserve for a request: its greatest possible usage at the highest rates."""
+    """Return the US dollars to reserve for a request: a generous bound on its usage, at the highest rates."""
     request = meter.request_cost
     prompt, output = meter.most_tokens()
     if request.may_fill_context:
@@ -129,9 +131,10 @@ def add_to_spend(meter: TokenMeter, tenant: str, spend: SpendCounter) -> bool:
 
 
 def _unreported_units(meter: TokenMeter, estimated: Charge, reported: Units) -> Units:
-    """Return the estimated units that the API did not report.
+    """Return the estimate of the billable units, such as tokens or audio seconds, that the API left out.
 
-    For media routes, this also adds the estimated tokens to *estimated*.
+    For a speech, transcription or image request without reported tokens, this also updates the token counts
+    in *estimated*.
     """
     request = meter.request_cost
     units: Units = {}
@@ -157,7 +160,10 @@ def _hides_tool_calls(meter: TokenMeter, units: Units) -> bool:
 
 
 def _has_details(meter: TokenMeter, units: Units, tier: Tier) -> bool:
-    """Return whether a price list could need more than the request's token totals to price it."""
+    """Return whether the request's price may depend on more than its token totals.
+
+    Examples are hosted tool calls, audio, images and a special service tier.
+    """
     if meter.has_other_model or _hides_tool_calls(meter, units):
         return True
     if meter.is_unanswered or meter.request_cost.wants_audio or meter.path.endswith(MEDIA_ROUTES):

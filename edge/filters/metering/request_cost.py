@@ -1,6 +1,6 @@
-"""Read from a request's structure what it may be billed for, besides its text.
+"""Find the parts of a request that may be billed besides its text, such as images and hosted tools.
 
-A member counts only where the API acts on it: at the top level, as a tool's `type`, or in a part of a
+A JSON field counts only where the API acts on it: at the top level, as a tool's `type`, or in a part of a
 message. The same name in a tool's schema, in its arguments or in text changes nothing.
 """
 
@@ -146,7 +146,7 @@ def _is_attachment(part: Mapping[str, object]) -> bool:
 
 
 def _image_bytes(part: Mapping[str, object]) -> int:
-    """Return the length of an image's data or URL, which is not read as text."""
+    """Return the length of the data or URL in a message's image *part*, to exclude it from the text size."""
     image = part.get("image_url") or part.get("source")
     if isinstance(image, dict):
         image = image.get("url") or image.get("data")

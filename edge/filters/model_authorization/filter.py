@@ -1,7 +1,8 @@
-"""Authorize a tenant's model by name or pattern. Unlisted tenants get the default grant, usually empty.
+"""Allow a request only if its model or MCP tool matches one of its tenant's name patterns.
 
-A request without a body, such as a model listing, passes with `allowed_models` set. A body whose model was
-not extracted could target any model, including a backend's default, so it needs the `*` grant.
+An unlisted tenant gets the default model patterns, usually none. A request without a body, such as a model
+listing, passes with `allowed_models` set. A body whose model was not extracted could target any model,
+including a backend's default, so it needs the pattern `*`.
 """
 
 from __future__ import annotations

@@ -55,7 +55,10 @@ class PeerIdentityTrust(_FilterMetadata):
         return None
 
     def _identity(self, certificate: bytes) -> str | None:
-        """Return the matching peer's name or None. Cached, because parsing a certificate takes 0.1 ms."""
+        """Return the name of the trusted peer that the DER client *certificate* matches, or None.
+
+        The result is cached, because parsing a certificate takes 0.1 ms.
+        """
         if certificate not in self.cache:
             if len(self.cache) >= _CACHE_SIZE:
                 self.cache.clear()

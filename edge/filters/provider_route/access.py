@@ -31,7 +31,7 @@ class AllowedCallers:
 
 
 def restricted_backends(generated: GeneratedRouting) -> dict[str, AllowedCallers]:
-    """Return the callers of each backend that has an access policy, by cluster name."""
+    """Return the sites that may call each backend with an access policy, by the backend's cluster name."""
     restricted: dict[str, AllowedCallers] = {}
     for topology in generated.topologies:
         for backend in topology.clusters:

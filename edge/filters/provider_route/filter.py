@@ -62,7 +62,10 @@ class BackendRoute:
 
 
 Routes = dict[str, dict[bytes | None, dict[str, BackendRoute]]]
-"""Routes by stable ID, grid ID and model. The grid ID is b"" for an edge that names none, or None for any."""
+"""A provider gateway's backend routes, by candidate's stable ID, then Grid network ID, then model.
+
+The network ID b"" is for requests from edges that send none, and None is for routes that serve any network.
+"""
 
 
 class _FilterMetadata:
@@ -81,9 +84,10 @@ class _FilterMetadata:
 
 @dataclass(frozen=True, slots=True)
 class ProviderRoute(_FilterMetadata):
-    """The provider route filter.
+    """The `provider_route` filter, which maps the candidate that an edge chose to a local backend.
 
-    generated: the routes of the topology alone. `routes` adds those that are written by hand.
+    `generated` has the routes from the topology files. `routes` has those, plus the hand-written routes from
+    the filter's options.
     """
 
     provider_id: bytes
@@ -175,7 +179,8 @@ class ProviderRoute(_FilterMetadata):
         """Return the key under which to look up the request's backend route, usually its candidate's ID.
 
         Up to 0.9.0 a paid API had the stable ID of its site's cluster. Older edges and hand-written routes
-        still use that ID. The key is empty if no route may serve the request.
+        still use that ID. The key is empty, and so matches no route, if the edge asks for the site's
+        self-hosted server but the ID belongs to a paid API.
         """
         former = fields.get(FORMER_CANDIDATE)
         if former is not None:
@@ -245,9 +250,10 @@ def _served(routes: Routes, route_id: str, grid: bytes) -> dict[str, BackendRout
 
 
 def _generated_routes(options: Options, generated: GeneratedRouting) -> Routes:
-    """Build the routes from the topology files, so that each network gets only its own.
+    """Build the backend routes from the topology files, keyed so that each Grid network sees its own.
 
-    Within a network, the first file wins. A route that several networks claim under the same IDs is left out.
+    Within a network, the first file wins. A route is left out if several networks claim the same candidate ID
+    and network ID. A topology without a network ID can serve any network.
     """
     paths = frozenset(path.encode() for path in options.topology_paths)
     found: Routes = {}

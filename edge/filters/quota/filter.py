@@ -61,9 +61,10 @@ class Charge:
         self.requests = self.reserved = 0
 
     def exceeded(self, usage: Usage) -> str | None:
-        """Return which limit, "request" or "token", was already used up when this request arrived.
+        """Return which quota limit, "request" or "token", is used up without this request, or None.
 
-        Returns None if neither was. The token limit applies only to requests that run a model.
+        The total is this process's count from just before the request, plus the other processes' latest
+        counts in *usage*. The token limit applies only to requests that run a model.
         """
         if self.requests_before + usage.other_requests >= self.allowance.requests:
             return "request"
@@ -82,9 +83,10 @@ class _FilterMetadata:
 
 @dataclass(slots=True)
 class Quota(_FilterMetadata):
-    """The quota filter.
+    """The `quota` filter, which limits each tenant's requests and tokens in fixed time windows.
 
-    Counts are shared through the store by `sync`, between workers by `workers`, or not at all. `spend` is
+    `sync` shares the counts with other gateways through the store. Without a store, `workers` shares them
+    between this gateway's worker processes. Both are None for a single process without a store. `spend` is
     None unless the filter has prices.
     """
 
@@ -132,7 +134,10 @@ class Quota(_FilterMetadata):
         return self._admit(exchange, may_ask=True)
 
     def _admit(self, exchange: Exchange, *, may_ask: bool) -> Response | None:
-        """Admit the request and reserve its share of the quota, or return a refusal or WAIT.
+        """Check the tenant's quota and reserve the request's share; return None, an error or WAIT.
+
+        None admits the request, and WAIT holds it until the shared store has answered. A request that costs
+        nothing, such as a model listing, is admitted without being counted.
 
         Args:
             may_ask: Ask the store before refusing because of other processes' reservations, which may have
@@ -216,7 +221,11 @@ class Quota(_FilterMetadata):
         self._settle(charge, used, refund=exchange.status is None and not exchange.is_forwarded)
 
     def _settle(self, charge: Charge, used: int, *, refund: bool) -> None:
-        """Release the reservation, charge *used* tokens, and with *refund* take back the request."""
+        """Replace a request's reserved tokens with the *used* tokens in its tenant's quota counts.
+
+        With *refund*, the request also stops counting against the request limit. If a new quota window has
+        begun since the request was admitted, that window is charged only the tokens beyond the reservation.
+        """
         requests, reserved = -charge.requests if refund else 0, charge.reserved
         if charge.usage is None or not (requests or reserved or used):
             return
@@ -268,7 +277,8 @@ class Quota(_FilterMetadata):
     def _add_spend(self, exchange: Exchange, meter: TokenMeter, spend: SpendCounter, used: int) -> None:
         """Add the request's cost to the tenant's spend for Grid's budgets.
 
-        The cost comes from the `usage` filter, or else is computed here from the quotas' prices.
+        The cost comes from the `usage` filter, or else is computed here from the quotas' prices. If the cost
+        is unknown or cannot be added, the *used* tokens are counted in the metric of unpriced tokens.
         """
         if meter.reported_usd and exchange.candidate is not None:
             self.prices.cost_reporters.add(exchange.candidate)

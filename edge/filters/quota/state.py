@@ -1,4 +1,4 @@
-"""Per-tenant counts for the current window, and each request's charge against them."""
+"""The quota limits of a tenant, and the requests and tokens that it has used in the current window."""
 
 from __future__ import annotations
 
@@ -58,7 +58,10 @@ class Usage:
         self.stored: tuple[int, int, int, int] = (0, 0, 0, 0)
 
     def add(self, requests: int, tokens: int, held: int) -> None:
-        """Charge, or refund with negative amounts. held: the part of *tokens* that is a reservation."""
+        """Add *requests* and *tokens* to the tenant's quota counts; negative amounts are refunds.
+
+        *held* is the part of *tokens* that is only reserved for running requests.
+        """
         self.held += held
         self.requests += requests
         self.tokens += tokens
@@ -68,10 +71,11 @@ class Usage:
             self.unsynced_tokens += tokens
 
     def is_ahead(self, allowance: Allowance, times: int = 1) -> bool:
-        """Return whether this process has admitted more than it may without the store counting it.
+        """Return whether this process has admitted more than it may before syncing with the store.
 
-        The unsynced amounts are multiplied by *times* first, to detect this early. The result is always true
-        before the store's first answer.
+        *allowance* sets that margin. The amounts that the store has not confirmed yet are multiplied by
+        *times* first, so 2 detects that half of the margin is used. The result is always true before the
+        store's first answer.
         """
         return (
             not self.is_synced

@@ -1,17 +1,19 @@
-"""Exchange quota counts with the store.
+"""Share quota counts between gateway processes through the store (Redis), using a Lua script.
 
-A window is one hash with each tenant's totals and each process's share of them. A process writes its share as
-an absolute value, so a repeated command counts nothing twice, and a store that lost its data is refilled.
+Each quota window is one Redis hash, with each tenant's totals and each process's share of them. A process,
+called a writer, sets its share as an absolute value, so a repeated command counts nothing twice, and a store
+that lost its data is refilled.
 
-The fields are `r:`, `t:` and `h:` with the tenant, for requests, tokens and the reservations among those
-tokens. A share has the writer in front. `leases` has a deadline for each writer with reservations, and the
-writer's `held` lists their tenants. Any process releases those of a writer whose deadline has passed; if that
-writer was only slow, it restores them. The script uses the commands of 0.2.0, so that an ACL needs no change.
-Gateways of 0.2.0 know only `r:` and `t:`, and see such a release as a lower total.
+A total's field name is `r:`, `t:` or `h:` followed by the tenant, for requests, tokens and the reservations
+among those tokens. A share's field name has the writer's ID in front. The field `leases` has a deadline for
+each writer with reservations, and the writer's field `held` lists their tenants. Any process releases the
+reservations of a writer whose deadline has passed; if that writer was only slow, it restores them. The script
+uses only the Redis commands that release 0.2.0 used, so that a Redis ACL needs no change. Gateways of 0.2.0
+know only `r:` and `t:`, and see released reservations as a lower total.
 
-After a loss of data, the shares of processes that have ended are missing. So each process also reports the
-total that it last read (`seen`) and its own part of it (`claimed`). The highest total, less all claims, is
-the share of the writer `lost`.
+After the store loses its data, the shares of processes that have ended are missing. So each process also
+reports the total that it last read (`seen`) and its own part of it (`claimed`). The highest total, less all
+claims, is stored as the share of a made-up writer called `lost`.
 """
 
 from __future__ import annotations

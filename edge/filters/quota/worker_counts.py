@@ -1,4 +1,4 @@
-"""Hold a quota across one gateway's workers through shared memory, when there is no store."""
+"""Share quota counts between one gateway's worker processes in memory, when there is no Redis store."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from edge.shared_memory import SharedMemory
 class WorkerCounts:
     """The quota counts of all worker processes, by window and tenant, in shared memory.
 
-    A worker that replaces a dead one keeps its counts. Token reservations are in a separate table, from which
-    a dead worker's are cleared.
+    When a worker dies, its replacement inherits the requests and tokens that it had counted. Token
+    reservations are in a separate table, so that a dead worker's reservations can be cleared.
     """
 
     def __init__(self, memory: SharedMemory, name: str) -> None:

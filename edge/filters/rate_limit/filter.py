@@ -1,7 +1,8 @@
 """Token bucket rate limiting: global, per client address or per tenant.
 
-Buckets refill lazily and survive reloads. The table is bounded, and full buckets are evicted. If it is still
-full, new keys are rejected: evicting active buckets would let an attacker reset their own limit.
+Buckets refill lazily and survive reloads. Their number is bounded, and buckets that have refilled completely
+are evicted to make room. If there is still no room, requests that need a new bucket are rejected: evicting
+active buckets would let an attacker reset their own limit.
 """
 
 from __future__ import annotations

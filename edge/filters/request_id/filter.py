@@ -1,4 +1,7 @@
-"""Keep a valid client request ID or generate one, and echo it in the response."""
+"""Give each request an ID, pass it upstream in a header, and echo it in the response.
+
+The client's own ID is kept if it is valid and `trust_client` is on.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Continue or start a W3C trace, pass it upstream, and queue a span for each sampled request.
 
-A span holds what the access log holds, without the client address: no body, query, header, tenant or session.
-`edge.server.span_export` sends the queue to the collector.
+A span has no client address, body, query, tenant or session, and no headers besides the trace context and the
+request ID. `edge.server.span_export` sends the queue to the collector.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Apply the operator's parameters to a request's body, in the terms of the request's API."""
+"""Apply the `params` option of `upstream_rewrite`, which adds, sets or drops fields in a JSON body.
+
+An output token limit is sent under the name that the request's API uses.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +21,10 @@ _MAX_DIGITS: Final = 18
 
 
 def with_params(request: Request, params: Params) -> bytes:
-    """Return the request's body with the operator's default, set and dropped parameters applied.
+    """Return the request's JSON body with the configured default, set and dropped parameters applied.
 
-    A request that only counts tokens gains no field. Raises ValueError.
+    A set output limit is a ceiling, so the client's own limit stays if it is lower. A request that only
+    counts tokens gains no field. Raises ValueError or RecursionError for an invalid body.
     """
     given = read_members(request.body)
     if params.default and not is_free(request):
@@ -50,7 +54,10 @@ def with_params(request: Request, params: Params) -> bytes:
 
 
 def asks_for_background(request: Request) -> bool:
-    """Return whether the request creates a response that its client has to retrieve later."""
+    """Return whether this is a Responses API request with `background: true`.
+
+    The client of such a request has to retrieve the result later.
+    """
     if not request.path.endswith(b"/responses"):
         return False
     try:

@@ -1,1 +1,4 @@
-"""The `usage` filter: count every request, and cap what upstreams are paid. `edge.money` keeps the books."""
+"""The `usage` filter: record each model request's tokens and cost, and enforce spending limits.
+
+The price lists and the SQLite usage file are in `edge.money`.
+"""

@@ -198,9 +198,9 @@ class Usage(_FilterMetadata):
         return tariff.is_known_to_bill or reports_cost or tariff.spending.has_cap or bool(tariff.account)
 
     def is_free_at(self, candidate: Candidate) -> bool | None:
-        """Return whether *candidate* costs nothing; None if it has no prices of its own.
+        """Return whether requests to *candidate* cost nothing, or None if this filter knows no price for it.
 
-        `grid_route` calls this.
+        An upstream with a tariff that has ever reported a cost is not free. `grid_route` calls this.
         """
         tariff = self.tariff_of(candidate, candidate.name)
         return is_free_by_tariff(tariff, self.journal.cost_reporters, self._wall())
@@ -215,10 +215,11 @@ class Usage(_FilterMetadata):
             exchange.rewriter = PlainTranscript()
 
     def _should_ask(self, exchange: Exchange, tariff: Tariff | None) -> bool:
-        """Return whether to ask the upstream to report a stream's usage.
+        """Return whether to ask the upstream to report a stream's token usage.
 
-        If the upstream has a tariff, only that decides, so that hidden reasoning cannot get past a spending
-        limit.
+        If the upstream has a tariff (a price entry), that entry's `request_usage` alone decides, because an
+        estimate could miss hidden reasoning tokens and let them past a spending limit. For other upstreams,
+        the filter's `request_usage` and `request_external_usage` options decide.
         """
         if tariff is not None:
             return tariff.request_usage
@@ -227,9 +228,11 @@ class Usage(_FilterMetadata):
         return "*" in self._asked or not self._asked.isdisjoint(exchange.cluster_names)
 
     def _begin_paid(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Response | None:
-        """Start an attempt at a priced upstream, or refuse it if a spending cap is used up.
+        """Start an attempt at an upstream that has a tariff; return None to send it, WAIT or a refusal.
 
-        Under a cap or budget, this returns WAIT until the attempt's reservation is in the usage file.
+        Under a spending cap or a tenant's budget, this returns WAIT until the attempt's reservation is in the
+        usage file. The upstream is skipped if a cap is known to be used up, or if a limit applies and the
+        model has no price for the text that it would generate.
         """
         if not self._may_bill(tariff):
             self.journal.begin(exchange, tariff)
@@ -249,7 +252,10 @@ class Usage(_FilterMetadata):
         return WAIT
 
     def _claim(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> Claim:
-        """Build the attempt's Claim, which asks to reserve the most that the attempt can cost."""
+        """Build the Claim by which an attempt asks to reserve its highest likely cost under the caps.
+
+        This also prepares *meter* to measure a paid answer.
+        """
         wall = self._wall()
         members = meter.begin_paid(exchange.request, tariff)
         meter.time_events(exchange.clock)
@@ -352,9 +358,11 @@ class Usage(_FilterMetadata):
             add_to_spend(meter, usage_key.tenant, self.spend)
 
     def _note_prompt(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff) -> float:
-        """Remember the prompt as cached at the API, and estimate the share of it that was already cached.
+        """Estimate the share of the prompt, from 0 to 1, that the API served from its prompt cache.
 
-        The share is 0 if the API reported its own token counts.
+        The share is 0 if the API reported its own token counts, or if the prompt is too short or too long to
+        be tracked. The prompt is also remembered for later estimates, but only if the share is above 0 or the
+        API's usage report mentions a cache.
         """
         recent, tenant, blocks = self.journal.recent_prompts, exchange.tenant or "", meter.prompt_blocks
         if not blocks:
@@ -372,7 +380,11 @@ class Usage(_FilterMetadata):
         return UsageKey(day_of(self._wall()), tenant, key_id, exchange.model or "", is_paid)
 
     def _tariff_in_force(self, exchange: Exchange) -> Tariff | Response:
-        """Return the attempt's tariff in the current configuration, or a refusal if it no longer applies."""
+        """Return the prices and caps of the attempt's upstream in the latest configuration.
+
+        An error response is returned instead if the client is no longer authorized, or if a reload has
+        removed the listener, this filter or the upstream's prices.
+        """
         chain = exchange.configuration.in_force()
         if isinstance(chain, Chain):
             refusal = None if exchange.is_probe else recheck(exchange, chain)
@@ -391,7 +403,9 @@ class Usage(_FilterMetadata):
 def _billed_as(exchange: Exchange, tariff: Tariff | None, *, awaits_price: bool) -> str:
     """Return the name under which the attempt's upstream is recorded in the usage file.
 
-    APIs that share a price, or lack one, get separate names, because they still send separate bills.
+    External APIs that share one price entry, or whose price is not known yet (*awaits_price*), are named by
+    cluster and model, because they send separate bills. All other upstreams without a tariff share the name
+    `UNPRICED`.
     """
     if tariff is None and not awaits_price:
         return UNPRICED

@@ -99,18 +99,18 @@ class Journal:
     def wait(
         self, exchange: Exchange, claim: Claim, wait_s: float, go_on: Callable[[Admission], None]
     ) -> None:
-        """Queue *claim* for the next transaction on the usage file, and call *go_on* with the verdict.
+        """Queue a request's *claim* to reserve money, and call *go_on* with the verdict after the next save.
 
-        While the verdict is to wait, the claim is tried again instead, until *wait_s* seconds have passed or
-        its tariff has changed.
+        If running requests have reserved the rest of a cap or budget, the claim is tried again at later saves
+        instead, until *wait_s* seconds have passed or its tariff has changed.
         """
         self._waiting[exchange] = _Waiter(claim, exchange.clock() + wait_s, go_on)
         self._ask_to_save()
 
     def run(self, exchange: Exchange, claim: Claim, estimate: Callable[[], Charge]) -> None:
-        """Track a running paid request, so that each transaction books its current cost *estimate*.
+        """Track a running paid request, so that each save to the usage file records its cost so far.
 
-        The tracking ends with `release`.
+        *estimate* returns that cost. The tracking ends with `release`.
         """
         running = self._running.setdefault(exchange, _Running(claim, claim.usage_key.day, None))
         running.estimate = estimate

@@ -113,7 +113,11 @@ def read_budgets(options: Options) -> TenantBudgets:
 
 
 def read_tariffs(options: Options) -> dict[tuple[str, str], Tariff]:
-    """Return the tariffs by cluster and model. Raises FilterConfigError."""
+    """Return each priced upstream's tariff (its prices and spending caps), by cluster and model.
+
+    The entries of the `paid` option have the cluster `ANY_EXTERNAL`. Raises FilterConfigError for an unknown
+    price or account.
+    """
     budgets = read_budgets(options)
     tariffs = {}
     for model, spending in options.paid.items():

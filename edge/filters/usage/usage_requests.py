@@ -1,12 +1,12 @@
 """Ask for a stream's token usage with `stream_options`, and resend without it if the upstream refuses.
 
-An API need not say what it objects to. So until a priced one has accepted the field, any refusal that blames
-nothing else may be about it, and that request is sent again without the field.
+An API's error need not say which field it objects to. So until a priced API has accepted `stream_options`,
+any 400 or 422 that blames nothing else may be about that field, and the request is sent again without it.
 
-A refusal is remembered only if it names the field. A vague one may have been a transient error, and such a
-coincidence must not turn everybody's charges into estimates. The request must also have passed without
-`stream_options`, and only requests with the same fields are affected. Azure, for one, refuses it just beside
-`data_sources`.
+A refusal is remembered only if its text mentions the field and the request then succeeds without it. A vague
+refusal may have been a transient error, and such a coincidence must not turn everybody's charges into
+estimates. A remembered refusal affects only requests with the same top-level fields, because Azure, for
+example, refuses `stream_options` only together with `data_sources`.
 """
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ class UsageRequests:
         return refused_at is not None and exchange.clock() - refused_at < _REMEMBER_S
 
     def _amend(self, exchange: Exchange, reply: Reply) -> bool:
-        """Remove `stream_options.include_usage` from the request if the error *reply* may be about it.
+        """Remove `stream_options.include_usage` from the request if it may have caused the error *reply*.
 
         Returns whether it was removed, in which case the request is sent again.
         """
