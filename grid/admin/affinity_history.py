@@ -1,8 +1,9 @@
-"""The affinity keys that the grid's CA has given out, which a site that joins later needs too.
+"""Keep the CA's history of affinity keys, and choose the keys with which a new site's edge starts.
 
-A new edge must accept the earlier keys, since clients still have their IDs. During a rotation it must also
-use an earlier key, until all edges accept the new one. The sites in the CA's folder show when that is: none
-of them switches before all sites have added the key.
+Edges encrypt the IDs of stored responses with these keys. A new edge must accept the earlier keys too, since
+clients still have IDs that were encrypted with them. During a rotation it must also encrypt with an earlier
+key, until all edges accept the new one. The sites in the CA's folder show when that is: none of them switches
+before all sites have added the key.
 """
 
 from __future__ import annotations
@@ -53,7 +54,11 @@ def retire_before(folder: GridFolder, key: bytes) -> None:
 
 
 def starting_keys(folder: GridFolder, trust: NetworkTrust, history: tuple[bytes, ...]) -> tuple[bytes, ...]:
-    """Return the affinity keys for a site that joins now, with the key to encrypt with first."""
+    """Return the affinity keys in *history* for a joining site, starting with the one to encrypt with.
+
+    That is the newest key that an edge in this folder already encrypts with. If no edge shows this, it is the
+    newest key in *history*, with a warning if there are several.
+    """
     if len(history) == 1:
         return history
     in_use = set()

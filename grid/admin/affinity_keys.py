@@ -47,9 +47,11 @@ class AffinityKeys(NamedTuple):
 
 
 def after_step(held: AffinityKeys, invited: AffinityKeys, newest: bytes, step: str) -> AffinityKeys:
-    """Return an edge's affinity keys after one step of the rotation to the key *newest*.
+    """Return the affinity keys that an edge has after one step of the rotation to the key *newest*.
 
-    Raises AdminError if an earlier step was skipped.
+    *held* are its current keys, and *invited* those of its latest invitation. The step `add` accepts the
+    invited keys, `switch` encrypts with *newest*, and `retire` drops all other keys. Raises AdminError if an
+    earlier step was skipped.
     """
     if newest not in held.accepted:
         if step != "add":
@@ -63,7 +65,10 @@ def after_step(held: AffinityKeys, invited: AffinityKeys, newest: bytes, step: s
 
 
 def read_held(folder: GridFolder, site: str) -> AffinityKeys | None:
-    """Return the affinity keys in a site's folder, or None if it has no edge here. Raises AdminError."""
+    """Read the affinity keys of a site's edge from its key files or its `edge-keys` Secret manifest.
+
+    Returns None if the site's folder has neither. Raises AdminError if they are unreadable.
+    """
     private = f"{site}/secrets"
     if folder.has(f"{private}/{_IN_USE}"):
         in_use = folder.read(f"{private}/{_IN_USE}", bytes, "restore it", is_text=False)

@@ -112,7 +112,11 @@ def secret(name: str, data: Mapping[str, bytes]) -> bytes:
 
 
 def secret_data(document: bytes) -> dict[str, bytes]:
-    """Return the data of a plain Secret. Raises ValueError, TypeError or KeyError for anything else."""
+    """Parse a Secret's YAML manifest, and return its `data` decoded from base64.
+
+    Raises ValueError, TypeError or KeyError if the document is not a Secret, is encrypted with SOPS or has
+    `stringData`.
+    """
     parsed = dict(yaml.safe_load(document))
     if parsed["kind"] != "Secret" or parsed.keys() & {"sops", "stringData"}:
         raise ValueError
@@ -131,7 +135,10 @@ def uses_cert_manager(values: bytes) -> bool:
 
 
 def stated_place(values: bytes) -> Grant:
-    """Return the region, zone and labels in a site's values."""
+    """Parse a site's Helm values file, and return the region, zone and labels that it sets for the site.
+
+    They are `gridSite.region`, `gridSite.zone` and `siteLabels`. Missing ones are empty.
+    """
     document = dict(yaml.safe_load(values))
     site = dict(document.get("gridSite") or {})
     labels = dict(document.get("siteLabels") or {})
@@ -143,9 +150,10 @@ def api_keys(key: bytes) -> bytes:
 
 
 def api_key_names(key: bytes, site: str) -> bytes:
-    """Return the content of `api-keys.json.names`, which names a site's first API key after the site.
+    """Return the content of `api-keys.json.names`: the hash of a site's first API key, and a name for it.
 
-    The key's tenant is `admin` at every site, because budgets refer to that tenant.
+    The key is named after the site. Its tenant is `admin` at every site, because budgets refer to that
+    tenant.
     """
     return f"{hashlib.sha256(key).hexdigest()} {site}\n".encode()
 
@@ -155,9 +163,9 @@ def dump(document: object) -> bytes:
 
 
 class _Dumper(yaml.SafeDumper):
-    """A YAML dumper that also quotes strings that Helm would read as a boolean or a number.
+    """A YAML dumper that quotes `y`, `n` and strings that start with a digit, and writes multi-line blocks.
 
-    An example is a site named `y` or `1e3`.
+    Without quotes, Helm would read a site named `y` or `1e3` as a boolean or a number.
     """
 
     def represent_str(self, data: str) -> yaml.ScalarNode:

@@ -95,7 +95,10 @@ class GridFolder:
             self.write(name, data)
 
     def create_editable(self, name: str, data: bytes) -> None:
-        """Create a file that the administrator may edit, or keep it and report if its content differs."""
+        """Write a file that the administrator may later edit, unless it exists.
+
+        An existing file is never changed. If its content differs from *data*, a message says so.
+        """
         self.create(name, data)
         if self.read(name, bytes, "delete it") != data:
             self.report(

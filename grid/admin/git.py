@@ -10,7 +10,10 @@ _NOT_IGNORED = 1
 
 
 def would_commit(path: Path) -> bool | None:
-    """Return whether git tracks *path* or does not ignore it; None if it is in a checkout and git fails."""
+    """Return whether git would commit *path*, because the file is tracked or is not ignored.
+
+    Returns False outside a git checkout, and None if git cannot be run or fails.
+    """
     folder = path.parent.resolve()
     if not any((each / ".git").exists() for each in (folder, *folder.parents)):
         return False

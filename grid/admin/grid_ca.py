@@ -93,9 +93,9 @@ def trusts_older_ca(folder: GridFolder, trust: NetworkTrust, number: int) -> boo
 
 
 def report_rotation(folder: GridFolder, trust: NetworkTrust, number: int) -> None:
-    """Report the remaining steps of a CA rotation, if one is under way.
+    """Tell the administrator the next steps of a CA rotation, if one is under way.
 
-    *number* is the CA that currently signs invitations.
+    *number* identifies the CA that currently signs invitations, as in `ca-N.crt`.
     """
     if (newest := folder.latest(_CA)) > number:
         folder.warn(f"CA {newest} signs nothing yet: {how_to_trust(folder, newest)}")

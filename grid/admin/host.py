@@ -121,7 +121,11 @@ def replace_trust(folder: GridFolder, site: str, trust: NetworkTrust) -> list[st
 
 
 def _undone(before: NetworkTrust, after: NetworkTrust) -> Iterator[str]:
-    """Yield a message for each revocation, grant entry or CA removal that the trust *after* would undo."""
+    """Yield a message for each way in which replacing the trust settings *before* by *after* would regress.
+
+    These are a site that stops being revoked, a missing entry of `trust.grants`, and the return of an older
+    CA.
+    """
     for revoked in before.revoked_sites:
         if not is_revoked(revoked.lower().removesuffix(f".{before.domain}"), after):
             yield f"does not revoke {revoked} (if that name was misspelt, list it beside the right one)"

@@ -16,9 +16,10 @@ from grid.kube.api import GRID_SITE
 
 
 def check_changes(folder: GridFolder, site: str, changes: Mapping[str, bytes]) -> None:
-    """Raise AdminError unless the operator would apply these changed files.
+    """Raise AdminError if a site's operator would refuse the new file contents in *changes*.
 
-    Problems in other files are only warnings, because they must not block a revocation.
+    *changes* maps file names to their new content, and nothing is written. Problems in the site's other files
+    are only warnings, because they must not block a revocation.
     """
     declared = _with_changes(folder, site, changes)
     for name, content in changes.items():

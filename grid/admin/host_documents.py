@@ -78,7 +78,10 @@ def trust_spec(trust: NetworkTrust) -> Document:
 
 
 def stated_place(values: bytes) -> Grant:
-    """Return the region, zone and labels of the first GridSite in a file."""
+    """Parse a site's `site.yaml`, and return the region, zone and labels of its first YAML document.
+
+    That document is taken to be the site's GridSite.
+    """
     site = dict(next(yaml.safe_load_all(values), None) or {})
     spec = dict(site["spec"])
     labels = dict(dict(site["metadata"]).get("labels") or {})

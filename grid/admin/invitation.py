@@ -33,7 +33,10 @@ _KEYRING_NONCE: Final = (1).to_bytes(12)
 
 
 class SharedKeys(NamedTuple):
-    """The keys that all sites have, of 32 bytes each."""
+    """The gossip encryption key and the affinity key, which all sites of a grid share. Each has 32 bytes.
+
+    Edges use the affinity key to encrypt the IDs of stored responses.
+    """
 
     gossip: bytes
     affinity: bytes

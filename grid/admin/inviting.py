@@ -47,7 +47,10 @@ class InviteOptions:
 
 
 def request(folder: GridFolder, site: str) -> None:
-    """Create the key of a site's CA, and the request to certify it."""
+    """Create a site's private CA key and the certificate signing request with which it asks to join.
+
+    Existing files are kept. The key's fingerprint is reported.
+    """
     if not folder.has(f"{site}/request.pem"):
         folder.create(f"{site}/secrets/site-ca.key", pem(new_key()))
     key = folder.read(f"{site}/secrets/site-ca.key", parse_key, AT_THE_SITE)
@@ -122,7 +125,11 @@ def _report_grant(folder: GridFolder, site: str, before: Grant, grant: Grant) ->
 def _warn_of_earlier_grant(
     folder: GridFolder, site: str, trust: NetworkTrust, before: Grant, grant: Grant
 ) -> None:
-    """Warn if other sites may keep using an earlier grant of this site instead of the new one."""
+    """Warn if other sites may go on using an outdated region, zone or labels for *site*, instead of *grant*.
+
+    That happens if `trust.grants` lists different ones. Without an entry there, it happens if *grant* takes
+    something away from the earlier grant *before*, because the site's old certificate stays valid.
+    """
     listed = listed_grants(trust).get(site)
     if listed is None and grants.takes_back(before, grant):
         problem = f"{site} can still present its earlier grant ({grants.describe(before)})"

@@ -84,7 +84,11 @@ def refuse_other_platform(folder: GridFolder, site: str, options: SiteOptions) -
 
 
 def warn_of_other_place(folder: GridFolder, site: str, grant: Grant) -> None:
-    """Warn if a site's values or GridSite lack the region, zone or a label that it was granted."""
+    """Warn if a site's own configuration lacks the region, zone or a label that the CA granted it.
+
+    The configuration is its Helm values file or, without Kubernetes, its GridSite. An unreadable file is
+    skipped.
+    """
     if host.is_host(folder, site):
         name, parse, fields = f"{site}/{host_documents.SITE}", host_documents.stated_place, "the GridSite"
     else:

@@ -31,7 +31,11 @@ def latest_invitation(folder: GridFolder, site: str) -> str:
 
 
 def accept_invitation(folder: GridFolder, site: str, trust: NetworkTrust) -> tuple[Invitation, Issuer]:
-    """Verify a site's latest invitation, and return it with the site's CA."""
+    """Verify a site's latest invitation, and return it with the certificate and key of the site's own CA.
+
+    Raises AdminError if the site is revoked, or the invitation is missing, is not signed by a trusted CA or
+    is for another site or key.
+    """
     key = folder.read(f"{site}/secrets/site-ca.key", parse_key, AT_THE_SITE)
     refuse_revoked(folder, site, trust)
     name = latest_invitation(folder, site)

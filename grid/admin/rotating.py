@@ -22,7 +22,10 @@ GOSSIP_STEPS = ("add", "switch", "finish", "retire")
 
 
 def update_trust(folder: GridFolder, site: str) -> None:
-    """Give a site without Kubernetes the grid's current CAs and revocations."""
+    """Copy the CAs, grants and revocations from `grid.yaml` to the GridNetwork of a site without Kubernetes.
+
+    It warns about the secrets that each newly revoked site still has.
+    """
     if not host.is_host(folder, site):
         raise AdminError(
             f"{folder.root / site} has no {host_documents.NETWORK}; run this on that machine, or "
@@ -49,7 +52,10 @@ def _still_held(revoked: str, site_folder: Path) -> str:
 
 
 def renew(folder: GridFolder, site: str, now: datetime) -> None:
-    """Replace the Secret with the site's certificate, using a new key and the latest invitation."""
+    """Issue a new key and certificate for a site under its latest invitation, and update its Secret manifest.
+
+    For a site that uses cert-manager, the `site-ca` Secret gets the invitation's CA certificate instead.
+    """
     trust = read_trust(folder)
     invitation, issuer = accept_invitation(folder, site, trust)
     check_expiry(folder, issuer[0], now)
@@ -67,7 +73,10 @@ def renew(folder: GridFolder, site: str, now: datetime) -> None:
 
 
 def _warn_of_replaced_key(folder: GridFolder, chain: bytes, site_ca: x509.Certificate) -> None:
-    """Warn that the replaced key stays valid, unless the renewal is part of a CA rotation."""
+    """Warn that a site's old certificate *chain* and its key stay valid after a renewal.
+
+    There is no warning if the new *site_ca* comes from another grid CA, as during a CA rotation.
+    """
     with suppress(ValueError):
         replaced = x509.load_pem_x509_certificates(chain)
         if replaced[-1].issuer == site_ca.issuer:
@@ -78,7 +87,12 @@ def _warn_of_replaced_key(folder: GridFolder, chain: bytes, site_ca: x509.Certif
 
 
 def rotate_gossip(folder: GridFolder, site: str, step: str) -> None:
-    """Move a site's gossip and affinity keys one step towards those of its latest invitation."""
+    """Run one step of rotating a site's gossip and affinity keys to those in its latest invitation.
+
+    The step `add` accepts the new keys, `switch` encrypts with them, `finish` drops the old gossip key and
+    `retire` drops the old affinity keys. Only the files in the site's folder change. Raises AdminError if an
+    earlier step was skipped or there is nothing to rotate.
+    """
     invitation, issuer = accept_invitation(folder, site, read_trust(folder))
     newest = current_keys(folder, invitation, issuer[1])
     invited = AffinityKeys.of(*invitation.affinity_keys(issuer[1]))

@@ -55,7 +55,10 @@ def optional_identifier(owner: Json, field: str) -> str:
 
 
 def optional_identifiers(owner: Json, field: str) -> tuple[str, ...]:
-    """Read a list of identifiers, and skip whatever else is in the field."""
+    """Return the valid identifiers in an overlay's list field, skipping invalid items.
+
+    Returns () if the field is missing or is not a list.
+    """
     values = owner.get(field)
     if not isinstance(values, list):
         return ()

@@ -23,7 +23,11 @@ _YEAR_10000_S = 253_402_300_800
 
 
 def read_v1alpha2(document: fields.Json) -> Overlay:
-    """Parse a v1alpha2 document. Unknown fields are allowed, and hashed inside a hashed object."""
+    """Parse an overlay in the current format, v1alpha2, and verify its content digest.
+
+    Unknown fields are allowed. Those inside `consumer` or a candidate count towards the digest. Raises
+    OverlayRejected.
+    """
     if document["api_version"] != OVERLAY_V1ALPHA2:
         raise OverlayRejected(RejectReason.UNSUPPORTED_SCHEMA_VERSION, "api_version")
     consumer = fields.mapping(fields.required(document, "consumer"), "consumer")
@@ -53,7 +57,11 @@ def read_v1alpha2(document: fields.Json) -> Overlay:
 
 
 def read_envelope(document: fields.Json) -> Overlay:
-    """Parse a 1.x envelope: a flat payload with a scope, content-addressed revision and digest."""
+    """Parse an overlay in the legacy 1.x envelope format, and verify its digest. Raises OverlayRejected.
+
+    The envelope wraps the candidates with a scope (network, gateway and site), a digest, and a revision that
+    must equal the digest.
+    """
     version = fields.text(document["schema_version"], "schema_version")
     if not version.startswith("1."):
         raise OverlayRejected(RejectReason.UNSUPPORTED_SCHEMA_VERSION, "schema_version")

@@ -34,9 +34,10 @@ INFERENCE_PATHS = (
 
 
 def without_endpoint(url: str) -> str:
-    """Strip an API endpoint from a URL such as `http://host/v1/chat/completions`, leaving `/v1`.
+    """Strip a known API endpoint from a URL, so `http://host/v1/chat/completions` becomes `http://host/v1`.
 
-    Any other URL is returned unchanged.
+    The known endpoints are chat completions, completions, embeddings, messages and responses. A trailing
+    slash after `/v1` is removed too. Any other URL is returned unchanged.
     """
     base = PASTED_ENDPOINT.sub("", url.rstrip("/"))
     return base if base.endswith("/v1") else url

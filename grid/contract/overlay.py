@@ -66,7 +66,10 @@ def is_identifier(text: str) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Credential:
-    """A reference to the Secret key that the final hop injects. Never contains the secret value."""
+    """A reference to the Secret key with a provider's API credential. It never contains the secret value.
+
+    The last gateway before the provider adds that credential to each request.
+    """
 
     strategy: str
     namespace: str
@@ -130,7 +133,11 @@ class Candidate:
 
     @property
     def cluster_names(self) -> tuple[str, ...]:
-        """The cluster names under which a gateway's settings apply to this candidate, by precedence."""
+        """The cluster names under which to look up a gateway's settings for this candidate, in order.
+
+        A paid API with an upstream cluster of its own has two: that cluster, and then the site's shared
+        cluster that it used up to 0.9.0.
+        """
         if not self.former_cluster:
             return (self.cluster,)
         return (self.listed_cluster or self.cluster, self.former_cluster)

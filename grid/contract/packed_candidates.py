@@ -1,10 +1,12 @@
-"""Write and read the candidates that do not fit in an overlay's list.
+"""Compress and decompress the candidates that do not fit in an overlay's plain `candidates` list.
 
-Readers up to 0.2.0 reject a list of more than 1,024, but they ignore the field `packed_candidates`. Its
-digest is in `consumer`, which they hash, so all readers agree on the overlay's content digest.
+Readers up to 0.2.0 reject a list of more than 1,024 candidates, but they ignore the field
+`packed_candidates`. That field's digest is stored in the overlay's `consumer` object, which old readers hash
+too, so all readers agree on the overlay's content digest.
 
-Unpacked, the field has one JSON object a line: a `candidate`, and in `alike` the ranks, by name, of those
-that differ from it in nothing else. A provider's models therefore cost little more than their names.
+Decompressed, the field has one JSON object per line. Each has one full `candidate`, and in `alike` the name
+and rank of every candidate that differs from it only in those two. A provider's models therefore cost little
+more than their names.
 """
 
 from __future__ import annotations

@@ -55,7 +55,10 @@ def _read(document: fields.Json) -> Overlay:
 
 
 def _check_clock(overlay: Overlay, now: float | None) -> None:
-    """Reject a v1alpha2 overlay from the future. Timestamps in older formats are informational."""
+    """Reject a v1alpha2 overlay that was generated more than 30 seconds after *now*, if *now* is given.
+
+    Timestamps in older formats are informational.
+    """
     if now is None or overlay.format is not Format.V1ALPHA2 or overlay.generated_at is None:
         return
     if overlay.generated_at > now + CLOCK_SKEW_S:
@@ -65,8 +68,9 @@ def _check_clock(overlay: Overlay, now: float | None) -> None:
 def _check_history(overlay: Overlay, previous: Overlay | None) -> None:
     """Raise OverlayRejected if *overlay* rolls back, or conflicts with, the accepted overlay *previous*.
 
-    A lower or equal revision is allowed if the document is newer, because an operator that lost its state
-    starts counting revisions again.
+    A rollback has a lower revision and an older `generated_at`. A conflict has the same revision and another
+    digest, and is not newer. A newer document always passes, because an operator that lost its state starts
+    counting revisions again. Formats without revisions are not checked.
     """
     if previous is None or previous.revision is None or overlay.revision is None:
         return

@@ -5,8 +5,8 @@
 A client must not choose its provider, or it could send all of its work to a paid fallback. So the ticket is
 signed with the affinity key, which only administrators have. It replaces no API key and lifts no limit.
 
-An edge answers 204 to a request with a valid ticket and no model, which tells it from a release that would
-ignore the header.
+An edge responds with 204 to a request that has a valid ticket and no model. That lets `grid-admin` detect
+older edges, which ignore the header.
 """
 
 from __future__ import annotations

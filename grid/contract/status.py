@@ -69,11 +69,11 @@ class Rejection(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 class Coverage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Route counts of a gateway.
+    """How many models and tools a gateway can route, as its `/status` response shows it.
 
-    routes: capabilities with a candidate.
-    open: routes that accept new sessions.
-    missing: routes that the gateway's config requires but that are not open.
+    routes: the number of models and tools that have a candidate.
+    open: how many of those accept new sessions.
+    missing: how many the gateway's config requires that are not open.
     """
 
     routes: int
@@ -120,12 +120,12 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         candidate: The candidate's stable ID.
         at: When the latest request ended, in Unix seconds on the gateway's clock.
-        answered: True if a request got a whole answer, and no request has failed since.
+        answered: True if a request got a complete, successful response, and no request has failed since.
         failures: How many requests have failed in a row. Reset to 0 once those failures are out of date.
-        cause: Why the latest request got no answer, such as `status 401`. If `failures` is 0, the request
+        cause: Why the latest request did not succeed, such as `status 401`. If `failures` is 0, the request
             itself was at fault.
-        by_gateway: True if the gateway itself refused the requests for this model. A later answer for the
-            model, from any provider, clears this.
+        by_gateway: True if the gateway itself refused the requests for this model. This ends once a request
+            for the model reaches any provider.
     """
 
     candidate: Annotated[str, msgspec.Meta(max_length=256)]

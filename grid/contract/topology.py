@@ -22,10 +22,11 @@ MAX_BYTES: Final = 1 << 20  # the size limit of a ConfigMap
 _MAX_WRITTEN_BYTES = MAX_BYTES - 1024  # leaves room for the key
 
 SHARED_ROUTE: Final = "shared:"
-"""The prefix of the candidate id of a provider gateway's extra route to a paid API, for older edges.
+"""The prefix that marks a provider gateway's fallback route to a paid API, for edges up to 0.9.0.
 
-Those edges treat a site's own server and its paid API as one candidate. The route exists while that server is
-down, drained or absent. If it is absent, the plain id has the same route.
+Those edges use one candidate id for a site's own server and its paid API for the same model. The route's id
+is this prefix plus that id, and it exists only while the own server is down, drained or absent. If the server
+is absent, the id without the prefix leads to the API too.
 """
 
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
@@ -129,7 +130,7 @@ class Peer(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
 class Topology(Struct, frozen=True):
     """The upstream clusters, provider routes and allowed peers that the operator renders for a gateway.
 
-    Only a provider gateway has `peers` and `routes`. If `grid_id` is set, they serve that grid.
+    Only a provider gateway has `peers` and `routes`. If `grid_id` is set, the routes serve only that grid.
 
     Attributes:
         callers: The certificates of the sites in the clusters' `allowed_sites`. Unlike `peers`, this list

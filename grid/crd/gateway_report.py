@@ -42,7 +42,7 @@ class GatewayReport(ResourceModel):
 
     @property
     def obstacles(self) -> tuple[str, ...]:
-        """The gateway's reasons for not being ready that stop every model.
+        """The gateway's not-ready reasons that keep it from serving any request.
 
         `draining` and `no_coverage` are left out, because such a gateway may still serve requests.
         """

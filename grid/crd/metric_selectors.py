@@ -26,7 +26,7 @@ class Selector:
 
 @lru_cache(maxsize=1024)
 def parse_selector(text: str) -> Selector | None:
-    """Return the selector, or None if *text* is not one."""
+    """Parse a Prometheus selector such as `name` or `name{label="value"}`, or return None if malformed."""
     if (whole := _SELECTOR.fullmatch(text)) is None:
         return None
     body, at, matchers = (whole[2] or "").strip(), 0, set()

@@ -17,10 +17,12 @@ _LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 
 
 class OwnedMetadata(Metadata):
-    """Metadata with the owners of the spec's fields and of the labels.
+    """A resource's metadata, with the spec fields and labels that the operator and others have set.
 
-    ours, theirs: by `managedFields`. A field is in both if both applied the same value.
-    last_applied: the fields of the last client-side apply, which owns only those that it changed.
+    ours, theirs: the fields that `managedFields` gives to the operator, and to any other field manager. A
+        field is in both if both applied the same value.
+    last_applied: the fields in the last client-side `kubectl apply`. They are needed because `managedFields`
+        lists only those that such an apply changed.
     """
 
     resource_version: str = ""

@@ -15,9 +15,11 @@ _INSIDE_THE_GRID = ("local", "remote")
 def routing_cluster(
     provider: InferenceProvider, site: str, networks: Iterable[GridNetwork], sites: Iterable[str]
 ) -> tuple[str, str]:
-    """Return the name of a provider's upstream cluster at *site*, and its former name or "".
+    """Return the upstream cluster name through which gateways reach a provider at *site*, and its old name.
 
-    The former name is the one that releases up to 0.9.0 used, if that differs.
+    The name is `routingClusterRef` if that is set, and otherwise the site's shared `gateway-SITE`. A provider
+    outside the grid, such as a paid API, gets a name of its own if its network has a `providerGateway`. The
+    old name is the one that releases up to 0.9.0 used, or "" if it is the same.
 
     Args:
         sites: The names of all known sites.

@@ -60,7 +60,10 @@ class SpendReceipt(ResourceModel):
 
 
 class SpendRecovery(ResourceModel):
-    """What lets a site add its spend from before a lost ledger to its spend since."""
+    """Stored records with which sites restore their spend totals after a ledger is lost or rolled back.
+
+    They hold the times of this site's recent spend, and copies of other sites' totals to send back to them.
+    """
 
     recent: tuple[RecentSpend, ...] = Field(default=(), description="This site's latest spend, by time.")
     read_since: Mapping[str, Total] = Field(

@@ -30,7 +30,10 @@ def admin_routes(
 
 
 def partition_route(mesh: MeshManager) -> admin.AdminRoute:
-    """Build the test-only route that blocks gossip with a JSON list of advertised addresses."""
+    """Build the test-only route `POST /mesh/sever`, which simulates a network partition.
+
+    The request body is a JSON list of the advertised addresses of the peers whose gossip is to be blocked.
+    """
 
     def sever(body: bytes) -> admin.AdminResponse:
         try:

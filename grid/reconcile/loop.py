@@ -107,9 +107,10 @@ class ReconcileLoop:
         self.observer.stop()
 
     def not_ready(self) -> Iterator[str]:
-        """Yield the reasons for failing /readyz.
+        """Yield the reasons why this operator replica fails `/readyz`.
 
-        A replica that is not the leader is ready if it could take over.
+        Every replica needs working watches of the custom resources, so that it could take over. The leader
+        also fails if its reconcile loop has stalled.
         """
         if not self.observer.resources_synced:
             yield "waiting for the first list from the Kubernetes API"

@@ -1,6 +1,7 @@
-"""The immutable snapshot that `observe` produces and `decide` consumes.
+"""The immutable snapshot of resources, probe results and gossip on which one reconcile decides.
 
-Timestamps are Unix seconds on the local clock. Other sites contribute only ages.
+Timestamps are Unix seconds on the local clock. Other sites gossip how old their reports are, not when they
+were made. The spend stamps of peers and the times in a gateway's status are on the sender's clock.
 """
 
 from __future__ import annotations
@@ -33,9 +34,10 @@ UNTRUSTED: Final = "untrusted"
 
 @dataclass(frozen=True, slots=True)
 class MetricsSample:
-    """One scrape's signals, with a per-provider sequence number and the sample time.
+    """The load signals from one scrape of a provider's metrics, with a sequence number and the sample time.
 
-    waiting, running, learned_concurrency: as in ProviderCapacity.
+    waiting, running: the numbers of queued and of running requests. `waiting` is None if it is unknown.
+    learned_concurrency: the estimated number of requests that the provider can run at once, or 0 if unknown.
     note: a remark for the status if the sample does not cover every replica.
     """
 

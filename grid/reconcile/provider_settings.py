@@ -124,7 +124,10 @@ def _auth_error(auth: Auth | None) -> SettingsError | None:
 
 
 def _is_mounted(tls: EndpointTls, namespace: str) -> bool:
-    """Check that *tls* references only the probe Secret, or the site Secret with its default keys."""
+    """Return whether *tls* references only the two Secrets that the operator mounts from *namespace*.
+
+    Any key of the probe credentials Secret may be used, but only the default keys of the site's TLS Secret.
+    """
     ca, client = tls.ca_secret_ref, tls.client_certificate_secret_ref
     refs = [(ca.namespace, ca.name, ca.key in {None, CA_KEY})]
     if client is not None:
@@ -137,7 +140,12 @@ def _is_mounted(tls: EndpointTls, namespace: str) -> bool:
 
 
 def spec_warnings(provider: InferenceProvider) -> Iterator[str]:
-    """Yield a warning for each provider setting that is invalid or ignored."""
+    """Yield warnings about an InferenceProvider's health check, metrics and `backendKind` settings.
+
+    They cover invalid durations, a health check interval below the minimum, an invalid health check URL,
+    malformed `signalNames` selectors and an unknown `backendKind`. Other problems are reported by
+    `settings_error`, `metrics_error` and `discovery_error`.
+    """
     check, metrics = provider.spec.health_check, provider.spec.metrics_config
     durations = (
         ("healthCheck.interval", check.interval if check else None),

@@ -64,9 +64,10 @@ async def _read_workloads(gateway: GatewayView, kube: KubeApi) -> _Workloads:
 
 
 def _with_pods(gateway: GatewayView, workloads: _Workloads) -> GatewayView:
-    """Return *gateway*, marked as not running if it has no status report and its workloads no ready pod.
+    """Mark *gateway* as not running if it has no status report and none of its pods is ready.
 
-    If neither a Deployment nor a StatefulSet could be read, *gateway* is returned unchanged.
+    Returns the updated view. If neither a Deployment nor a StatefulSet could be read, *gateway* is returned
+    unchanged.
     """
     if gateway.report is not None:
         return gateway
@@ -81,7 +82,10 @@ def _with_pods(gateway: GatewayView, workloads: _Workloads) -> GatewayView:
 async def _add_public_side(
     snapshot: Snapshot, gateway: GatewayView, workloads: _Workloads, kube: KubeApi, now: datetime
 ) -> None:
-    """Add the findings about the gateway's certificates and keys, or a remark on why the check failed."""
+    """Check a gateway's public TLS certificates and API key sharing, and add the findings to *snapshot*.
+
+    If the gateway's ConfigMap or Secret cannot be read, a remark says that the certificate was not checked.
+    """
     unknown = f"Public certificate of {gateway.name}: not checked"
     try:
         configmap = await kube.get(CONFIG_MAP, gateway.name, gateway.namespace)

@@ -74,9 +74,10 @@ def _add_objects(snapshot: Snapshot, objects: Mapping[ObjectKey, StoredObject]) 
 
 
 def _ask_gateway(snapshot: Snapshot, name: str, config: Path, now: datetime) -> None:
-    """Query a gateway's admin port, and add its status and problems to *snapshot*.
+    """Query the admin port of this machine's `edge` or `provider` gateway, and add the result to *snapshot*.
 
-    The gateway's own answer is more recent than the operator's record.
+    The gateway's own status is more recent than the operator's record, and replaces it. Nothing is asked if
+    *config* is missing, has no admin address, or takes that address from an environment variable.
     """
     try:
         settings = yaml.safe_load(config.read_bytes())
@@ -132,9 +133,10 @@ def _add_public_side(snapshot: Snapshot, settings: Mapping[str, Any], folder: Pa
 
 
 def _add_limits(snapshot: Snapshot, gateway: tuple[str, str], status: GatewayStatus | None) -> None:
-    """Add a problem for each failing limit or store condition that the gateway's status implies.
+    """Add a problem to *snapshot* if a gateway cannot apply its spending limits or reach its shared store.
 
-    The operator records the same conditions after it next reads that status.
+    This is judged from the gateway's fresh *status*. The operator records the same conditions on the
+    GridNetwork after it next reads that status.
     """
     for network in snapshot.networks:
         for update in gateway_conditions(network, {gateway: status}):

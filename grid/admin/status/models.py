@@ -40,7 +40,10 @@ def model_rows(snapshot: Snapshot, sites: Mapping[str, Verdict]) -> Iterator[Mod
 
 
 def models_to_probe(snapshot: Snapshot) -> list[str]:
-    """List the models that clients may ask this site for, except those whose providers are all drained."""
+    """Return the sorted models to send `--probe` requests for: those in the overlays of the site's gateways.
+
+    Models whose providers are all drained are left out.
+    """
     offered: set[str] = set()
     for gateway in snapshot.gateways:
         offered.update(each.name for each in gateway.overlay.candidates if each.kind == INFERENCE_MODEL)
@@ -52,7 +55,8 @@ def models_to_probe(snapshot: Snapshot) -> list[str]:
 def second_names(snapshot: Snapshot) -> dict[str, str]:
     """Map each `MODEL:latest` to `MODEL` if the same providers serve both, so that one probe is enough.
 
-    A name whose requests have failed is left out, because only an answer under that name ends the failure.
+    A `MODEL:latest` that currently has a fault is left out, because only a successful request under that name
+    clears its recorded failures.
     """
     providers: dict[str, set[tuple[str, str]]] = {}
     for offer in offers(snapshot):
@@ -67,7 +71,10 @@ def second_names(snapshot: Snapshot) -> dict[str, str]:
 
 
 def lacks_answers(snapshot: Snapshot, probes: ProbeResults) -> bool:
-    """Return whether a successful `--probe` request does not show yet in the gateways' reported outcomes."""
+    """Return whether the gateways' statuses do not yet show all of the successful `--probe` requests.
+
+    It is False if no gateway reports request outcomes.
+    """
     reporting = [each for each in snapshot.gateways if each.report and each.report.outcomes is not None]
     models = {name for name, failure in probes.models.items() if failure is None}
     keys = {key for key, failure in probes.offers.items() if failure is None}
@@ -85,7 +92,11 @@ def _is_untried(verdict: Verdict) -> bool:
 
 
 def _with_probes(verdict: Verdict, offer: Offer, probes: ProbeResults, *, shares_route: bool) -> Verdict:
-    """Update an offer's verdict with its probe result, or with the reason why it was not probed."""
+    """Return the status verdict for one provider's model, updated with the result of `--probe`.
+
+    A failed probe makes the state `failing`, unless the failure says nothing about the model or the verdict
+    already shows a fault. If the provider was not probed, a remark says so.
+    """
     name = probes.first_names.get(offer.name, offer.name)
     key = (name, offer.site, offer.cluster)
     failure = probes.offers.get(key, probes.models.get(name))

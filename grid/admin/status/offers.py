@@ -1,4 +1,7 @@
-"""List each model of each provider that a site knows, with what the provider's own site says of it."""
+"""List the models, tools and agents of all local and gossiped providers, for `grid-admin status`.
+
+Each entry has the health that the provider's own site reports.
+"""
 
 from __future__ import annotations
 

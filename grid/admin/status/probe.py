@@ -42,9 +42,10 @@ _CANNOT_SERVE = re.compile(
     r"|api.key|budget|credit|billing",
     re.IGNORECASE,
 )
-"""Matches error messages that apply to every API, such as an unknown model or a bad API key.
+"""Matches a server's error messages that show that it cannot serve the model through any API.
 
-A media request would hide these errors, since its input is checked first.
+Examples are an unknown model and a bad API key. After such an error, `--probe` does not try the audio and
+image APIs. They check their input first, and so would hide the error.
 """
 _ABOUT_THE_CALLER = (
     "address_not_allowed",
@@ -57,14 +58,15 @@ _ABOUT_THE_CALLER = (
 )
 """The edge's error codes that blame the caller's API key or address, and say nothing about the model.
 
-They cover a key's grants and limits. If a server sends one of these codes, the edge reports that.
+They mean that the key is invalid, is not allowed this address or model, or has reached one of its limits. If
+a model server sends one of these codes, the edge's own status reports that failure.
 """
 _HELD_BACK = ("probe_refused", "upstream_spending_cap")
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.DOTALL)
 
 
 class ProbeFailure(NamedTuple):
-    """The error that a probe request got instead of an answer.
+    """Why a `grid-admin status --probe` request for a model failed.
 
     Attributes:
         text: The HTTP status and the error's message, or a description of a timeout or broken connection.
@@ -118,7 +120,10 @@ class EdgeClient:
     affinity_key: bytes = field(default=b"", repr=False)
 
     def failure(self, model: str, candidate: str = "") -> ProbeFailure | None:
-        """Send the edge a minimal request for *model*, and return the failure, or None if it answered.
+        """Probe *model* with a minimal request through the edge, and return the failure, or None on success.
+
+        A chat request is tried first. While the server says that the model lacks that API, others such as
+        embeddings are tried. If all fail, the chat request's failure is normally the one returned.
 
         *candidate* is the stable ID of the provider to ask. Without it, the edge chooses. Raises AdminError
         if no request can be sent.
@@ -147,9 +152,10 @@ class EdgeClient:
             raise AdminError(f"the edge at {self.url} needs a valid API key; pass one with --key-file")
 
     def ticket_obstacle(self) -> str:
-        """Return why a probe cannot choose its provider with a signed ticket, or "" if it can.
+        """Return why probes cannot make this edge use one given provider, or "" if they can.
 
-        Raises AdminError if the edge is unreachable.
+        A probe chooses its provider with a ticket, a header that is signed with the site's affinity key. This
+        sends the edge a test ticket. Raises AdminError if the edge is unreachable.
         """
         if not self.affinity_key:
             return "no folder under --dir has the site's affinity key"

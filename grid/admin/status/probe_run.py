@@ -1,8 +1,8 @@
-"""Send the requests of `--probe`, and record which providers they tried.
+"""Send the requests of `grid-admin status --probe`, and record which providers they tried.
 
-Each model is first asked for as by a client. That tries only the provider that the edge prefers, so if
-several take new sessions, each is then asked by a ticket. A provider that was not asked is "not probed",
-whatever it answered to earlier requests.
+Each model first gets an ordinary client request, which tries only the provider that the edge prefers. If
+several providers take new sessions, each then gets a request with a signed header that selects it. A provider
+that was not asked is shown as "not probed", however it handled earlier requests.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The rows of `grid-admin status`."""
+"""The row types of the site and model tables of `grid-admin status`, and the verdict in each row."""
 
 from __future__ import annotations
 
@@ -40,5 +40,5 @@ class ModelRow(NamedTuple):
 
 
 def false_conditions(conditions: Iterable[Condition]) -> dict[str, str]:
-    """Return the cause of each false condition, by its type."""
+    """Return the message, or else the reason, of each status condition that is False, by condition type."""
     return {each.type: each.message or each.reason for each in conditions if each.status == "False"}

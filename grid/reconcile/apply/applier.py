@@ -94,10 +94,11 @@ class ActionApplier:
         return next(waiting, None) is None
 
     async def _apply_in_order(self, target: str, actions: Iterable[Action]) -> None:
-        """Apply one object's actions.
+        """Apply the actions for one Kubernetes object in order.
 
-        An Event follows only a successful status write. A site's spec and its status fail and back off
-        separately, because routing and trust need the spec even if no status can be written.
+        A failed status write skips the object's remaining actions, so no Event reports a change that was not
+        stored. A GridSite's spec and its status fail and back off separately, because routing and trust need
+        the spec even if no status can be written.
         """
         is_removed = False
         for action in actions:

@@ -55,9 +55,11 @@ def _metadata(action: WriteOverlay | WriteTopology) -> Document:
 
 
 def site(action: WriteSite) -> Document:
-    """Build a GridSite with the preconditions that make a concurrent change a conflict.
+    """Build a GridSite manifest for a server-side apply that fails if the GridSite has changed meanwhile.
 
-    No stored object has resourceVersion 1, and an apply that creates one ignores the version.
+    An update carries the uid and resourceVersion that the operator last saw. A new GridSite carries
+    resourceVersion 1. The API server ignores that when it creates the object, and reports a conflict if
+    someone else has created it first.
     """
     seen = {"uid": action.uid, "resourceVersion": action.version} if action.uid else {"resourceVersion": "1"}
     return {

@@ -33,7 +33,7 @@ async def apply_topology(kube: KubeApi, action: WriteTopology) -> Document:
 
 @dataclass(slots=True)
 class PodRefresher:
-    """Annotates the pods that carry a written ConfigMap's gateway label.
+    """Annotates a gateway's pods after its ConfigMap is written, so that the kubelet updates the file.
 
     The kubelet updates a pod's volumes when the pod changes, and otherwise only every 60 to 90 seconds. It
     may see the annotation before the ConfigMap, so the annotation is repeated. A failure only delays updates.

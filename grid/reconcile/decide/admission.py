@@ -27,7 +27,10 @@ from grid.scoring.distance import SiteLocation
 def admit_providers(
     context: NetworkContext, previous: Mapping[ProviderKey, ProviderAdmission], now: float
 ) -> dict[ProviderKey, ProviderAdmission]:
-    """Return the admission and offers of a network's local and remote providers."""
+    """Decide which sessions each local and remote provider of a network accepts (its admission).
+
+    Each result also has the provider's offers, one for each model or tool, from which overlays are ranked.
+    """
     from_overlays = _overlay_admissions(context) if context.grace or context.awaited or not previous else {}
     from_statuses = {} if previous else _status_admissions(context.observed)
     overloaded = _stored_overloads(context) if context.grace or context.awaited or not previous else set()
@@ -61,7 +64,10 @@ def admit_providers(
 
 
 def _is_isolated(context: NetworkContext) -> bool:
-    """Return whether this site seems cut off: it has several peers, and none of them is alive."""
+    """Return whether this site seems cut off: it has two or more peers, and none of them is alive.
+
+    Peers that have left the grid are not counted.
+    """
     name, observed = context.network.metadata.name, context.observed
     peers = 0
     for (network, site), member in observed.members.items():

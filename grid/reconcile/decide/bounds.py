@@ -1,4 +1,7 @@
-"""Report the candidates that a gateway does not get, on the GridNetwork and on their providers."""
+"""Build the condition and warnings for routing candidates that are missing from a gateway's overlay.
+
+The condition goes on the GridNetwork, and the warnings on the InferenceProviders.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Decide where a cluster name leads when several sites use it.
+"""Decide which site an upstream cluster name belongs to when providers at several sites use that name.
 
-A gateway has one address for each name. So a candidate must not promise one site's region or zone while its
-name leads to another site.
+A gateway has only one address for each cluster name. A routing candidate must therefore not promise one
+site's region or zone while its requests go to another site.
 """
 
 from __future__ import annotations
@@ -44,10 +44,12 @@ def cluster_claims(
 
 
 def cluster_owner(name: str, claimants: set[str], before: Upstream | None, context: NetworkContext) -> str:
-    """Return the site that a cluster name leads to, or "" if no single site can claim the name.
+    """Return the site to which a gateway sends the requests for upstream cluster *name*, or "" if none.
 
-    `gateway-SITE` always leads to SITE, and any other name stays with its previous owner for as long as that
-    site claims it. So no site can take over another's traffic.
+    *claimants* are the sites whose providers use the name. `gateway-SITE` always belongs to SITE. Any other
+    name stays with its previous owner, from *before*, for as long as that site uses it, so that no site can
+    take over another's traffic. Failing that, it goes to the only claimant, or to no site if there are
+    several.
     """
     site = _site_in_name(name, context.sites)
     if site:
@@ -58,7 +60,10 @@ def cluster_owner(name: str, claimants: set[str], before: Upstream | None, conte
 
 
 def contested_names(offers: Offers) -> dict[str, list[Offer]]:
-    """Return the offers under each cluster name that more than one site uses."""
+    """Find the upstream cluster names that several sites use, and return the offers that use each name.
+
+    An offer is one provider's model or tool.
+    """
     first_site: dict[str, str] = {}
     contested: dict[str, list[Offer]] = {}
     for group in offers.values():
@@ -81,11 +86,17 @@ def settle_names(
     stored: Iterable[Candidate],
     context: NetworkContext,
 ) -> Offers:
-    """Return a gateway's offers without those whose shared cluster name leads to another site.
+    """Drop the offers whose requests a gateway would send to the wrong site, and return the rest.
 
-    If the operator does not render a name's address, the name may lead to any site that uses it. Each offer
-    under that name then gets the access and residency constraints of all of them. *stored* has the candidates
-    from the previous overlay for sites that have not reported since a restart.
+    An offer is one provider's model or tool, and names the upstream cluster that gets its requests.
+    *contested* has the cluster names that several sites use. A gateway has one address for each name, so only
+    the offers of the site that owns the name are kept, and none if no site can be chosen.
+
+    If the address is configured by hand and the name does not show the site, requests may go to any site that
+    uses the name. All of its offers are then kept, each with the access and residency constraints of all of
+    them.
+
+    *stored* has the candidates from the previous overlay for sites that have not reported since a restart.
     """
     if not contested:
         return offers
@@ -111,9 +122,10 @@ def _known_owners(
     stored: Iterable[Candidate],
     context: NetworkContext,
 ) -> dict[str, str]:
-    """Return the owning site of each contested cluster name whose destination is known.
+    """Return the site that gets the requests for each upstream cluster name that several sites use.
 
-    The site is "" if the name leads nowhere.
+    The site is "" if the operator renders no address for the name. A name is left out if its address is
+    configured by hand and the name does not show the site.
     """
     owners = {}
     for name, users in contested.items():
@@ -139,7 +151,7 @@ def _site_in_name(name: str, sites: Collection[str]) -> str:
 
 
 def _strictest(users: Sequence[Offer]) -> Offer:
-    """Return the first of the offers *users*, with the residency and access constraints of them all."""
+    """Return a copy of the first offer in *users* that has the residency and access constraints of all."""
     strictest = users[0]
     for offer in users[1:]:
         strictest = _with_constraints_of(strictest, offer)

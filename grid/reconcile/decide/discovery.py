@@ -77,7 +77,11 @@ def site_writes(observed: ObservedState) -> Iterator[WriteSite]:
 
 
 def site_removals(observed: ObservedState, now: float) -> Iterator[RemoveSite]:
-    """Yield deletions for auto-discovered sites that are gone, unless someone pinned or edited them."""
+    """Yield deletions for the auto-discovered GridSites whose sites are gone from the grid.
+
+    A GridSite is kept if someone has edited it or pinned its certificate. It is also kept if it is the only
+    record of the region that a still trusted site joined in.
+    """
     networks = {network.metadata.name for network in observed.networks}
     for site in observed.sites:
         is_found = fields.is_discovered(site) and site.spec.trust is None and not site.metadata.declared
@@ -98,9 +102,9 @@ def _listed_grants(observed: ObservedState) -> dict[tuple[str, str], Grant]:
 
 
 def _grant_writes(observed: ObservedState, listed: Mapping[tuple[str, str], Grant]) -> Iterator[WriteSite]:
-    """Yield the writes that give discovered GridSites their entries in `trust.grants`.
+    """Yield the writes that give auto-discovered GridSites the region, zone and labels in `trust.grants`.
 
-    They do not wait for gossip, because a silent site can still call a gateway.
+    The writes do not wait for the site's gossip, because a silent site can still call a gateway.
     """
     for site in observed.sites:
         grant = listed.get((site.spec.grid_network_ref, site.metadata.name))
@@ -161,8 +165,9 @@ def _update_site(
 
 
 def _bound(site: GridSite, grant: Grant, wanted: dict[FieldPath, str]) -> dict[FieldPath, str]:
-    """Return *wanted* with a trusted site's region and zone from its grant, or else from its spec.
+    """Return the GridSite fields *wanted*, with the region and zone that a trusted site must keep.
 
+    Each comes from the site's *grant*, or else from the GridSite's current spec, and never from gossip.
     Labels that the operator set from an earlier grant, and that *wanted* lacks, are cleared.
     """
     place = {

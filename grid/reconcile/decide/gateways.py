@@ -52,7 +52,7 @@ class OverlayState:
 
 @dataclass(frozen=True, slots=True)
 class Gateway:
-    """A network's gatewayRef, resolved to an overlay target."""
+    """One entry of a GridNetwork's `gatewayRefs`, with the site and settings for rendering its overlay."""
 
     network: GridNetwork
     ref: GatewayRef
@@ -96,10 +96,11 @@ def resolve_gateways(
 
 
 def _foreign_configmaps(network: GridNetwork, observed: ObservedState) -> dict[tuple[str, str], str]:
-    """Map ConfigMap names that may collide with this network's to the network that owns them.
+    """Return other networks' overlay ConfigMaps whose names a gateway of *network* might also produce.
 
-    Gateway `a` of network `b-c` collides with gateway `c-a` of network `b`. An existing ConfigMap keeps its
-    owner, and a new one goes to the first network by name.
+    The result maps each (namespace, name) to the network that owns it. Gateway `a` of network `b-c` collides
+    with gateway `c-a` of network `b`. An existing ConfigMap keeps its owner, and a new one goes to the first
+    network by name.
     """
     name, foreign = network.metadata.name, dict[tuple[str, str], str]()
     others = {
@@ -170,7 +171,11 @@ def has_valid_names(gateway: Gateway) -> bool:
 
 
 def restore_state(gateway: Gateway, stored: StoredOverlay | None) -> OverlayState:
-    """Initialise a gateway's overlay state from its stored ConfigMap."""
+    """Rebuild a gateway's overlay state from its stored ConfigMap, as after an operator restart.
+
+    If the ConfigMap is missing, invalid or for another gateway or site, only the last revision number is
+    kept.
+    """
     target, overlay = gateway.target, stored.overlay if stored else None
     scope = Scope(target.network, target.gateway, target.site)
     if stored is None or overlay is None or scope.mismatch(overlay):

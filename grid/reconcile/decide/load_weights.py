@@ -23,7 +23,11 @@ def weigh_providers(
     previous: Mapping[ProviderKey, ProviderAdmission],
     now: float,
 ) -> dict[ProviderKey, ProviderAdmission]:
-    """Return *admissions* with their load weights advanced by each new sample."""
+    """Return *admissions* with each provider's `load_percent` updated from its newest metrics sample.
+
+    The percentage lowers the traffic share of a provider whose backlog is larger than that of other providers
+    of the same models. It is 100 for a provider without metrics, or if scoring ignores queues and KV cache.
+    """
     weights, weighed = context.rules.weights, dict(admissions)
     changed = [(key, each) for key, each in admissions.items() if each is not previous.get(key)]
     stored = _stored_weights(context) if any(key not in previous for key, _ in changed) else {}
@@ -52,7 +56,10 @@ def weigh_providers(
 def _least_backlogs(
     admissions: Iterable[ProviderAdmission], weights: Weights
 ) -> dict[tuple[str, str, bool | None], float]:
-    """Return each capability's lowest backlog among usable providers, inside and outside the grid."""
+    """Return the lowest backlog among the usable providers of each model or tool.
+
+    The key is (kind, name, is external), so paid APIs are not compared with the grid's own servers.
+    """
     least: dict[tuple[str, str, bool | None], float] = {}
     for admission in admissions:
         own = backlog(admission.capacity.signals, admission.capacity.waiting, weights)

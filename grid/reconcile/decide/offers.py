@@ -1,7 +1,7 @@
-"""Advance one provider's admission state and build its offers.
+"""Decide which sessions one provider accepts (its admission), and build its offers.
 
-Local and remote providers use the same state machine. An unchanged provider keeps the same Offer objects, so
-ranking detects changes cheaply.
+An offer is one of the provider's models or tools, as an input to ranking. Local and remote providers use the
+same state machine. An unchanged provider keeps the same Offer objects, so ranking detects changes cheaply.
 """
 
 from __future__ import annotations
@@ -158,7 +158,10 @@ def _is_healthy(capacity: ProviderCapacity, site_context: SiteContext, now: floa
 def _is_same(
     capacity: ProviderCapacity, site_context: SiteContext, previous: ProviderAdmission, rules: AdmissionRules
 ) -> bool:
-    """Compare the inputs by identity, as a fast path for unchanged providers."""
+    """Return whether the admission inputs are the very same objects as in *previous*.
+
+    This is a fast path for unchanged providers.
+    """
     return previous.capacity is capacity and previous.site_context is site_context and previous.rules is rules
 
 
@@ -177,7 +180,11 @@ def _stable_until(
 def report_freshness(
     capacity: ProviderCapacity, site_context: SiteContext, ttl_s: float, now: float
 ) -> Freshness:
-    """Classify a report: stale if it is old or its site is down, and expired *ttl_s* later."""
+    """Return whether a provider's last load report is fresh, stale or expired.
+
+    It is stale if it is too old or if its remote site is down, and expired once it has been stale for more
+    than *ttl_s* seconds.
+    """
     stale_s = capacity.age_s + (now - capacity.at) - capacity.fresh_for_s
     if site_context.remote:
         stale_s = max(stale_s, _downtime_s(site_context.member, capacity, now))
@@ -219,7 +226,10 @@ def limit(
 
 
 def _sample(capacity: ProviderCapacity, strategy: str, now: float) -> LoadSample | None:
-    """Return the latest load sample. A provider without metrics gets an idle sample every second."""
+    """Return a provider's latest load sample, or None if its metrics have not been scraped yet.
+
+    A provider that has no metrics configured gets a new idle sample every second.
+    """
     if not capacity.measured:
         return LoadSample(int(now), 0.0)
     if capacity.reading is None:
@@ -228,7 +238,11 @@ def _sample(capacity: ProviderCapacity, strategy: str, now: float) -> LoadSample
 
 
 def pressure(signals: Signals, strategy: str) -> float | None:
-    """Return the highest load signal that *strategy* uses, or None if all are missing."""
+    """Return the load that decides whether a provider is overloaded: its queue or its KV cache usage.
+
+    *strategy* selects one of the two signals, or else the higher one counts. The result is None if the
+    selected signals are missing, and always 0 for the strategy `noMetrics`.
+    """
     if strategy == "noMetrics":
         return 0.0
     queue, kv_cache = signals.queue, signals.kv_cache
@@ -292,7 +306,11 @@ def _offers(
 def by_capability(
     previous: Mapping[ProviderKey, ProviderAdmission],
 ) -> dict[tuple[str, str], tuple[Offer, ...]]:
-    """Group offers by (kind, name), in tuples shared by the rankings of all gateways."""
+    """Group all providers' offers by the (kind, name) of their model or tool, for ranking.
+
+    Offers that share one routing candidate get the strictest constraints among them. The rankings of all
+    gateways share the resulting tuples.
+    """
     found: dict[tuple[str, str], list[Offer]] = {}
     for provider in previous.values():
         for offer in provider.offers:

@@ -105,7 +105,7 @@ def orphaned_overlays(observed: ObservedState, in_use: Container[tuple[str, str]
 
 
 def _off_site_offers(offers: Offers, context: NetworkContext) -> Offers:
-    """Return the offers for gateways at other sites.
+    """Return *offers* (providers' models and tools) as they apply to gateways at other sites.
 
     Such gateways reach this site's providers through its provider gateway, so this site's offers are marked
     untrusted while the provider gateway is unreachable.

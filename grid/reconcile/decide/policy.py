@@ -57,7 +57,11 @@ def startup_grace_s(network: GridNetwork) -> float:
 
 
 def spec_warnings(network: GridNetwork, namespace: str) -> Iterator[str]:
-    """Yield a warning for each invalid or ignored network setting. *namespace* is the operator's."""
+    """Yield warnings about GridNetwork settings that pass the CRD's schema but do not work as written.
+
+    They cover durations, TLS Secrets, the location, revocations, budgets and gatewayRefs. *namespace* is the
+    operator's.
+    """
     for name, text in (
         ("spec.swim.probeInterval", network.spec.swim.probe_interval),
         ("spec.swim.suspicionTimeout", network.spec.swim.suspicion_timeout),

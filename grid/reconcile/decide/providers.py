@@ -1,7 +1,8 @@
 """Validate local InferenceProviders and derive their phase and capacity.
 
-The first spec error determines the phase; otherwise probe results do. A provider with such an error is still
-offered, as Unavailable, so that every site knows why its models fail.
+A provider that is being deleted, or has no network or matching site, is not offered to gateways. One with
+invalid settings is still offered, as Unavailable, so that every site knows why its models fail. Probe results
+determine the phase of all others.
 """
 
 from __future__ import annotations
@@ -84,7 +85,10 @@ def evaluate_provider(
     sites: Mapping[str, tuple[GridSite, ...]],
     observed: ObservedState,
 ) -> ProviderState:
-    """Evaluate one provider. *networks* and *sites* are both keyed by network name."""
+    """Return an InferenceProvider's phase, the sites that host it, and the capacity that it offers there.
+
+    *networks* and *sites* are both keyed by network name.
+    """
     reference = provider.spec.grid_network_ref
     if provider.metadata.deletion_message:
         return ProviderState(

@@ -49,7 +49,7 @@ def update(
     """Return the routing candidates kept from before an operator restart, updated for the time *now*.
 
     Candidates are dropped once their site has reported or left, or once they expire. Stale ones are closed to
-    new sessions.
+    new sessions. None are kept for the local site's own providers, or in a network without gossip.
     """
     if not before.candidates or not observed.has_mesh(network):
         return RetainedCandidates()
@@ -93,7 +93,10 @@ def routable_sites(retained: RetainedCandidates, site_states: Mapping[str, SiteS
 
 
 def _has_contact(observed: ObservedState, network: str) -> bool:
-    """Whether a peer was heard, or the mesh runs and has no peer to wait for."""
+    """Return whether the operator has heard a peer of *network*, or has stopped waiting for one.
+
+    It stops waiting once the mesh is running and the operator's start-up has settled.
+    """
     mesh = observed.meshes.get(network)
     if observed.settled and mesh is not None and mesh.running:
         return True

@@ -33,7 +33,12 @@ def shared_candidates(capacities: Iterable[ProviderCapacity]) -> SharedCandidate
 
 
 def sharing_warnings(shared: SharedCandidates) -> dict[str, str]:
-    """Return a warning for each provider that shares a candidate with one that has other constraints."""
+    """Return a warning, by provider name, if providers with different constraints share a candidate.
+
+    Providers share a routing candidate if they serve the same model or tool at one site under one upstream
+    cluster name, so that other gateways cannot tell them apart. The constraints are the network, access
+    labels, region, sovereignty zone and whether the provider is outside the grid.
+    """
     warnings: dict[str, str] = {}
     for (_, name, _, _), same in shared.items():
         by_constraints = {_constraints(each): each for each in same}
@@ -102,10 +107,11 @@ def with_shared_constraints(offers: Sequence[Offer]) -> tuple[Offer, ...]:
 
 
 def with_api_clusters(offers: tuple[Offer, ...]) -> tuple[Offer, ...]:
-    """Set each offer's `api_clusters` to the paid APIs that shared its cluster name up to 0.9.0.
+    """Mark the offers whose upstream cluster name a paid API for the same model used up to release 0.9.0.
 
-    An edge may have a price under that cluster's name, which was meant for the API. The edge has to know
-    this even while the API is down or forbidden to it, or it would charge for the site's own server.
+    Each such offer gets the current cluster names of those APIs in `api_clusters`. An edge may have a price
+    under the old cluster name, which was meant for the API. The edge has to know this even while the API is
+    down or forbidden to it, or it would charge for the site's own server.
     """
     apis = defaultdict(set)
     for offer in offers:
@@ -137,10 +143,11 @@ def serving_order(offer: Offer) -> tuple[int, bool, bool, bool, str]:
 
 
 def _with_served_load(same: Sequence[Offer]) -> Sequence[Offer]:
-    """Return the offers that share one candidate, each with the load of the provider that serves it.
+    """Return *same* with the load of the one provider that actually gets their requests.
 
-    The concurrency limits are copied from that provider too, because the site's gateway sends it all of the
-    candidate's requests.
+    *same* are the offers of several providers that share one routing candidate. The site's gateway sends all
+    of the candidate's requests to one of them, so that provider's `load_percent` and concurrency limits are
+    copied to the others.
     """
     if len(same) == 1:
         return same
@@ -174,10 +181,11 @@ def _strictest(same: Sequence[Offer]) -> Iterator[Offer]:
 def guard_egress(
     capacities: Iterable[ProviderCapacity], shared: SharedCandidates, site: GridSite | None
 ) -> Iterator[ProviderCapacity]:
-    """Yield *capacities*, with an access label on those that leave their site's sovereignty zone.
+    """Yield the providers to gossip, adding an access label to those that send data out of the zone.
 
-    The label hides them, and providers that share a candidate with them, from older operators. Operators up
-    to 0.2.0 place every provider in its site's zone, but they do enforce access labels.
+    These are external providers, such as paid APIs, that are not in *site*'s sovereignty zone, and the
+    providers that share a routing candidate with them. The label hides them from operators up to 0.2.0, which
+    place every provider in its site's zone but do enforce access labels.
     """
     zone = site.spec.sovereignty_zone if site else None
 

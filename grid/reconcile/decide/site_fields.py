@@ -1,4 +1,4 @@
-"""Build the write that changes a GridSite's fields without touching those that someone else declared."""
+"""Build the operator's writes to a GridSite's spec and labels, leaving alone the fields that others set."""
 
 from __future__ import annotations
 
@@ -38,12 +38,14 @@ def new_site(name: str, fields: Fields) -> WriteSite:
 
 
 def site_update(site: GridSite, wanted: Fields) -> Iterator[WriteSite]:
-    """Yield a write that sets the *wanted* GridSite fields that differ and that the operator may set.
+    """Yield a server-side apply that sets the *wanted* fields of a GridSite, if any needs changing.
 
-    It also yields one if the operator shares a field's ownership with another manager.
+    Fields that a person or another tool has set are left alone, and an empty wanted value in the spec causes
+    no write by itself.
 
-    A field that both own would make the other's next change a conflict, so the operator gives it up. It
-    repeats its remaining fields, or server-side apply would remove them.
+    A write is also yielded if the operator shares a field's ownership with another field manager. That would
+    make the other's next change a conflict, so the operator gives the field up. Each write repeats the
+    operator's remaining fields, or server-side apply would remove them.
     """
     metadata, current = site.metadata, _current(site)
     current = dict.fromkeys(wanted, "") | current
@@ -63,12 +65,12 @@ def site_update(site: GridSite, wanted: Fields) -> Iterator[WriteSite]:
 
 
 def labels_of(grant: Grant) -> dict[FieldPath, str]:
-    """Return a grant's labels, except those that the operator sets itself."""
+    """Return the labels granted to a site as GridSite field paths, without the operator's own labels."""
     return {label(name): value for name, value in grant.labels if name not in _LABELS}
 
 
 def granted_labels(site: GridSite) -> list[FieldPath]:
-    """Return the labels that the operator has set from a grant."""
+    """Return the field paths of the GridSite's labels that the operator has set from the site's grant."""
     return [path for path in site.metadata.ours if _is_granted_label(path)]
 
 

@@ -8,7 +8,8 @@
     Left         announced that it left
 
 Only a verified certificate makes a site Active. A wrong certificate revokes that at once. One or two
-connection failures do not, nor does a problem with our own certificate.
+connection failures do not, unless gossip has declared the site dead. Nor does a problem with our own
+certificate.
 """
 
 from __future__ import annotations
@@ -69,7 +70,11 @@ class SiteState:
 
 
 def location_of(site: GridSite) -> SiteLocation:
-    """Return a site's location, without a region or zone if it states a region that it was not granted."""
+    """Return a GridSite's region, zone and sovereignty zone, from its spec.
+
+    The region and zone are empty if the site gossips a region that it was not granted, as a false
+    `RegionAccepted` condition shows.
+    """
     spec = site.spec
     for condition in site.status.conditions if site.status else ():
         if condition.type == REGION_CONDITION and condition.status == "False":
@@ -221,7 +226,10 @@ _AMBIGUOUS = frozenset({TlsResult.UNTRUSTED_ISSUER, TlsResult.TLS_PROTOCOL_ERROR
 
 
 def _is_local_failure(probe: SiteProbe, identity: IdentityCheck | None) -> bool:
-    """Return whether our own certificate may have failed a probe, which must not close the probed site."""
+    """Return whether a gateway probe may have failed because of this site's own certificate or CA.
+
+    Such a failure says nothing about the probed site, so it must not stop the traffic to that site.
+    """
     is_broken = identity is not None and identity.found is not TlsResult.VERIFIED
     return probe.found is TlsResult.TRUST_MATERIAL_MISSING or (is_broken and probe.found in _AMBIGUOUS)
 

@@ -86,7 +86,10 @@ class _Budgets:
         return (period.name if period else ALL_TIME, tenant)
 
     def counters(self) -> set[SpendKey]:
-        """Return the counters in use: each tenant's all-time total, and that of its current period."""
+        """Return the (period, tenant) keys of the tracked spend totals.
+
+        Each tenant has an all-time total, and one for its current budget period if it has periods.
+        """
         all_time = {(ALL_TIME, tenant) for tenant in self.tenants}
         return all_time | {self.capped_counter(tenant) for tenant in self.tenants}
 
@@ -104,10 +107,14 @@ class _OpenLedger:
 def network_spend(
     network: GridNetwork, observed: ObservedState, previous: NetworkSpend | None, now: float
 ) -> NetworkSpend:
-    """Add this site's new spend and its peers' gossip to the ledger, at monotonic *now*.
+    """Update a network's spend ledger, and work out which tenants have used up their budgets.
 
-    Without *previous*, as in a new leader, the ledger comes from the status. If that is lost too, the site
-    asks its peers what it had spent. It asks until one answers, or for a while after it first hears one.
+    The new spend of this site's gateways and the totals that peers gossip are added. Nothing is counted
+    unless the network's budget policy tracks spend. *now* is monotonic time.
+
+    Without *previous*, as in a new leader, the ledger comes from the GridNetwork's status. If that is lost
+    too, the site asks its peers what it had spent. It asks until one answers, or for 15 seconds after it
+    first hears one.
     """
     previous = previous or NetworkSpend()
     stored = previous.ledger
@@ -249,16 +256,20 @@ def _live(
 
 
 def _next_recovering_until(recovering_until: float, now: float, *, is_answered: bool) -> float | None:
-    """Return the new deadline for asking peers for lost spend, once a peer is heard, or None to stop."""
+    """Return the time until which this site keeps asking peers for its lost spend, or None to stop asking.
+
+    Call this once a peer has been heard. Asking stops when a peer answers, or LAG_S after the first call.
+    """
     if is_answered or now >= recovering_until:
         return None
     return min(recovering_until, now + LAG_S)
 
 
 def _stamp(previous: SpendGossip, cents: Amounts, history: SpendHistory, unix_now: float) -> Stamp:
-    """Return the version stamp to gossip with the totals *cents*.
+    """Return the version stamp to gossip with this site's spend totals, *cents*.
 
-    It changes only when the totals do, so an idle site has nothing new to gossip.
+    The stamp holds the leader's start time and the time of counting. Under one leader, it changes only when
+    the totals do, so an idle site has nothing new to gossip.
     """
     if previous.stamp is not None and cents == previous.cents:
         return previous.stamp

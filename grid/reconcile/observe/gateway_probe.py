@@ -74,11 +74,13 @@ TargetKey = tuple[str, tuple[str, str]]
 def probe_targets(
     sites: Iterable[GridSite], networks: Iterable[GridNetwork], own: str, local_gateway: str = ""
 ) -> dict[TargetKey, ProbeTarget]:
-    """Return the addresses to probe: the gateway and status endpoints of sites with pins or a CA.
+    """Return the gateway and status addresses that the operator probes, by (site, gateway).
 
-    Revoked sites are left out.
+    Only sites that have pinned certificates or a CA, and are not revoked, are probed. A gateway endpoint also
+    needs the TLS mode `Mutual` and, at another site, a server name. Another site without such an endpoint is
+    verified at its first status endpoint instead.
 
-    A site without a gateway endpoint is verified at its first status endpoint.
+    *own* is the local site's name, and *local_gateway* replaces the address of its gateway if set.
     """
     found: dict[TargetKey, ProbeTarget] = {}
     trusted: dict[str, tuple[tuple[str, ...], CaIdentity | None]] = {}
@@ -194,7 +196,7 @@ class GatewayProber:
             self.on_change()
 
     def _summary(self, target: ProbeTarget) -> tuple[object, ...]:
-        """Return the parts of a result whose change triggers a reconcile, excluding ages and counters."""
+        """Return the parts of a target's probe result and status whose change triggers a reconcile."""
         probe = self.site_probes.get(target.site) if target.proves else None
         status = self.gateways.get(target.gateway) if target.gateway else None
         loaded = (status.accepted, status.serving) if status else ()

@@ -19,12 +19,19 @@ class HitRatioWindow:
 
     @property
     def recent(self) -> tuple[float, float]:
-        """The hits and lookups within the window, which must have a scrape."""
+        """The cache hits and lookups between the window's first and last scrape.
+
+        The window must not be empty.
+        """
         (_, old_hits, old_lookups), (_, hits, lookups) = self.scrapes[0], self.scrapes[-1]
         return hits - old_hits, lookups - old_lookups
 
     def add(self, hits: float, lookups: float, now: float) -> HitRatioWindow:
-        """Return the window with one more scrape. A counter reset means an empty cache, and restarts it."""
+        """Return a new window that includes one more scrape of the lifetime *hits* and *lookups* counters.
+
+        If a counter has gone down, the server has restarted with an empty cache, so earlier scrapes are
+        dropped.
+        """
         scrapes = (*self.scrapes, (now, hits, lookups))
         if not self.scrapes or hits < self.scrapes[-1][1] or lookups < self.scrapes[-1][2]:
             return HitRatioWindow(scrapes[-1:])

@@ -84,7 +84,11 @@ class SiteIdentity:
         return context
 
     def check(self, site: GridSite, now: float, identity: CaIdentity | None = None) -> IdentityCheck:
-        """Verify the certificate against *identity* or *site*'s name and pins, at wall-clock time *now*."""
+        """Check that this site's own certificate is usable and valid at the wall-clock time *now*.
+
+        With *identity*, the certificate must be issued for that DNS name by the network's CA. Without it, the
+        certificate must have *site*'s name as its common name and match one of its pinned fingerprints.
+        """
         self._refresh()
         if not isinstance(self._read, LeafCertificate):
             return self._read or IdentityCheck(TlsResult.TRUST_MATERIAL_MISSING)
@@ -153,7 +157,11 @@ def _read_signing_key(folder: Path) -> SigningKey | None:
 
 
 def read_identity(folder: Path) -> LeafCertificate | IdentityCheck:
-    """Return the leaf certificate if the three files are consistent, or else the error."""
+    """Load `ca.crt`, `tls.crt` and `tls.key` from *folder*, and return the site's parsed certificate.
+
+    Returns a failed IdentityCheck instead if a file is missing or invalid, the key does not match the
+    certificate, or the CA did not issue it.
+    """
     texts: dict[str, bytes] = {}
     for name in (CA, CERTIFICATE, KEY):
         try:

@@ -169,7 +169,10 @@ def _merge_repeats(samples: Iterable[_Sample]) -> list[_Sample]:
 
 
 def _average_replicas(samples: Iterable[_Sample]) -> Iterator[_Sample]:
-    """Average each series over data-parallel engines, so that one full engine does not close the server."""
+    """Yield each metric averaged over the data-parallel engines or Ray workers of one model server.
+
+    Otherwise one engine with a full KV cache would close the whole server to new sessions.
+    """
     groups: dict[object, list[_Sample]] = {}
     for each in samples:
         if math.isfinite(each.value) and each.value >= 0:
@@ -266,16 +269,21 @@ def _queue(values: _Values, config: MetricsConfig) -> float | None:
 
 
 def _names_ratio(config: MetricsConfig) -> bool:
-    """Check whether `signalNames.queueDepth` is a ratio rather than a count."""
+    """Return whether the metric configured as `signalNames.queueDepth` is read as a ratio, not a count.
+
+    It is a ratio unless `queueCapacity` is set or the metric is a known queue count. False if none is
+    configured.
+    """
     name = config.signal_names.queue_depth
     counts = map(_base_name, metric_names.QUEUE_COUNTS)
     return config.queue_capacity is None and name is not None and _base_name(name) not in counts
 
 
 def _requests(values: _Values, override: str | None, built_in: Iterable[str]) -> int | None:
-    """Return a page's total of waiting or running requests, or None if it is unknown.
+    """Return the number of waiting or running requests on a metrics page, or None if it is unknown.
 
-    A pool reports an average, which is multiplied by its ready endpoints.
+    The metric is *override*, or else the first of *built_in* that is present. An llm-d inference pool reports
+    an average for each server, which is multiplied by the pool's number of ready endpoints.
     """
     name = next((name for name in ((override,) if override else built_in) if name in values), None)
     if name is None:

@@ -113,14 +113,14 @@ class ProviderScraper:
 
     @property
     def latencies(self) -> dict[str, LatencyWindow]:
-        """The latency windows of the providers that are scraped as one server."""
+        """The last minute's latency histograms by provider, for those not scraped replica by replica."""
         return {name: each[""].latency for name, each in self._histories.items() if "" in each}
 
     @property
     def prefix_hits(self) -> dict[str, HitRatioWindow]:
-        """The cache hit windows of the providers that are scraped as one server.
+        """The last minute's prefix cache hits by provider, for those not scraped replica by replica.
 
-        Only programs written for 0.2.0 read them.
+        This property is kept for programs written against release 0.2.0.
         """
         return {name: each[""].hits for name, each in self._histories.items() if "" in each}
 
@@ -241,9 +241,10 @@ class ProviderScraper:
         ready: Iterable[str],
         note: str,
     ) -> None:
-        """Store the result of a scrape as the provider's latest sample.
+        """Store the result of a scrape as the provider's latest metrics sample.
 
-        A result with an exporter timestamp ages from that time, and is stored only once.
+        If the metrics page has timestamps, the sample is dated by them and not by the scrape. Scraping the
+        same timestamp again then adds no new sample.
         """
         before, now, known = self.readings.get(name), self.now(), self._histories.get(name, {})
         at = now if found.sampled_at is None else min(now, found.sampled_at - self.clock_offset())
@@ -310,9 +311,10 @@ class ProviderScraper:
     def _request(
         self, probe: ProviderProbe, url: str, address: str
     ) -> AbstractAsyncContextManager[aiohttp.ClientResponse]:
-        """GET without following redirects, so a provider cannot point the operator at another URL.
+        """Send a probe's GET request with its credentials, to *url* or to the replica at *address*.
 
-        A replica at *address* gets the URL's Host header, and must have a certificate for its name.
+        Redirects are not followed, so a provider cannot point the operator at another URL. A replica gets the
+        URL's Host header and, over HTTPS, must have a certificate for the URL's host name.
         """
         headers, context = self._credentials(probe)
         name = None

@@ -293,7 +293,11 @@ class Observer:
             cache.refresh()
 
     def _namespaces(self) -> set[str]:
-        """Return the namespaces with overlays, including former ones in the status that need clean-up."""
+        """Return the namespaces in which the operator watches overlay and topology ConfigMaps.
+
+        They are its own, those of all gateways, and those that a GridNetwork's status still lists, which may
+        need clean-up.
+        """
         found = {self.namespace}
         for network in self.networks:
             found.update(ref.namespace for ref in network.spec.gateway_refs)
@@ -320,7 +324,10 @@ class Observer:
 
 
 def _strip(document: Document) -> None:
-    """Strip a parsed object to its identity and resourceVersion, to save memory."""
+    """Reduce a cached API document, in place, to its namespace, name, uid and resourceVersion.
+
+    The document has already been parsed, so this saves memory.
+    """
     metadata = document["metadata"]
     document.clear()
     document["metadata"] = {name: metadata[name] for name in _IDENTITY if name in metadata}

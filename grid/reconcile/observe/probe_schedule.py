@@ -1,8 +1,8 @@
 """Decide when a gateway probe runs, and whether it needs a full TLS handshake.
 
-Every probe opens a new connection and reads the gateway's certificates, so it sees what a new client would.
-A held connection would miss a reloaded certificate, a new address and a listener that stopped accepting.
-Only the verification is skipped, for as long as its inputs stay the same.
+Every probe opens a new connection and reads the gateway's certificates, so it sees what a new client would. A
+held connection would miss a reloaded certificate, a new address and a listener that stopped accepting. The
+rest of the handshake is skipped for up to five minutes, while the certificates on both sides stay the same.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ class ProbeSchedule:
     _context: tuple[int, ssl.SSLContext | None] = (-1, None)
 
     async def sleep(self, seconds: float) -> None:
-        """Sleep for up to *seconds*, ending at a shared instant so that probes wake together.
+        """Sleep for at most *seconds*, rounding the wake-up time down to an eighth of the probe interval.
 
-        Probes that wake together need half the CPU.
+        Probes then wake in batches, which halves the CPU that they need.
         """
         now, slot_s = asyncio.get_running_loop().time(), self.every_s / _SLOTS
         await asyncio.sleep(math.floor((now + seconds) / slot_s) * slot_s - now)
@@ -95,9 +95,11 @@ class Verification:
     _handshake_until: float = -math.inf
 
     async def probe(self, handshake: Handshake) -> TlsResult:
-        """Probe the gateway by comparing its certificates with the verified ones, or else by *handshake*.
+        """Check that the gateway is reachable and presents a trusted certificate, and return the result.
 
-        After any failure, only a full handshake verifies it again.
+        If the gateway shows the certificate chain that was recently verified, that is enough. Otherwise
+        *handshake* does a full TLS handshake. After any failure, only a full handshake verifies the gateway
+        again.
         """
         verified, self._chain = self._chain, ()
         context, chain = self.schedule.context(), None

@@ -27,7 +27,11 @@ class ReplicaHistory:
     learned: LearnedConcurrency = field(default_factory=LearnedConcurrency)
 
     def add(self, page: ScrapeResult, now: float, *, is_new: bool) -> ReplicaHistory:
-        """Return the history with one more scrape. A repeated sample does not update the concurrency."""
+        """Return a copy of this history that includes one more scraped metrics *page*.
+
+        *is_new* is false if the page has the same timestamp as the last one. The learned concurrency is then
+        unchanged.
+        """
         queued = bool(page.signals.queue if page.waiting is None else page.waiting)
         return ReplicaHistory(
             self.latency.add(page.buckets, now) if page.buckets else self.latency,
@@ -63,7 +67,11 @@ def combine(pages: Collection[ScrapeResult]) -> ScrapeResult:
 def with_counters(
     signals: Signals, pages: Mapping[str, ScrapeResult], histories: Mapping[str, ReplicaHistory]
 ) -> Signals:
-    """Return *signals* with the P99 latency and cache hit ratio of all replicas in the last minute."""
+    """Return *signals* with the last minute's P99 latency and prefix cache hit ratio over all replicas.
+
+    They are computed from the replicas' histograms and counters. If no page in *pages* has those, the value
+    in *signals* is kept.
+    """
     if latencies := [histories[name].latency for name, page in pages.items() if page.buckets]:
         signals = replace(signals, p99_ms=combined_p99(latencies))
     if caches := [histories[name].hits for name, page in pages.items() if page.prefix_counts]:
@@ -73,7 +81,7 @@ def with_counters(
 
 
 def concurrency(pages: Mapping[str, ScrapeResult], histories: Mapping[str, ReplicaHistory]) -> int:
-    """Estimate how many requests a provider runs at once over all replicas, or return 0 if unknown.
+    """Estimate the most requests that a provider can run at once over all replicas, or return 0 if unknown.
 
     A replica's limit is learned when requests queue at it. More than half of the replicas must have a learned
     limit, or one if they report for a whole pool. Any other replica counts as the average of those, or as

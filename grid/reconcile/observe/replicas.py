@@ -36,9 +36,9 @@ class Replicas:
 
 @dataclass(slots=True)
 class ReplicaFinder:
-    """Finds the ready pods behind a URL that names a Kubernetes Service.
+    """Finds the ready pods behind a URL that names a Kubernetes Service, if there are at least two.
 
-    `namespace` is the operator's, in which a bare name resolves.
+    `namespace` is the operator's, in which a bare Service name resolves.
     """
 
     kube: KubeApi
@@ -81,7 +81,10 @@ class ReplicaFinder:
 
 
 def service_name(host: str, own_namespace: str) -> tuple[str, str] | None:
-    """Return the (namespace, name) of the Service that cluster DNS would find for *host*."""
+    """Return the (namespace, name) of the Kubernetes Service that *host* would name, judging by its form.
+
+    Accepts `NAME`, `NAME.NAMESPACE` and `NAME.NAMESPACE.svc[.DOMAIN]`, and returns None for any other host.
+    """
     found = _SERVICE_NAME.fullmatch(host)
     return (found[2] or own_namespace, found[1]) if found else None
 

@@ -14,9 +14,10 @@ from msgspec.structs import replace
 from grid.contract.status import GatewayStatus, Outcome, latest_outcomes, merge_limits
 
 _READS = 3
-"""How many recent `/status` responses of a gateway are kept. It counts as ready if any of them is.
+"""How many recent `/status` responses of a gateway are kept.
 
-This matters during a rollout, when some reads reach a replica that is not ready.
+The gateway counts as ready if any of them says so. This matters during a rollout, when some reads reach a
+replica that is not ready.
 """
 _KEEP_OUTCOMES_S = 60.0
 

@@ -24,7 +24,10 @@ _SCRATCH = memoryview(bytearray(16 * 1024))
 
 
 async def presented_chain(host: str, port: int, server_name: str) -> Chain:
-    """Return a server's chain, or () if it shows none, as one that requires TLS 1.3 does. Raises OSError."""
+    """Connect to a TLS server and return the certificates that it presents, without verifying them.
+
+    Returns () if the server shows none, which is the case if it requires TLS 1.3. Raises OSError.
+    """
     loop = asyncio.get_running_loop()
     hello = _client_hello(server_name)
     transport, reader = await loop.create_connection(_ChainReader, **await dial(host, port))
@@ -36,7 +39,10 @@ async def presented_chain(host: str, port: int, server_name: str) -> Chain:
 
 
 def read_chain(data: bytes) -> Chain | None:
-    """Parse the start of a server's answer. Return None if it is incomplete, and () if it has no chain."""
+    """Extract the DER certificates from the first bytes of a TLS 1.2 server's handshake.
+
+    Returns None if more bytes are needed, and () if the server sends no readable certificates.
+    """
     records = list(_items(data, kind_bytes=3, length_bytes=2))
     messages = b"".join([body for kind, body in records if kind[0] == _HANDSHAKE_RECORD])
     for kind, body in _items(messages, kind_bytes=1, length_bytes=3):

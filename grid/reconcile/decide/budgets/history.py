@@ -1,4 +1,6 @@
-"""Remember when this site's spend happened, so that it can be added to a total from before then.
+"""Record when this site's tenants spent money, for use in recovering a lost spend ledger.
+
+A peer may send back an old total of this site. The spend that certainly came later is then added to it.
 
 Gateways report totals without times. All that is known about new spend is the earliest time at which it can
 have happened: after its gateway started, and after the start of the last leader that read that gateway.

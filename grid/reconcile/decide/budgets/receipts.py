@@ -1,8 +1,9 @@
-"""Keep the last spend totals of each leader of another site, until its successor takes them back.
+"""Keep copies of other sites' spend totals, so that a site that loses its ledger can get them back.
 
 A site's running total, its slot, keeps only the highest value. When a site loses its ledger and counts up
-again, its slot therefore hides the smaller of its old and new spend. A *receipt* keeps the old total apart,
-with its time.
+again, its slot therefore hides the smaller of its old and new spend. A *receipt* keeps the old total apart:
+it is the last total that one leader of that site's operator gossiped, with its time. It is kept until a later
+leader says that it has included the receipt.
 """
 
 from __future__ import annotations
@@ -33,9 +34,11 @@ class ReceiptTable:
             self._keep(each.site, Stamp(each.leader_since, each.counted_at_ms), by_key(each.cents))
 
     def merge(self, site: str, gossip: SpendGossip) -> None:
-        """Store a peer's gossiped spend totals as the receipt of its current leader.
+        """Store the spend totals that *site* gossips, as the last known totals of its current leader.
 
-        Earlier receipts that the peer says it has included in its totals are dropped.
+        Such a record is a receipt. Earlier receipts that the site says it has included in its totals are
+        dropped. Gossip is ignored if it has no version stamp, or if the site is still recovering a lost
+        ledger.
         """
         if gossip.stamp is None or gossip.is_recovering:
             return

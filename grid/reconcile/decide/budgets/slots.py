@@ -67,11 +67,11 @@ class SlotTable:
         return ((key, amount * MICRO_PER_CENT) for key, amount in cents.items() if key in self.keys)
 
     def held(self, peers: Mapping[str, SpendGossip], turn: int) -> dict[str, Amounts]:
-        """Return the other sites' spend totals, in cents, that the live *peers* may be missing.
+        """Return the spend totals of other sites, in cents by site, that this site relays in its gossip.
 
-        These are a site's own totals if it gossips lower ones, the per-period totals of a site that gossips
-        no periods, and the totals of sites that are gone. If not all fit, each *turn* begins with a different
-        one of the sites that are gone.
+        They are the totals that the live *peers* may be missing: a site's own totals if it gossips lower
+        ones, the per-period totals of a site that gossips no periods, and the totals of sites that are gone.
+        If not all fit, each *turn* begins with a different one of the sites that are gone.
         """
         held: dict[str, Amounts] = {site: {} for site, gossip in peers.items() if gossip.is_recovering}
         is_asked, room = bool(held), MAX_HELD
@@ -104,9 +104,9 @@ class SlotTable:
                     del slot[key]
 
     def stored(self) -> tuple[SiteSpend, ...]:
-        """Return the totals to store in the status: this site's, and as many other sites' as fit.
+        """Return the spend totals for the GridNetwork's status: this site's, and as many other sites' as fit.
 
-        The omitted ones still count for as long as gossip carries them.
+        The omitted totals still count towards budgets for as long as gossip carries them.
         """
         kept, room = [], MAX_ENTRIES
         for site in sorted(self.slots, key=lambda site: (site != self.site, site)):

@@ -128,6 +128,9 @@ def hash_tenants(tenants: Collection[str]) -> str:
 
 
 def _fits(sources: Collection[SpendSource], more: int = 0) -> bool:
-    """Return whether *sources* fit in the ledger, with one extra source of *more* totals if it is not 0."""
+    """Return whether the gateways' spend reports *sources* are within the ledger's size limits.
+
+    If *more* is not 0, there must also be room for one more report with that many tenants.
+    """
     entries = sum(len(each.micro_usd) for each in sources) + more
     return len(sources) + bool(more) <= MAX_SOURCES and entries <= MAX_ENTRIES

@@ -113,7 +113,10 @@ def _models_discovered(found: DiscoveredModels) -> ConditionUpdate:
 
 
 def _metrics_read(state: ProviderState, before: ProviderStatus) -> ConditionUpdate:
-    """Build the MetricsRead condition, keeping the stored one until the first scrape."""
+    """Build the MetricsRead condition, which says whether the operator can scrape a provider's metrics.
+
+    It is false if `metricsConfig` is invalid. Otherwise the stored condition is kept until the first scrape.
+    """
     if state.metrics_error is not None:
         why = f"metricsConfig is ignored: {state.metrics_error.message}"
         return ConditionUpdate("MetricsRead", holds=False, reason=state.metrics_error.reason, message=why)

@@ -199,7 +199,11 @@ def site_status(
 
 
 def _membership(site_state: SiteState, gossip: SiteGossip, before: SiteStatus) -> Iterator[ConditionUpdate]:
-    """Yield the MemberAlive condition. Keep the stored one until the mesh syncs, or if the site has left."""
+    """Yield the MemberAlive condition, which says whether gossip considers the site alive.
+
+    For a site that is not a mesh member, the stored condition is kept while the mesh has not synced or if the
+    site has left. Otherwise such a site has no condition.
+    """
     if gossip.member is not None:
         alive = gossip.member.state in {Membership.ALIVE, Membership.SUSPECT}
         why = messages.MEMBER_DEAD if gossip.member.state is Membership.DEAD else ""
@@ -226,7 +230,10 @@ def _region(site: GridSite, member: SiteMember | None, before: SiteStatus) -> It
 
 
 def _signature(member: SiteMember | None, before: SiteStatus) -> Iterator[ConditionUpdate]:
-    """Yield the StateSigned condition. Keep the stored one while no state from the site is known."""
+    """Yield the StateSigned condition, which says whether the site signs its gossip with a trusted key.
+
+    The stored condition is kept while no gossiped state from the site is known.
+    """
     if member is None or (result := member.signature) is None:
         yield from (carry_over(each) for each in before.conditions if each.type == SIGNED_CONDITION)
     else:

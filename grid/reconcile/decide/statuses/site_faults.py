@@ -10,7 +10,11 @@ from grid.scoring.health import ProviderPhase
 
 
 def site_faults(observed: ObservedState) -> dict[str, tuple[ConditionUpdate, ...]]:
-    """Return false conditions by site: other sites' unhealthy providers, and our unreachable gateway."""
+    """Return, by site name, the False status conditions that explain why a site's models get no traffic.
+
+    Another site gets `ProvidersHealthy` if it gossips an unhealthy provider that is not drained. The local
+    site gets `GatewayReachable` if the operator cannot connect to the site's own provider gateway.
+    """
     unhealthy: dict[str, set[str]] = {}
     for capacity in observed.capacities:
         is_unhealthy = capacity.phase in (ProviderPhase.UNAVAILABLE, ProviderPhase.DEGRADED)
@@ -48,9 +52,9 @@ def _own_gateway(observed: ObservedState) -> tuple[ConditionUpdate, ...]:
 
 
 def _has_local_consumer(observed: ObservedState) -> bool:
-    """Return whether a gateway at this site sends requests to the address that the operator probes.
+    """Return whether a gateway at this site is configured to call the site's own provider gateway.
 
-    That is the address of the site's own provider gateway.
+    That is assumed if the operator renders its upstream clusters and it has no `clusterEndpoints`.
     """
     for network in observed.networks:
         for ref in network.spec.gateway_refs:

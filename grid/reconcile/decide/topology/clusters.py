@@ -23,7 +23,10 @@ RENDER_FAILED = "ConsumerConfigRenderFailed"
 
 @dataclass(slots=True)
 class TopologyDraft:
-    """A topology's valid entries, and a (reason, message) for each one that was left out."""
+    """A gateway's topology while it is being built: its upstream clusters, routes and allowed peers.
+
+    `problems` has a (reason, message) for each cluster that was rejected or whose name is in conflict.
+    """
 
     clusters: dict[str, Upstream] = field(default_factory=dict)
     routes: list[ProviderRoute] = field(default_factory=list)
@@ -42,7 +45,10 @@ class TopologyDraft:
         self.problems.append((reason, f"cluster {name[:64]}: {why}"))
 
     def add_backend(self, name: str, provider: InferenceProvider, namespace: str, **fields: object) -> None:
-        """Add a cluster that gets *provider*'s credential from a gateway in *namespace*."""
+        """Add the upstream cluster *name* for a provider's server, with its credential Secret if it has one.
+
+        The cluster is rejected if that Secret is not in *namespace*, where the gateway runs.
+        """
         auth = provider.spec.auth
         if auth is None or auth.manual or auth.secret_ref is None or auth.strategy == "mtls_only":
             self.add(name, **fields)
@@ -121,7 +127,11 @@ def _add_site(
 def _add_explicit(
     draft: TopologyDraft, endpoint: ClusterEndpoint, context: NetworkContext, namespace: str
 ) -> None:
-    """Add a `clusterEndpoints` entry: a provider gateway with mutual_tls, or a backend with plaintext."""
+    """Add the upstream cluster for one hand-written `clusterEndpoints` entry to *draft*, or reject it.
+
+    The transport `mutual_tls` means that the address is a provider gateway, and `plaintext` that it is a
+    model server. The entry is rejected if its transport settings are missing or inconsistent.
+    """
     name, address, transport = endpoint.cluster, endpoint.address, endpoint.transport
     if transport is None:
         draft.reject(name, "MissingTransport", "set transport.mode to mutual_tls or plaintext")

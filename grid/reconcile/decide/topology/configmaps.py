@@ -39,7 +39,7 @@ class TopologyTarget:
 
 @dataclass(slots=True)
 class NetworkTopologies:
-    """One network's ConfigMap writes and `consumerConfigStatus` entries."""
+    """Collects one network's topology ConfigMap writes and `consumerConfigStatus` entries."""
 
     context: NetworkContext
     writes: list[WriteTopology] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""List the sites whose gateways may call this site's provider gateway, and each restricted backend."""
+"""List the sites that may call this site's provider gateway, and that may use each restricted provider."""
 
 from __future__ import annotations
 

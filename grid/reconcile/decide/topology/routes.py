@@ -59,9 +59,11 @@ def provider_routes(
 
 
 def _serving_offers(served: Iterable[Offer], offered: Iterable[Offer]) -> dict[str, Offer]:
-    """Pick the offer that gets each candidate's requests, by stable id.
+    """Choose the provider that gets each routing candidate's requests, and return its offer by stable id.
 
-    *served* are the offers that have a backend cluster, and *offered* are all of the site's offers.
+    Several of a site's providers may share one candidate. *served* are the offers that have a backend
+    cluster, and *offered* are all of the site's offers. A candidate is left out if it has an unrestricted
+    provider but only restricted ones have a backend cluster.
     """
     unrestricted = {offer.stable_id for offer in offered if not offer.access}
     chosen: dict[str, Offer] = {}
@@ -76,10 +78,11 @@ def _serving_offers(served: Iterable[Offer], offered: Iterable[Offer]) -> dict[s
 def _former_routes(
     served: Iterable[Offer], chosen: Mapping[str, Offer], taken_ids: Container[str]
 ) -> dict[str, Offer]:
-    """Return the routes by which sites up to 0.9.0 reach paid APIs under the site's shared cluster.
+    """Return the extra routes, by candidate id, that let edges up to 0.9.0 reach this site's paid APIs.
 
-    If one of the site's own servers has that candidate id, it keeps the route, because newer edges book its
-    answers as free. While that server is down or drained, older edges get a separate route to the API.
+    Those edges ask for a paid API under the site's shared cluster name. If one of the site's own servers has
+    the same candidate id, it keeps the route, because newer edges count its responses as free. While that
+    server is down or drained, older edges get a separate route to the API.
     """
     apis = [_under_former_cluster(offer) for offer in served if offer.former_cluster]
     routes = {}

@@ -13,7 +13,10 @@ CONFIG_KEY = "praxis.yaml"
 
 
 def workload_config(target: OverlayTarget, config: ConsumerConfig) -> str:
-    """Return praxis.yaml, in JSON syntax. The overlay and the topology must be mounted beside it."""
+    """Return the `praxis.yaml` of a gateway that serves clients inside the cluster, in JSON syntax.
+
+    The gateway's overlay and topology files must be mounted in the same directory.
+    """
     route = {
         "filter": "grid_route",
         "overlay_file": OVERLAY_KEY,
