@@ -128,10 +128,11 @@ def _revoke(args: argparse.Namespace, file: Path, configs: tuple[Path, ...]) -> 
 
 
 def _share(file: Path, configs: tuple[Path, ...], *, is_new: bool = False) -> _Outcome:
-    """Merge the key file with the store, if one of *configs* turns on key sharing.
+    """Merge the key file with the store, if one of the configuration files *configs* shares it.
 
-    If the file *is_new* and the signing secret is wrong, nothing is sent, because the file's gateway would
-    mistake those records for the shared keys.
+    *is_new* says that the key file has never been synced. If the store then has only records signed with
+    another secret, nothing is sent, because the file's gateway would later mistake its own records for the
+    shared keys. A failure is returned in the outcome instead of being raised.
     """
     try:
         for config in configs:

@@ -58,7 +58,10 @@ def configured_usage_file(config: Path, environ: Mapping[str, str]) -> Path:
 
 
 def sum_totals(by_file: Iterable[Mapping[UsageKey, Amounts]], *, daily: bool) -> dict[UsageKey, Amounts]:
-    """Add up the usage rows of several files, and return them sorted by key."""
+    """Add up the usage rows of several files, and return them sorted by their `UsageKey`.
+
+    Unless *daily* is set, all days are added together too, and each key's day is empty.
+    """
     sums: dict[UsageKey, Amounts] = {}
     for totals in by_file:
         for account, amounts in totals.items():

@@ -60,9 +60,10 @@ def reprice_day(args: argparse.Namespace, config: Path) -> int:
 
 
 def _grid_budget_note(change: Correction, config: Path) -> str:
-    """Return a note that a grid's budgetPolicy was not corrected, or "" if no note is needed.
+    """Return a line of output that warns that Grid's `budgetPolicy` still counts the old cost.
 
-    A grid's own counters only grow, so a correction never reaches them.
+    Grid's own spend counters only grow, so a correction never reaches them. The result is empty if the total
+    did not change, or if *config* shows that the gateway is not in a grid.
     """
     excess_usd = change.before_usd - change.after_usd
     if abs(excess_usd) <= ROUNDING_USD or not _may_be_in_grid(config):
@@ -83,9 +84,11 @@ def _may_be_in_grid(config: Path) -> bool:
 
 
 def _store_of(file: Path, args: argparse.Namespace, config: Path) -> StoreOptions | None:
-    """Return the store that shares the usage file's spend, or None if there is none.
+    """Return the settings of the store that shares the usage file's spend, or None if there is none.
 
-    A file given with `--usage-file` may belong to another service, so its key prefix must match the store's.
+    A file given with `--usage-file` may belong to another service, so the configured store is used only if
+    its key prefix matches the file's. Raises UsageFileError if no store matches although other gateways have
+    spend for the model on that day.
     """
     if args.usage_file is None:
         return configured_store(config)

@@ -44,9 +44,10 @@ def configured_store(config: Path) -> StoreOptions | None:
 
 
 def exchange(store: StoreOptions, month: str, news: Iterable[Share | Breakdown] = ()) -> Sharing:
-    """Send this gateway's new spend records to the store, and fetch the other gateways' for *month*.
+    """Send the spend records *news* to the store, and fetch the gateways' records for *month*.
 
-    The result also has their reservations for running requests. Raises StoreUnusable.
+    The result also has the other gateways' reservations for running requests. Raises StoreUnusable if the
+    store is misconfigured or cannot be reached.
     """
     from edge.server.spend_link import SpendLink  # imports redis-py, which is slow
     from edge.store.connection import StoreFailure

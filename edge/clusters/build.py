@@ -157,7 +157,10 @@ def _models(loaded: LoadedConfig, result: ClusterSet) -> Iterator[tuple[Path, Mo
 
 
 def _cluster_names(options: Mapping[str, Any]) -> set[str] | None:
-    """Return the cluster names in an invalid load_balancer, or None if one is missing."""
+    """Return the names of the clusters in an invalid `load_balancer` filter's raw options.
+
+    Returns None if a cluster has no name, or `clusters` is not a list.
+    """
     listed = options.get("clusters")
     if listed and not isinstance(listed, list):
         return None
@@ -230,7 +233,10 @@ def _build_cluster(
 
 
 def _proxy(model: Model, environ: Mapping[str, str]) -> Proxy | None:
-    """Return the egress proxy for the cluster's first endpoint, or None. Raises ValueError."""
+    """Return the egress proxy for the cluster's first endpoint, or None to connect directly.
+
+    Raises ValueError if the proxy's URL is invalid.
+    """
     host, port = split_address(model.endpoints[0].address)
     url = choose_proxy(model.proxy, host, port, environ)
     return None if url is None else Proxy(url.host, url.port, url.authorization)

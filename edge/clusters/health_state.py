@@ -11,7 +11,10 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class HealthThresholds:
-    """Consecutive results needed to change state; None disables the transition."""
+    """The consecutive failures that make an endpoint unhealthy, and the successes that restore it.
+
+    None disables that transition.
+    """
 
     to_unhealthy: int | None = 3
     to_healthy: int | None = 2
@@ -19,7 +22,7 @@ class HealthThresholds:
 
 @dataclass(frozen=True, slots=True)
 class EndpointHealth:
-    """An endpoint's health, and the streak of results that contradict it."""
+    """Whether an endpoint is healthy, and how many consecutive results have suggested the opposite."""
 
     healthy: bool = True
     streak: int = 0

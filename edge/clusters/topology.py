@@ -34,7 +34,10 @@ class TopologyFiles:
         return {each.name: each for each in clusters if each.name not in contested}
 
     def contested(self) -> set[str]:
-        """Return the cluster names that lead to different places in different networks."""
+        """Return the cluster names that the topologies of different networks define in conflicting ways.
+
+        Two definitions conflict if they name different sites. Without a site, any difference is a conflict.
+        """
         first: dict[str, tuple[str, object]] = {}
         names = set()
         for topology in self.parsed.values():
@@ -50,7 +53,10 @@ class TopologyFiles:
         return all(_read(path) == content for path, content in self.contents.items())
 
     def watched(self, options: TopologyOptions | None) -> set[Path]:
-        """Return the topology files and the files that they need, whether or not those exist."""
+        """Return the files to watch for a reload: the topologies, certificates and credential files.
+
+        They need not exist. The set is empty if no topology is configured.
+        """
         if options is None:
             return set()
         certs = (Path(options.certs_dir, name) for name in ("ca.crt", "tls.crt", "tls.key"))
@@ -100,7 +106,10 @@ def read_topologies(loaded: LoadedConfig, previous: Mapping[Path, Topology]) -> 
 
 
 def cluster_model(upstream: Upstream, options: TopologyOptions) -> Cluster:
-    """Combine a topology's address with the gateway's own certificates and limits."""
+    """Return the cluster configuration for an *upstream* from a topology file.
+
+    Its address comes from the topology. The timeouts, limits and mutual TLS certificates come from *options*.
+    """
     tls = None if upstream.sni is None else ClusterTls(sni=upstream.sni)
     if upstream.transport == "mutual_tls":
         certs = options.certs_dir  # already expanded and resolved, so skip validation

@@ -105,7 +105,7 @@ def compile_request(conditions: Sequence[Condition]) -> RequestPredicate | None:
 
 
 def compile_reply(conditions: Sequence[ReplyCondition]) -> ReplyPredicate | None:
-    """Compile *conditions* into one predicate of (status, header getter); None if there are none."""
+    """Compile response *conditions* into one predicate that requires them all; None if there are none."""
     if not conditions:
         return None
 
@@ -141,7 +141,10 @@ def _compile_match(match: RequestMatch) -> RequestPredicate:
 
 
 def has_path_prefix(path: bytes, prefix: bytes) -> bool:
-    """Match whole path segments: `/api` covers `/api` and `/api/x`, but not `/apiary`."""
+    """Return whether *path* begins with *prefix* in whole segments.
+
+    For example, `/api` covers `/api` and `/api/x`, but not `/apiary`.
+    """
     return path.startswith(prefix) and (
         prefix.endswith(b"/") or len(path) == len(prefix) or path[len(prefix)] == 47
     )

@@ -62,7 +62,7 @@ class _Dumper(_Resolver, yaml.SafeDumper):
 
 
 def dump_yaml(value: object) -> str:
-    """Render plain values in block style, so that `read` returns them unchanged."""
+    """Return *value* as block-style YAML, with strings quoted where `read` would take another type."""
     return yaml.dump(value, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=200)
 
 
@@ -109,9 +109,10 @@ class YamlDocument:
 
 
 def _paste_hint(text: str, first_line: int, last_line: int) -> str:
-    """Return an error suffix about the first non-breaking space or Markdown fence in these lines.
+    """Return a hint to append to an error, if these lines show signs of text pasted from a web page.
 
-    The result is empty if the lines have neither.
+    The signs are a Markdown fence, or a non-breaking space in the indentation or right after a key. The hint
+    mentions the first one, and is empty if there is none.
     """
     lines = text.split("\n", last_line)[first_line - 1 : last_line]
     for number, line in enumerate(lines, first_line):
@@ -122,7 +123,11 @@ def _paste_hint(text: str, first_line: int, last_line: int) -> str:
 
 
 def read(file: str, text: str) -> YamlDocument:
-    """Parse *text*. Raises ConfigRejected if it is invalid YAML, too large or nested too deeply."""
+    """Parse the YAML *text* of *file* into a document with values and source positions.
+
+    Raises ConfigRejected if it is invalid YAML, empty, too large or nested too deeply. Lesser errors, such as
+    a duplicate key, are collected in the document's `problems`.
+    """
     document = YamlDocument(file, text)
     if len(text.encode(errors="replace")) > MAX_BYTES:
         raise ConfigRejected([ConfigProblem(file, 0, 0, "", f"larger than {MAX_BYTES} bytes")])

@@ -50,9 +50,10 @@ class LoadedConfig:
         return not any(out[: len(here)] == here and len(out) <= len(here) + depth for out in self.dropped)
 
     def dropped_names(self, kind: str) -> frozenset[str] | None:
-        """Return the names of the entries that validation dropped, or None if a name is unreadable.
+        """Return the names of the clusters or filter chains that validation dropped as invalid.
 
-        *kind* is the list to look in: `clusters` or `filter_chains`.
+        *kind* is the list to look in: `clusters` or `filter_chains`. Returns None if a dropped entry has no
+        readable name.
         """
         here = self.document.origin((kind,))
         listed = self.document.value.get(here[0]) if isinstance(self.document.value, Mapping) else None
@@ -73,7 +74,10 @@ IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 class _PartialGateway(Gateway):
-    """A Gateway whose listeners may all have been dropped."""
+    """A variant of the root configuration model that allows an empty list of listeners.
+
+    It lets the rest of a file be checked after every listener was dropped as invalid.
+    """
 
     listeners: list[Listener] = Field(default_factory=list)
 
@@ -100,12 +104,19 @@ def _require_valid(loaded: LoadedConfig) -> LoadedConfig:
 
 
 def load_partial(file: FilesystemPath, environ: Mapping[str, str]) -> LoadedConfig:
-    """Load the valid parts of *file* and collect its problems. Raises ConfigRejected if none is usable."""
+    """Load the valid parts of the configuration *file*, and collect the problems of the rest.
+
+    Raises ConfigRejected if the file is unreadable or not YAML, or if too little of it is valid. A short-form
+    file with an invalid or conflicting setting is rejected too, since it cannot be expanded.
+    """
     return parse_partial(str(file), read_text(file), LoadContext(environ, file.parent))
 
 
 def read_text(file: FilesystemPath) -> str:
-    """Read a configuration, or just enough of it to show that it is too large. Raises ConfigRejected."""
+    """Return the text of the configuration *file*. Raises ConfigRejected if it is unreadable or not UTF-8.
+
+    An oversized file is read only to one byte past the size limit, so that the parser rejects it.
+    """
     try:
         with file.open("rb") as opened:
             content = opened.read(document.MAX_BYTES + 1)
@@ -184,7 +195,10 @@ def _duplicates(kind: str, names: Iterable[str]) -> Iterator[tuple[Path, str]]:
 
 
 def _addresses_are_unique(gateway: Gateway) -> Iterator[tuple[Path, str]]:
-    """Yield a problem for each listening address that overlaps another, also through a wildcard."""
+    """Yield a problem for each listener or admin address whose IP and port are already in use.
+
+    A wildcard such as `0.0.0.0` overlaps every address of its IP family. Port 0 never conflicts.
+    """
     seen = dict[int, list[tuple[IpAddress, str]]]()
     for path, address, name in _addresses(gateway):
         host, port = split_address(address)

@@ -24,7 +24,10 @@ Cidr = Annotated[str, AfterValidator(_cidr)]
 
 
 class CidrSet:
-    """A set of networks with a bounded cache of membership tests."""
+    """A set of IP networks: `address in cidr_set` tests whether any of them contains the address.
+
+    The results are cached, up to a fixed number of addresses.
+    """
 
     __slots__ = ("_cache", "_networks")
 

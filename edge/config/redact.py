@@ -1,8 +1,8 @@
 """Redact secrets from a configuration for `praxis-edge -T` and `/config`.
 
-Whatever the operator may fill freely is hidden by its position: the strings in request parameters, and the
-values of headers and queries. Our own settings are hidden by name, such as key hashes and key paths. Backend
-credentials never appear in the configuration, which holds only their paths.
+Free-form values are hidden wherever they could hold a secret: the strings in request parameters, and the
+values of headers and queries. The gateway's own settings are hidden if their name suggests a secret, as with
+key hashes and key paths. Backend credentials never appear in the configuration, which holds only their paths.
 """
 
 from __future__ import annotations
@@ -41,7 +41,10 @@ def _redact_setting(name: str, value: object) -> object:
 
 
 def _hide_strings(value: object, shown: str | None = None) -> object:
-    """Hide every string in *value*, except under its own key *shown*. Keys, numbers and booleans stay."""
+    """Return a copy of *value* with every string replaced by the redaction marker.
+
+    If *value* is a mapping, its top-level entry *shown* is kept. Keys, numbers and booleans always stay.
+    """
     if isinstance(value, Mapping):
         return {key: inner if key == shown else _hide_strings(inner) for key, inner in value.items()}
     if isinstance(value, list | tuple):

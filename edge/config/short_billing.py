@@ -88,10 +88,11 @@ def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing, *, has
 
 
 def _billing(server: Server, model: str, *, has_budgets: bool) -> Billing | None:
-    """Return how the `usage` filter treats the server's billing, or None if the server cannot bill.
+    """Return the `usage` filter's billing mode for a server, or None if the server is taken to be free.
 
     With `priced`, a missing price is an error. `if_listed` uses a price if `genai-prices` lists the model,
-    and `unknown` leaves the requests unpriced.
+    and `unknown` leaves the requests unpriced. A server is taken to be free if it has no `spending`, no API
+    key and no known vendor's URL.
     """
     is_fallback = isinstance(server, Fallback)
     if server.spending is not None:
@@ -151,6 +152,9 @@ def _listed_names(server: Server, model: str) -> list[str]:
 
 
 def _fixed_params(server: Server) -> Plain:
-    """Return the cost-related request fields that the operator sets. A dropped field maps to None."""
+    """Return the cost-related request fields that the server's `set_params` and `drop_params` change.
+
+    Each maps to the value that is set, or to None if it is dropped.
+    """
     params = dict.fromkeys(server.drop_params) | server.set_params
     return {name: value for name, value in params.items() if name in COST_PARAMS}

@@ -63,7 +63,11 @@ class ExpandedDocument(YamlDocument):
 
 
 def expand_short_form(short: ShortForm, document: YamlDocument, folder: PurePath) -> ExpandedDocument:
-    """Return the full configuration that *short*, read from *document* in *folder*, stands for."""
+    """Expand the short-form configuration *short* into the equivalent full configuration.
+
+    *document* is the parsed file, whose positions are kept for error messages. *folder* is its directory,
+    where the usage file goes by default.
+    """
     upstreams, candidates = find_upstreams(short)
     copied = {
         name: Sourced((name,), section.model_dump(mode="json", exclude_unset=True))

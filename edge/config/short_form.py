@@ -143,7 +143,7 @@ class Model(StrictModel):
     context_length: Annotated[int, Field(ge=1, le=10**9)] | None = None
 
     def upstreams(self) -> Iterator[tuple[Path, Server]]:
-        """Yield the servers and then the fallback, each with its path in this entry."""
+        """Yield the model's servers and then its fallback, each with its YAML path within the model."""
         for at, server in enumerate(self.servers):
             yield ("servers", at), server
         if self.fallback is not None:

@@ -50,7 +50,7 @@ class Upstream:
 
     entries, sources: by model, the server entry in the file, and that entry's path.
     models: the server's name for each model.
-    has_backup: true if some model on this server has another server or a fallback. Only then is it
+    has_backup: true if a model lists it in `servers`, and has another server or a fallback. Only then is it
         health-checked, since its requests have somewhere else to go.
     is_fallback, is_server: true if some model lists this server as its `fallback`, or among its `servers`.
     """
@@ -75,7 +75,11 @@ class Upstream:
 
     @property
     def is_asked_for_usage(self) -> bool:
-        """Whether streams ask this server for token usage even for models that have no price there."""
+        """Whether streaming requests to this server ask it to report token usage, even without a price.
+
+        If any of its entries sets `request_usage`, all that do must be true. Otherwise this holds for the
+        APIs known to accept `stream_options`, and for a plain `http://` server that is listed in `servers`.
+        """
         stated = [entry.request_usage for entry in self.entries.values() if entry.request_usage is not None]
         if stated:
             return all(stated)
@@ -85,7 +89,10 @@ class Upstream:
 
 
 def find_upstreams(short: ShortForm) -> tuple[list[Upstream], list[Plain]]:
-    """Return the upstreams, and a `grid_route` candidate for each model's use of each upstream."""
+    """Return the distinct servers of a short-form configuration, and the candidates that route to them.
+
+    There is one `grid_route` candidate for each entry in a model's `servers`, and one for its `fallback`.
+    """
     found: dict[object, Upstream] = {}
     candidates: list[Plain] = []
     names = Counter[str]()

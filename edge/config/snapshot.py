@@ -10,7 +10,11 @@ from pathlib import Path
 
 @dataclass(slots=True)
 class FileSnapshot:
-    """The hash of each file at its first use; None for a file that could not be read."""
+    """The content hashes of the files that a configuration was built from, to detect later changes.
+
+    Each file's first recorded hash is kept. It is None if the file was missing, unreadable or not a regular
+    file.
+    """
 
     _hashes: dict[Path, bytes | None] = field(default_factory=dict, repr=False)
 

@@ -47,9 +47,10 @@ class StoreOptions(StrictModel):
     @model_validator(mode="before")
     @classmethod
     def _refuse_inline_password(cls, given: object) -> object:
-        """Reject any key that looks like an inline password.
+        """Reject any setting of the store, other than `password_file`, whose name contains "pass".
 
-        Otherwise it would be taken for a misspelt `password_file`, and its value quoted as a missing file.
+        Otherwise an inline password would be taken for a misspelt `password_file`, and an error message would
+        quote it as a missing file.
         """
         if isinstance(given, dict) and any(
             "pass" in str(key).lower() for key in given.keys() - {"password_file"}

@@ -49,7 +49,10 @@ def validate_model(
     also_known: Iterable[str] = (),
     placeholders: Mapping[str, str] = types.MappingProxyType({}),
 ) -> ValidationResult[M]:
-    """Validate *value*, found at path *at* of *document*, as *model*.
+    """Validate *value* as the pydantic *model*, and return its valid part and the problems of the rest.
+
+    Invalid input raises no exception. *value* is at the path *at* of *document*, which gives each problem its
+    line and column.
 
     also_known: further valid keys, for spelling suggestions.
     placeholders: values for missing or invalid required keys, so that their object can still be checked;
@@ -156,7 +159,11 @@ class _Walk:
         return parts
 
     def _without_invalid(self, model: type[BaseModel], value: object, at: Path) -> object:
-        """Report and drop each invalid value, or replace it with a close valid choice or a placeholder."""
+        """Report each invalid value within *value*, and return a copy without them.
+
+        A misspelt literal is replaced by the closest allowed choice instead. A missing required key gets its
+        placeholder, if there is one.
+        """
         edits: dict[Path, object] = {}
         for detail in self._check(model, value, at, lenient=True):
             path = (*at, *_data_path(detail["loc"], value))
@@ -222,13 +229,13 @@ def _why(detail: ErrorDetails, model: type[BaseModel], also_known: Iterable[str]
 
 
 def _literal_choices(detail: ErrorDetails) -> tuple[str, list[str]]:
-    """Return the given value and the allowed values of a literal error."""
+    """Return the rejected value and the allowed values from a pydantic error about a `Literal` field."""
     expected = str(detail.get("ctx", {}).get("expected", ""))
     return str(detail["input"])[:256], expected.replace("'", "").replace(" or ", ", ").split(", ")
 
 
 def _is_part(path: Path, whole: Path) -> bool:
-    """Whether *path* is a field of *whole*, or an item of such a field."""
+    """Return whether *path* names a direct field of the object at *whole*, or a list item in that field."""
     inner = path[len(whole) :]
     return path[: len(whole)] == whole and (
         len(inner) == 1 or (len(inner) == 2 and isinstance(inner[1], int))
@@ -262,7 +269,7 @@ def _step(value: object, part: str | int) -> object:
 
 
 def _keys_at(model: type[BaseModel], loc: Path) -> tuple[str, ...]:
-    """Return the field names of the model at *loc*."""
+    """Return the field names of the model nested in *model* at the path *loc*, or () if there is none."""
     here: Any = model
     for part in loc:
         if isinstance(part, int) or not _is_model(here):
@@ -273,9 +280,9 @@ def _keys_at(model: type[BaseModel], loc: Path) -> tuple[str, ...]:
 
 
 def _inner(annotation: Any) -> Any:
-    """Return the type inside an Optional, list or Annotated annotation.
+    """Return the type inside list and Annotated annotations, or *annotation* itself if it is plain.
 
-    For a union, that is its first pydantic model, or None if it has none.
+    For a union, including an Optional, the result is its first pydantic model, or None if it has none.
     """
     origin = typing.get_origin(annotation)
     if origin is Annotated or origin is list:

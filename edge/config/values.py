@@ -24,7 +24,8 @@ def _check_model_name(name: str) -> str:
 def _check_variable_name(name: str) -> str:
     """Return *name* if it is an environment variable's name in capitals, or raise ValueError.
 
-    Capitals are required so that a key pasted here is not quoted later as an unset variable.
+    Capitals are required in case the user pastes an API key here. A later error about an unset variable would
+    otherwise print that key.
     """
     if not re.fullmatch(r"[A-Z_][A-Z0-9_]{0,127}", name):
         raise ValueError("must be the name of an environment variable in capitals, such as OPENAI_API_KEY")

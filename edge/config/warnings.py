@@ -16,9 +16,10 @@ _PRICE_NAMES: Final = tuple(f"{name}_price" for name in Price.model_fields)
 
 
 def find_warnings(document: YamlDocument) -> tuple[ConfigProblem, ...]:
-    """Return warnings about empty spending caps and prices that look like prices per token.
+    """Return warnings about empty spending caps, and prices so low that they are probably per token.
 
-    The file may be in the short or the full form, and is checked as it was written.
+    Prices are meant to be per million tokens. The file may be in the short or the full form, and is checked
+    as it was written.
     """
     found = []
     for path, value in _scalars(document.value, ()):
@@ -69,7 +70,7 @@ def _scalars(value: object, path: Path) -> Iterator[tuple[Path, object]]:
 
 
 def _is_cap(path: Path, document: YamlDocument) -> bool:
-    """Return whether a null at *path* is a spending limit that was probably left empty by mistake.
+    """Return whether a null at *path* is a spending limit or `account` probably left empty by mistake.
 
     A tenant's budget may be an explicit `null`, so there only a blank value counts.
     """

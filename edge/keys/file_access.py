@@ -14,9 +14,10 @@ from grid import atomic
 
 
 def replace_like(file: Path, content: bytes, like: Path) -> None:
-    """Replace *file* atomically, with the owner, mode and ACL of *like*. Raises OSError.
+    """Atomically replace *file* with *content*, keeping the owner, mode and ACL of the file *like*.
 
-    If *like* does not exist, the mode is 0600.
+    The owner is kept only as far as this process may set it. If *like* does not exist, the mode is 0600.
+    Raises OSError.
     """
     if not like.exists():
         atomic.write(file, content, 0o600)

@@ -34,13 +34,13 @@ from forge import durations
 
 
 class KeysUnchanged(Exception):
-    """The key file was left as it is, for the reason in the message."""
+    """An API key operation failed, and the key file was not rewritten. The message gives the reason."""
 
 
 def configured_key_file(config: Path, environ: Mapping[str, str]) -> Path:
     """Return the path of the API key file that *config* names, even if other settings are invalid.
 
-    Raises KeysUnchanged.
+    Raises KeysUnchanged if the configuration cannot be loaded, or does not name exactly one valid key file.
     """
     context = LoadContext(environ, config.parent.resolve())
     try:
@@ -65,7 +65,8 @@ def configured_key_file(config: Path, environ: Mapping[str, str]) -> Path:
 def sharing_store(config: Path, environ: Mapping[str, str], file: Path) -> StorePlan | None:
     """Return the settings of the store through which the gateway shares the API key *file* with others.
 
-    Returns None if the configuration file *config* does not share that file. Raises KeysUnchanged.
+    Returns None if the configuration file *config* is unreadable or does not share that file. Raises
+    KeysUnchanged if it turns on sharing, but its store settings or its key file setting are unusable.
     """
     try:
         value = document.read(str(config), read_text(config)).value
@@ -98,9 +99,10 @@ def may_have_other_edges(config: Path, environ: Mapping[str, str]) -> bool:
 
 
 def first_mistake(config: Path, environ: Mapping[str, str]) -> str | None:
-    """Return the first problem for which a gateway would reject *config*, or None.
+    """Return the first problem found while loading the configuration file *config*, or None.
 
-    Unset environment variables are ignored, because the gateway may have variables that this command lacks.
+    Filters' options and the files that it names are not checked. Unset environment variables are ignored,
+    because the gateway may have variables that this command lacks.
     """
     try:
         problems = load_partial(config, environ).problems
@@ -147,7 +149,10 @@ def _moment(given: str, now: float) -> datetime:
 
 
 def expiry_time(given: str, now: float) -> str:
-    """Turn a lifetime such as `30d`, a date or a time into a time in UTC. Raises KeysUnchanged."""
+    """Return the UTC timestamp at which a key expires, from a lifetime such as `30d`, a date or a time.
+
+    Raises KeysUnchanged if *given* cannot be parsed, or is not in the future.
+    """
     try:
         moment = _moment(given, now)
     except (ValueError, OverflowError):
@@ -160,7 +165,10 @@ def expiry_time(given: str, now: float) -> str:
 
 
 def create_key(file: Path, tenant: str, expires: str | None = None, models: list[str] | None = None) -> str:
-    """Add a key for *tenant* and return it; only its hash is stored. Raises KeysUnchanged."""
+    """Generate an API key for *tenant*, add its hash to the key file, and return the key itself.
+
+    Raises KeysUnchanged if the tenant's name or *models* is invalid, or the file cannot be read or written.
+    """
     key = f"sk-praxis-{secrets.token_hex(24)}"
     try:
         entry = ApiKey(
@@ -177,7 +185,10 @@ def create_key(file: Path, tenant: str, expires: str | None = None, models: list
 
 
 def list_keys(file: Path) -> list[ApiKey]:
-    """Return the file's entries that are not revoked. Raises KeysUnchanged."""
+    """Return the key file's entries that are not revoked, including expired ones.
+
+    Raises KeysUnchanged if the file or its revocation list is unreadable or invalid.
+    """
     try:
         content = SecretReader().read(str(file), limit=MAX_FILE_BYTES)
         keys = parse_keys(content, str(file)) if content.strip() else []
@@ -188,9 +199,9 @@ def list_keys(file: Path) -> list[ApiKey]:
 
 
 def revoke_keys(file: Path, tenant: str, key_id: str | None = None) -> int:
-    """Revoke all keys of *tenant*, or only the one with this ID or name, and return how many.
+    """Revoke all API keys of *tenant*, or only those with the ID or name *key_id*, and return how many.
 
-    Raises KeysUnchanged.
+    Raises KeysUnchanged if no key matches, or the key file cannot be read or written.
     """
     with _editing(file) as (keys, all_revoked):
         own = [key for key in keys if key.tenant == tenant]
@@ -206,9 +217,10 @@ def revoke_keys(file: Path, tenant: str, key_id: str | None = None) -> int:
 
 
 def merge_keys(file: Path, others: list[ApiKey], revoked: set[str]) -> tuple[list[ApiKey], set[str]]:
-    """Merge other gateways' keys and revocations into *file*. Raises KeysUnchanged.
+    """Merge other gateways' API keys and revocations into the key file.
 
-    Returns all keys that are still valid, and the hashes of all revoked keys.
+    Returns all keys that are not revoked, and the hashes of all revoked keys. A key that the file already has
+    keeps its local settings. Raises KeysUnchanged if the file cannot be read or written.
     """
     with _editing(file) as (keys, all_revoked):
         all_revoked.update(revoked)
@@ -218,9 +230,11 @@ def merge_keys(file: Path, others: list[ApiKey], revoked: set[str]) -> tuple[lis
 
 
 def merge_names(file: Path, others: dict[str, str]) -> dict[str, str]:
-    """Merge other gateways' key names into the names file, and return all names.
+    """Add other gateways' names for API keys to the `.names` file beside the key *file*.
 
-    A key that already has a name keeps it. Raises KeysUnchanged.
+    *others* maps a key's SHA-256 to its name, and so does the result, which has all names. If a key already
+    has a local name, that name wins. Raises KeysUnchanged if the key file is unreadable or invalid, or a file
+    cannot be written.
     """
     own = read_names(file)
     if others.keys() <= own.keys():

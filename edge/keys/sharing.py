@@ -33,7 +33,10 @@ _RECORDS: Final = r"return table.concat(redis.call('HVALS', KEYS[1]), '\n')"
 
 
 class OtherSecret(KeysUnchanged):
-    """None of the API key records in the store has a valid signature under this gateway's secret."""
+    """A new gateway can verify none of the API keys or revocations in the store.
+
+    It probably has a different `keys_secret_file` from the gateways that signed them.
+    """
 
 
 @dataclass(slots=True)
@@ -78,7 +81,10 @@ class SharedKeys:
         self._connection = StoreConnection(plan.settings)
 
     async def stamp(self) -> object:
-        """Return a value that changes with the store's records. Raises StoreFailure."""
+        """Return the store's change marker, which gets a new random value whenever key records are written.
+
+        Raises StoreFailure if the store cannot be read.
+        """
         return await self._call(("EVAL", _STAMP, 1, self._key))
 
     async def sync(self, *, is_new: bool = False) -> list[str]:
@@ -140,7 +146,10 @@ class SharedKeys:
         return [] if self.import_file is None else list_keys(self.import_file)
 
     def _merge_names(self, stored: dict[str, str]) -> list[str]:
-        """Merge the *stored* and imported key names into the file, and return the records the store lacks."""
+        """Add the key names from the store and from the import file to the local `.names` file.
+
+        Returns the name records that the store lacks, for the caller to send.
+        """
         imported = {} if self.import_file is None else read_names(self.import_file)
         names = merge_names(self.file, stored | imported)
         return [f"name {digest} {name}" for digest, name in names.items() if digest not in stored]
