@@ -112,7 +112,10 @@ def _document(found: RecordedClusters, names: Sequence[str], *, network: bool) -
 
 
 def _select(found: RecordedClusters, names: Sequence[str]) -> tuple[str, ...]:
-    """Return the given cluster names, or all. Raises UsageError FG0784 for an unknown name."""
+    """Return the given cluster names, or all of the lab's if none are given.
+
+    Raises UsageError FG0784 for an unknown name, or if the lab has no clusters.
+    """
     there = sorted(key.name for key in found.recorded)
     unknown = [name for name in names if name not in there]
     if unknown or not there:

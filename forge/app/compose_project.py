@@ -58,7 +58,11 @@ def _is_up(lab: LocatedLab) -> bool:
 
 
 def require_services_in_files(lab: LocatedLab, plan: Plan) -> None:
-    """Raise UsageError FG0405 if `down` would delete the data of a service that the chosen files lack."""
+    """Raise UsageError FG0405 if `down` would delete the data of a service that the Compose files lack.
+
+    This is checked only if the command's Compose flags, such as `--compose-file`, differ from those of the
+    last `up`.
+    """
     if has_other_flags(lab):
         with_on_demand = replace(lab, is_for_teardown=False)
         declared = {service.name for service in with_on_demand.load().environment.spec.services}

@@ -28,7 +28,11 @@ if TYPE_CHECKING:
 
 
 def held_names(lab: LocatedLab, observed: Mapping[Key, Observed]) -> dict[str, set[str]]:
-    """Return, for each existing named volume, the names of the Compose volumes whose data it holds."""
+    """Return, for each existing named volume of the lab, the names that Docker Compose uses for its data.
+
+    A volume can have several, if the lab has run with different Compose files or variables. If neither a
+    label nor a record gives a name, the volume has the placeholder `UNKNOWN_NAME`.
+    """
     earlier = kept_data.read(lab.state_dir)
     in_this_lab = {}
     with suppress(ForgeError):  # `down` must work with a damaged file
@@ -50,9 +54,10 @@ def held_names(lab: LocatedLab, observed: Mapping[Key, Observed]) -> dict[str, s
 def volume_under_second_name(
     lab: LocatedLab, loaded: Loaded, observed: Mapping[Key, Observed], note: Callable[[str], None]
 ) -> UsageError | None:
-    """Return the error FG0961 if the files give an existing volume a different Compose name.
+    """Return the error FG0961 if the Compose files now give an existing volume another name, or else None.
 
-    Return None if no volume is refused. Warnings about volumes that are shared between names go to *note*.
+    Under Docker Compose, the other name would select other data. Some name changes are allowed, and at most
+    cause a warning through *note*.
     """
     meant = loaded.compose_volume_names
     if not meant:
@@ -86,11 +91,11 @@ def require_recorded_names(lab: LocatedLab) -> None:
 def record_names(
     lab: LocatedLab, meant: Mapping[str, str], planned: Collection[Key], observed: Mapping[Key, Observed]
 ) -> dict[str, set[str]]:
-    """Return the Compose names whose data each *planned* volume will hold after this run.
+    """Return, for each *planned* volume, the Docker Compose volume names under which it has been used.
 
-    *meant* maps each of the lab's volumes to the Compose name that this run uses for it. The names are also
-    saved in the record that an earlier `down` left, if there is one, which would otherwise mislead if the
-    state is lost.
+    The result includes this run's name, which *meant* gives for each of the lab's volumes. If an earlier
+    `down` left a record of kept data, the names are also saved there, because that record would otherwise
+    mislead if the state is lost.
     """
     used = [volume for volume in meant if Key("volume", volume) in planned]
     if not used:
@@ -107,7 +112,10 @@ def record_names(
 def names_to_remember(
     lab: LocatedLab, kept: Mapping[Key, Observed], *, is_down_v: bool
 ) -> dict[str, set[str]]:
-    """Return the Compose names to record for each volume that a `down` keeps."""
+    """Return, for each volume that a `down` keeps, the names that Docker Compose uses for its data.
+
+    After `down -v`, the name that the command's own Compose files use is dropped, unless it is the only one.
+    """
     held = held_names(lab, kept)
     if not is_down_v:
         return held

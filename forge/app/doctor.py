@@ -39,7 +39,7 @@ from forge.state.model import State
 
 @dataclass(frozen=True, slots=True)
 class DoctorReport:
-    """The result of `doctor`. It has findings on the host even if forge.yaml is unusable."""
+    """The result of `doctor`: the findings about this machine, and the error if forge.yaml is unusable."""
 
     runtime: str
     findings: tuple[DoctorFinding, ...]

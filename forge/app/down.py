@@ -277,7 +277,8 @@ def _plan(
 ) -> tuple[Plan, dict[Key, Observed]]:
     """Plan the removal of the lab's existing resources, and return the plan and the observed resources.
 
-    *is_part* selects the resources, for a command that removes only a cluster or some services.
+    Volumes that *retention* spares are listed as kept instead. *is_part* selects the resources, for a command
+    that removes only a cluster or some services.
     """
     name = state.owner.environment
     if not state.runtime:
@@ -428,7 +429,10 @@ def _remove(
 
 
 def remove_empty_state_dir(lab: LocatedLab) -> None:
-    """Remove the state directory if it is empty. Call after `down` has released the lock."""
+    """Remove the lab's state directory if it holds at most a lock file, and `.forge` if that is then empty.
+
+    Call this after `down` has released the lock.
+    """
     remove_if_unused(lab.state_dir)
     # These directories may be missing, or may still hold the state of other labs.
     with suppress(OSError):

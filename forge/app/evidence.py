@@ -53,7 +53,11 @@ class ServiceChange:
 
 
 def mark(lab: LocatedLab, name: str, open_host: labs.HostFactory = labs.open_host) -> EvidenceMark:
-    """Snapshot the services and save them under *name*, replacing any earlier mark."""
+    """Save a snapshot of the lab's services under *name*, and return it.
+
+    The snapshot has each service's ID, PID, start time, restart count and phase. It replaces an earlier
+    snapshot of the same name.
+    """
     taken = _snapshot_services(lab, open_host)
     path = _path(lab, name)
     try:

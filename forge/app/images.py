@@ -101,9 +101,10 @@ def _build(
 
 
 def _load(lab: LocatedLab, names: Sequence[str], note: Note) -> tuple[DesiredState, Mapping[Key, Desired]]:
-    """Return the desired state, and the images that *names* select (or all).
+    """Return the desired state, and the images that *names* select, or all images if there are no names.
 
-    Raises UsageError FG0408 for an unknown name.
+    A name is that of an image or of a service that runs it. The images that a selected image depends on are
+    included. Raises UsageError FG0408 for an unknown name.
     """
     lab = replace(lab, named=tuple(names))
     state = lab.store.read()

@@ -35,7 +35,7 @@ class InputFiles:
         self._stamps[path] = self._stamp(path)
 
     def track_source(self, path: Path) -> None:
-        """Watch a service's source file or folder for changes.
+        """Watch a service's source file for edits, or its source folder for added and removed entries.
 
         A cache or log file that a program creates in the folder does not count as a change.
         """

@@ -78,7 +78,11 @@ class Journal:
         self._put(record)
 
     def record_intent(self, key: Key, intent: ApplyIntent) -> None:
-        """Add the objects and releases that a step is about to apply. Writes only if some are new."""
+        """Add the objects, Helm releases and outputs that a step is about to write to the step's record.
+
+        If the record belongs to an earlier cluster, its objects and releases are dropped first. The state is
+        saved only if the record changes.
+        """
 
         def extended(record: Recorded) -> Recorded:
             same = record.id == intent.cluster
@@ -128,7 +132,7 @@ class Journal:
         self._put(record)
 
     def mark_pruned(self, key: Key, made: ApplyResult) -> None:
-        """Update a step's record after the objects and releases that it dropped have been deleted."""
+        """Update a step's record after deleting the objects and Helm releases that it no longer has."""
         self._change(
             key,
             lambda r: replace(
@@ -174,7 +178,7 @@ class Journal:
         self._change(key, lambda record: replace(record, ready=True, pending=False, at=self._now()))
 
     def update_records(self, records: Collection[Recorded]) -> None:
-        """Replace these records in one write, if any differs."""
+        """Save these resource records in the state with one write, which is skipped if none has changed."""
         marked = {record.key: record for record in records if record != self.state.resources[record.key]}
         if marked:
             self._write(lambda state: replace(state, resources={**state.resources, **marked}))
@@ -201,7 +205,10 @@ class Journal:
         self._write(lambda state: replace(state, suspension=suspension))
 
     def add_fault(self, fault: Fault) -> Fault:
-        """Record a fault before it is injected. Return it merged with an active fault of the same name."""
+        """Record a fault in the state before it is injected, and return the recorded fault.
+
+        If a fault of the same name is already active, the two are merged into one record.
+        """
         self._write(lambda state: replace(state, faults=with_fault(state.faults, fault)))
         return next(f for f in self.state.faults if f.name == fault.name)
 
@@ -237,7 +244,10 @@ class Journal:
         self._write(lambda state: state.with_record(record), record.key)
 
     def _change(self, key: Key, change: Callable[[Recorded], Recorded]) -> None:
-        """Update a record if it exists."""
+        """Replace a resource's record with the result of *change*, and save it.
+
+        Do nothing if it has no record.
+        """
         record = self.state.resources.get(key)
         if record is not None:
             self._write(lambda state: state.with_record(change(state.resources[key])), key)

@@ -193,9 +193,10 @@ class LocatedLab:
     def save_overrides(
         self, *, with_compose: bool, on_demand: Iterable[str], project: str, volume_names: dict[str, set[str]]
     ) -> None:
-        """Save the overrides, the services started on demand and the Compose names in the state folder.
+        """Save this command's `--set`, `--name` and Compose flags in the state directory, for later commands.
 
-        The Compose flags are saved only if *with_compose* is set. The caller holds the lock.
+        The services started on demand and the Compose names of the project and its volumes are saved with
+        them. The Compose flags are saved only if *with_compose* is set. The caller holds the lock.
         """
         saved = read_overrides(self.state_dir)
         overrides = self.overrides()
@@ -219,7 +220,11 @@ class LocatedLab:
         return StateStore(self.state_dir, self._recover, self._accept)
 
     def _accept(self, state: State) -> State:
-        """Check a state that was just read, and refuse one from a moved folder or another forge.yaml."""
+        """Validate a state that was just read from disk, and return it adjusted for this command.
+
+        A state from a moved or copied folder, or from another lab file, is refused with UsageError. For an
+        attachment, the resources are filled in from its record instead.
+        """
         attachment = self.attachment
         if attachment is not None:
             return _with_attached_resources(state, attachment, self.state_dir)
@@ -264,7 +269,7 @@ class LocatedLab:
         if_suspended: bool = False,
         if_attached: bool = False,
     ) -> Iterator[None]:
-        """Hold the lab's locks for the duration of a change.
+        """Hold the locks on the lab's state directory and name for the block, so no other command changes it.
 
         Raises UsageError FG0870 for a suspended lab and FG0971 for an attachment, unless *if_suspended* or
         *if_attached* allows that case.
@@ -297,7 +302,10 @@ def _required_attachment(state_dir: Path) -> Attachment:
 
 
 def _with_attached_resources(state: State, attachment: Attachment, state_dir: Path) -> State:
-    """Fill in an attachment's state from its record. The state file itself holds only the faults."""
+    """Return the state with the resources and addresses of the attached Compose project or cluster.
+
+    They come from the attachment's record, because an attachment's state file does not store them.
+    """
     with IMPORT_LOCK:
         from forge.plan.attached_lab import records
 
@@ -384,8 +392,8 @@ def _holds_a_lab(folder: Path) -> bool:
 def _nearest_config(cwd: Path) -> Path:
     """Return the path of forge.yaml in the nearest folder, from *cwd* upwards, that holds a lab.
 
-    A folder with only a lab's state counts too, so that deleting forge.yaml never selects a parent folder's
-    lab.
+    A folder with only a lab's state or an attachment counts too, so that deleting forge.yaml never selects a
+    parent folder's lab. If no folder holds a lab, the result is forge.yaml in *cwd*.
     """
     for folder in (cwd, *cwd.parents):
         if _holds_a_lab(folder):
@@ -394,7 +402,11 @@ def _nearest_config(cwd: Path) -> Path:
 
 
 def open_host(runtime: str, state_dir: Path) -> Host:
-    """Create a runtime's host adapter. Raises ToolMissing FG0404 for an unknown runtime."""
+    """Create the adapter that manages a lab's services on a runtime: Docker, Podman or embedded.
+
+    If *state_dir* belongs to an attachment, the result is that of `open_attached_host`. Otherwise, raises
+    ToolMissing FG0404 for an unknown runtime.
+    """
     if attachments.exists(state_dir):
         return open_attached_host(runtime, state_dir)
     if runtime == "embedded":

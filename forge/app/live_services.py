@@ -25,7 +25,7 @@ if TYPE_CHECKING:  # `logs` must start without loading the model
 
 @dataclass(frozen=True, slots=True)
 class LiveServices:
-    """A lab's existing services, by name."""
+    """The observed services of a lab by name, with the state and the host that they were read from."""
 
     state: State
     host: Host
@@ -87,9 +87,10 @@ def with_replicas(names: Sequence[str], services: Collection[str]) -> list[str]:
 
 
 def with_created_replicas(lab: LocatedLab, names: Sequence[str], created: Collection[str]) -> list[str]:
-    """Replace the name of each replicated service with those of its replicas that exist.
+    """Replace the name of each replicated service with those of its replicas that are in *created*.
 
-    This reads forge.yaml if needed, because a service called `db-2` may not be a replica of `db`.
+    If none of its replicas exists, those that forge.yaml declares are used. forge.yaml is read only if a name
+    is not in *created*, because a service called `db-2` may not be a replica of `db`.
     """
     if all(name in created for name in names):
         return list(names)

@@ -54,9 +54,10 @@ class Masker:
         return mask(text)
 
     def log(self, lines: Iterable[str]) -> str:
-        """Return the last lines of a log as one text, with secrets masked and overlong lines cut.
+        """Join log lines into one text, with secrets masked and overlong lines cut.
 
-        The lines may begin in the middle of a PEM private key, whose remainder is masked too.
+        The lines may be the tail of a log that begins in the middle of a PEM private key, whose remainder is
+        masked too.
         """
         masked = self.text("\n".join(lines)).split("\n")
         return "\n".join(line if len(line) <= _MAX_LINE else f"{line[:_MAX_LINE]}…" for line in masked)

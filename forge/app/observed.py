@@ -67,7 +67,10 @@ class EarlyObservation:
 
 
 def begin_observing(state: State | None, open_host: Callable[[str], Host]) -> EarlyObservation | None:
-    """Start observing a container engine in the background, because each call to it takes a while."""
+    """Start observing a lab's resources on Docker or Podman in the background, as engine calls are slow.
+
+    Returns None if the lab has no resources yet, or uses the embedded runtime.
+    """
     if state is None or not state.resources or not state.runtime or not traits_of(state.runtime).runs_images:
         return None
     return EarlyObservation(open_host(state.runtime), state.owner, state.resources)
@@ -123,7 +126,7 @@ def _readers(
     *,
     partial: bool,
 ) -> list[Callable[[], Mapping[Key, Observed]]]:
-    """Return one function to observe each place where the lab has resources.
+    """Return one function for each place where the lab has resources, which observes the resources there.
 
     The places are the host, the clusters, the disk, the port forwards and the network links.
     """
@@ -216,7 +219,10 @@ def _observe_contents(
     *,
     partial: bool,
 ) -> Mapping[Key, Observed]:
-    """Observe one cluster's contents. For a cluster that is not running, trust the records."""
+    """Observe the steps, loaded images and other resources inside one cluster, and check them for drift.
+
+    If the cluster is not running, the result is built from the lab's records alone.
+    """
     with IMPORT_LOCK:
         from forge.stack.step_drift import check_drift, with_current_fingerprint
 

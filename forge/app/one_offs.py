@@ -39,7 +39,7 @@ def start_needs(
 ) -> tuple[Plan, RunOutcome]:
     """Bring up the image, network, volumes and dependencies that `run` needs for a service.
 
-    No data is deleted.
+    A change that would delete data is refused.
 
     Without *rebuilds_running*, a running dependency keeps its image, as under Compose: a new container would
     run its entrypoint again, which may reset a database.
@@ -74,7 +74,10 @@ def _escaped_faults(lab: LocatedLab, service: Key) -> list[Fault]:
 
 
 def _refuse_to_escape_faults(lab: LocatedLab, service: Key) -> None:
-    """Raise UsageError FG0960 if an active network fault on the service would not affect a `run` of it."""
+    """Raise UsageError FG0960 if a one-off `run` of the service would bypass an active network fault.
+
+    A fault's rules cover the addresses that existed when it began, and a one-off container gets a new one.
+    """
     if escaped := _escaped_faults(lab, service):
         raise escape_refusal(service, escaped)
 

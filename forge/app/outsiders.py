@@ -30,9 +30,10 @@ _LOCALHOST = ("127.0.0.1", "::1", "localhost", "0.0.0.0")  # noqa: S104 - compar
 
 
 def refuse_held_ports(lab: LocatedLab, *, of_labs_too: bool = False) -> None:
-    """Raise Unhealthy FG0942 if another program holds an unpublished port that a service has asked for.
+    """Raise Unhealthy FG0942 if another program listens on localhost at a service's unpublished port.
 
-    This check precedes a user's command, because Forge cannot tell where that command connects to.
+    This applies only to the embedded runtime. The check precedes a user's command, because Forge cannot tell
+    where that command connects to.
 
     Args:
         of_labs_too: If True, also raise if the port's holder is another embedded lab, such as a parallel
@@ -95,9 +96,10 @@ class OutsiderWatch:
         self._looked_at = time.monotonic()
 
     def look(self) -> list[str]:
-        """Return a message for each service whose port has led a client to another program.
+        """Return a message for each service whose localhost port may have led the test elsewhere.
 
-        Only connections since the last call count.
+        That happens if an unrelated program listens on the port and has had a client. The connections that
+        count are those that are open, or were made since the last call.
         """
         held = self.held_ports()
         if not held:
@@ -127,7 +129,10 @@ class OutsiderWatch:
         return found
 
     def held_ports(self) -> list[tuple[str, Listener]]:
-        """Return the services' unpublished ports on which another program of this machine listens."""
+        """Return (service, listener) for each unpublished port on which another program listens on localhost.
+
+        The list is empty unless the lab uses the embedded runtime and is not suspended.
+        """
         state = self._lab.store.read()
         if state is None or state.runtime != "embedded" or state.suspension:
             return []
@@ -179,7 +184,10 @@ def _dial_times() -> dict[int, float]:
 
 
 def _open_ports() -> set[int]:
-    """Return the ports of localhost to which this process is connected, also by a library written in C."""
+    """Return the localhost ports to which this process has an open TCP connection.
+
+    They come from the kernel's socket table, so connections made by a C library are included.
+    """
     with IMPORT_LOCK:
         import psutil
 

@@ -57,7 +57,10 @@ def _own_file(named: Path, state: State, state_dir: Path) -> Path | None:
 
 
 def _declared_name(file: Path) -> str:
-    """Return `metadata.name`, even if the rest of the file is invalid, or "" if there is none."""
+    """Return a lab file's `metadata.name` without validating the rest of the file.
+
+    Return "" if the file cannot be read, is not YAML or has no name.
+    """
     with IMPORT_LOCK:
         import yaml
 

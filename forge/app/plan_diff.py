@@ -85,7 +85,10 @@ class _ClusterPreview:
         )
         self._view = first and ClusterView(first, lab, kube, self._records, Event())
         self._writes: dict[tuple[Identity, bool], _Write] = {}
-        """The last planned write to each object by Forge (the key ends in True) and by Helm (False)."""
+        """The last planned write to each object, keyed by (identity, is_by_forge).
+
+        The flag is True if Forge applies the manifest itself, and False if it is part of a Helm release.
+        """
         self._unknown: set[Key] = set()
 
     def diffs(self, secrets: set[str]) -> Iterator[ObjectDiff]:
@@ -108,9 +111,10 @@ class _ClusterPreview:
         yield from filter(None, (self._kube.get(*address) for address in refs))
 
     def _collect(self, key: Key, step: StepResource, view: ClusterView) -> Iterator[ObjectDiff]:
-        """Record the objects that the step would write.
+        """Note the Kubernetes objects that a step would write, for a later dry run.
 
-        Yield its deletions, and notes on what has no preview.
+        Yield a diff for each object that the step deletes, and a note wherever its preview is missing or
+        incomplete.
         """
         sources: dict[HelmRelease | None, list[Object] | None] = {None: None}
         with suppress(OperationFailed):
@@ -234,9 +238,9 @@ def _manager(write: _Write, view: ClusterView) -> str:
 
 
 def _loses_a_writer(write: _Write, view: ClusterView) -> bool:
-    """Whether Helm and Forge have both written the object, and only one of them will from this run on.
+    """Whether both Helm and Forge have written a Kubernetes object, and only one will from this run on.
 
-    The object may then lose the other's fields, which a dry run cannot show.
+    The object may then lose the fields that the other one set, which a dry run cannot show.
     """
     is_shared = release_of(write.live) is not None and has_forge_fields(write.live)
     return is_shared and _manager(write, view) != (HELM_MANAGER if write.release else FIELD_MANAGER)

@@ -23,9 +23,10 @@ _STARTING_S = 60.0
 
 
 def require_working(lab: LocatedLab) -> None:
-    """Wait until every part of an attached system is ready. Raises Unhealthy FG0973.
+    """Wait until the containers or workloads of an attached Compose project or kind cluster are ready.
 
-    While any fault is active, parts that are not ready are accepted, unless they have drifted.
+    Raises Unhealthy FG0973 after a minute, or at once if one of them is paused or has ended, or if there are
+    none. While any fault is active, those that are not ready are accepted, unless they have drifted.
     """
     deadline = time.monotonic() + _STARTING_S
     while True:

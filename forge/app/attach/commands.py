@@ -144,7 +144,8 @@ def _chosen_project(
 ) -> str:
     """Return the name of the running Compose project to attach to. Raises UsageError FG0970.
 
-    That is *name*, or else the only running project that was started from *folder*.
+    That is *name*, or else the only running project that was started from *folder*. In the second case,
+    COMPOSE_PROJECT_NAME must not name another project.
     """
     running = [project for project in projects if project.is_running]
     if name is not None:

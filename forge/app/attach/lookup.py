@@ -78,10 +78,10 @@ def engine_of(attachment: Attachment) -> Engine:
 
 
 def mentioned_names(attachment: Attachment) -> dict[str, set[str]]:
-    """Return, by container name, the Compose project's host names that appear in its command or variables.
+    """Return, for each attached container, the project's host names that its command or variables mention.
 
-    The container engine is asked for them. An attachment's record leaves commands and variables out, since
-    they hold secrets.
+    The host names are the Compose project's service and container names. The container engine is asked for
+    the commands and variables. An attachment's record leaves them out, since they hold secrets.
     """
     if not attachment.containers:
         return {}
@@ -142,11 +142,11 @@ def _users_workloads(kube: Kube) -> Iterator[ObjectRef]:
 
 @contextmanager
 def _one_lookup_at_a_time(lab: LocatedLab) -> Iterator[bool]:
-    """Serialize the lookups of an attachment, and yield whether the caller still has to do one.
+    """Lock an attachment's record for a refresh, and yield whether the caller still has to refresh it.
 
-    The lock keeps a slow lookup from overwriting the result of a later one. A test may ask for an address in
-    every request, so all callers that wait share the next lookup: the lock's file says when the last complete
-    one began. The directory cannot be the lock, because each atomic write takes it.
+    The lock keeps a slow refresh from overwriting the result of a later one. A test may ask for an address in
+    every request, so all callers that wait share the next refresh: the lock's file says when the last
+    complete one began. The state directory cannot serve as the lock, because each atomic write locks it.
     """
     asked_at = time.monotonic_ns()
     try:

@@ -73,7 +73,11 @@ def lapse(fault: Fault, containers: Mapping[Key, ContainerInfo]) -> str:
 
 
 def _was_about_to_restart(fault: Fault, container: ContainerInfo) -> bool:
-    """Whether the restart policy started a crashing container once more, just before the fault stopped it."""
+    """Whether a container's new start time is probably due to its restart policy, and not to the user.
+
+    The policy may start a crashing container once more just before a fault stops it. This is assumed if the
+    container is down and has restarted before, and the fault is not a network fault.
+    """
     return fault.traffic is None and not container.is_up and container.restarts > 0
 
 
@@ -162,7 +166,7 @@ class ContainerRestore:
         return True
 
     def _keep_network_faults(self, key: Key) -> None:
-        """Apply the network rules again to a container that Forge has started, so that its faults go on."""
+        """Reapply the rules of a container's active network faults, which it lost when it was restarted."""
         for fault in self._journal.state.faults:
             if fault.traffic and _target(fault) == key:
                 self._journal.replace_fault(with_container(fault, self._host.containers()))
@@ -201,7 +205,11 @@ class ContainerRestore:
             self._await_engine_check(key, context)
 
     def _await_engine_check(self, key: Key, context: ApplyContext) -> None:
-        """Wait for the engine's own next health check, on which `compose up --wait` and Traefik rely."""
+        """Wait up to a minute until the container engine itself reports the container as healthy.
+
+        The engine's health status lags behind Forge's own check, and `compose up --wait` and Traefik rely on
+        it. The wait ends without an error on a timeout, or if the container stops.
+        """
         deadline = time.monotonic() + _ENGINE_CHECK_S
         has_reported = False
         while time.monotonic() < deadline:

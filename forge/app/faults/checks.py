@@ -18,7 +18,10 @@ from forge.threads import IMPORT_LOCK
 
 
 def lapses(lab: LocatedLab, request: RunOptions = DEFAULTS) -> dict[str, str]:
-    """Return the active faults that have lost their effect, as a map from fault name to reason."""
+    """Return the active faults that have lost their effect, as a map from fault name to reason.
+
+    The result is empty while the lab is down, stopped or suspended.
+    """
     view = _view(lab, request)
     if view is None:
         return {}

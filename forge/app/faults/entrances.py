@@ -46,7 +46,10 @@ class OwnConnections:
 
 
 def read_socket_table() -> SocketTable | None:
-    """Return this machine's connections, or None where only root may read them, as on macOS."""
+    """Return this machine's network connections, or None if they cannot be read.
+
+    On macOS, for example, only root may read them.
+    """
     with IMPORT_LOCK:
         import psutil
 

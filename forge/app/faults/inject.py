@@ -1,4 +1,7 @@
-"""The `fault` commands. A fault is journaled before it is injected."""
+"""The `fault` commands: inject, list and restore faults.
+
+Each fault is recorded in the lab's state before it is injected.
+"""
 
 from __future__ import annotations
 
@@ -185,9 +188,9 @@ def restore(
 def restore_foreign_workloads(context: FaultContext, observed: Mapping[Key, Observed]) -> None:
     """Before `down`, end the faults in clusters that Forge did not create, which outlive the lab.
 
-    A stopped or killed workload of the lab's own is about to be deleted, so it is not scaled up first. A
-    failure only causes a warning. For a workload that is scaled to zero, the warning gives the former replica
-    count, because the fault's record is about to be deleted.
+    A stopped or killed workload that the lab applied is about to be deleted, so it is not scaled up first. If
+    a fault cannot be ended, this only prints a warning. For a workload that is scaled to zero, the warning
+    gives the former replica count, because the fault's record is about to be deleted.
     """
     state = context.state
     ours = {ref.uid for record in state.resources.values() for ref in record.objects}

@@ -83,7 +83,7 @@ class FaultKind(ABC):
     def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
         """Validate the targets, and return for each the fault to record and the function that injects it.
 
-        This changes nothing. Raises UsageError for an unsuitable target or setting, or ToolMissing.
+        No fault is injected yet. Raises UsageError for an unsuitable target or setting, or ToolMissing.
         """
 
     @abstractmethod
@@ -92,7 +92,10 @@ class FaultKind(ABC):
 
     @abstractmethod
     def lapse(self, fault: Fault, lab: LabView) -> str:
-        """Return how an active fault has lost its effect, or "" if it still has it."""
+        """Return why an active fault has stopped having an effect, or "" if it is still in effect.
+
+        For example, someone may have started a killed service again.
+        """
 
     @abstractmethod
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:

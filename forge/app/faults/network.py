@@ -68,7 +68,11 @@ def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], at: flo
 def require_shared_networks(
     how: FaultMode, attachment: Attachment, target: Key, peers: Sequence[Key]
 ) -> None:
-    """Raise UsageError FG0783 unless a network fault between these attached containers can have an effect."""
+    """Raise UsageError FG0783 unless a network fault can act between these attached containers.
+
+    The target and each peer need a network stack of their own, and each peer must share a network with the
+    target. An attached kind cluster is always refused as a target.
+    """
     if attachment.is_cluster:
         raise refused(how, f"{target} is a whole cluster, which Forge did not create")
     containers = {one.name: one for one in attachment.containers}

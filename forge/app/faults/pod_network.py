@@ -102,7 +102,7 @@ def _traffic_of(fault: Fault) -> PodTraffic:
 
 
 def _located(context: FaultContext, target: FaultTarget) -> tuple[FaultTarget, Object]:
-    """Return a target with its namespace filled in, and its object."""
+    """Return the fault target with its namespace filled in, and its live Kubernetes object."""
     workload = find_workload(context, target)
     return replace(target, namespace=workload["metadata"]["namespace"]), workload
 
@@ -175,7 +175,10 @@ def _place(pod: Object) -> PodPlace:
 
 
 def _api_endpoints(kube: Kube) -> Iterator[tuple[str, int]]:
-    """Yield the API server's addresses and ports, to which a node translates a pod's API calls."""
+    """Yield the (address, port) endpoints behind the `kubernetes` Service, which is the API server.
+
+    A node translates the destination of a pod's API calls to these endpoints.
+    """
     selector = "kubernetes.io/service-name=kubernetes"
     for group in kube.find("endpointslices.discovery.k8s.io", "default", selector=selector):
         for endpoint in group.get("endpoints") or ():
@@ -207,7 +210,7 @@ def lapse(fault: Fault, lab: LabView) -> str:
     """Return why a fault between pods is no longer in effect, or "" if it still is.
 
     Its firewall rules stop working when a node restarts, when the pods change, or when someone removes the
-    rules.
+    rules. A reason is also returned if the cluster is stopped or cannot be checked.
     """
     traffic = _traffic_of(fault)
     cluster = fault.target.cluster

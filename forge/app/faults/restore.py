@@ -115,7 +115,8 @@ def _restore(
     """Restore the resources with a partial `up`, or from the recorded state if that cannot be used.
 
     The fallback is taken if `up` fails before its first action, or if it would also apply an edit of
-    forge.yaml.
+    forge.yaml. A held lock, an interruption, or a host folder that another program is writing raises its
+    error instead.
     """
     has_begun = False
 
@@ -299,7 +300,11 @@ class _AttachedRestore(_StateRestore):
 
 
 def _plan(state: State, keys: Collection[Key]) -> Plan:
-    """Plan the restore of the active faults. If a fault's cluster is stopped, the plan starts that first."""
+    """Return the plan that ends those active faults whose keys are in *keys*.
+
+    If a fault is inside a cluster that has a fault of its own, such as a stop, the plan restores that cluster
+    first.
+    """
     active = {fault.key: fault for fault in state.faults}
     actions = {}
     for key in filter(active.__contains__, keys):

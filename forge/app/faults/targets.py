@@ -1,4 +1,4 @@
-"""Find a fault's target, and check that it can take the fault."""
+"""Find the service, cluster or workload that a fault targets, and check that it can be injected there."""
 
 from __future__ import annotations
 
@@ -53,7 +53,10 @@ class FaultContext:
 
 
 def parse_target(name: str) -> FaultTarget:
-    """Parse a target as the user wrote it, such as `my_db` for `my-db`. Raises UsageError FG0780."""
+    """Parse a fault target such as `db` or `CLUSTER/KIND/NAME`. Raises UsageError FG0780 if it is invalid.
+
+    A Compose service name such as `my_db` is converted to the lab's name for it, `my-db`.
+    """
     try:
         target = parse(name)
     except ValueError as error:

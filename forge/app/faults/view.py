@@ -48,7 +48,11 @@ class LabView:
         return self.adapters.links.drift(self.topology)
 
     def gets_requests(self, target: Key) -> bool:
-        """Whether programs on this machine talk to a service or a cluster directly."""
+        """Whether programs on this machine have connected directly to a service or a cluster.
+
+        The result is False if the view has no `connections`. If the socket table could not be read, it is
+        True for any target that this machine could connect to.
+        """
         if self.connections is None:
             return False
         host = self.factories.host(self.state.runtime)

@@ -38,7 +38,10 @@ A controller gives its pods' names a suffix, so none of them is called `any`.
 """
 
 READY_S: Final = 300.0
-"""Maximum wait for a restored workload to become available, unless the step times out first."""
+"""The longest wait, in seconds, for a workload to become available after its fault has ended.
+
+The timeout of the running action may end the wait earlier.
+"""
 
 _SCALE_DOWN_S: Final = 5.0
 """How long a kill waits for the controller to act on the new replica count, while the pods are frozen."""
@@ -46,7 +49,7 @@ _SCALE_DOWN_S: Final = 5.0
 UNREADY_S: Final = 60.0
 """How long a restore waits for a workload's pods to become ready while other faults remain."""
 _KUBELET_S: Final = 20.0
-"""How long a kill waits for a kubelet, which may be down or cut off."""
+"""The seconds that `fault kill` waits for a kubelet to react, since its node may be down or cut off."""
 
 _AVAILABLE = parse_condition("available")
 _READY = parse_condition("ready")
@@ -149,7 +152,10 @@ def is_unowned_pod(workload: Object) -> bool:
 
 
 def _await_exit_reported(kube: Kube, fault: Fault, before: Object, context: ApplyContext) -> None:
-    """Wait until a killed pod's status changes. Until then, a restore would find it still ready."""
+    """Wait until the kubelet reports a change in a killed pod's containers, for at most 20 seconds.
+
+    Until that report, a restore would find the pod still ready.
+    """
     deadline = time.monotonic() + _KUBELET_S
     while time.monotonic() < deadline and not context.cancel.wait(0.1):
         pod = find(fault, kube)
@@ -272,7 +278,7 @@ def _await_kubelets(kube: Kube, fault: Fault, pods: Sequence[Object], context: A
     """Wait for the `Killing` event that shows that the kubelet has begun to stop each running pod.
 
     It is not enough that the kubelet knows of the deletion. A sync that it began earlier would still restart
-    the containers.
+    the containers. The wait ends without an error after `_KUBELET_S`.
     """
     waiting = {pod["metadata"]["uid"] for pod in pods if _is_running(pod)}
     deadline = time.monotonic() + _KUBELET_S
@@ -336,7 +342,7 @@ def _mark(kube: Kube, pod: ObjectRef) -> None:
 
 
 def _pods(kube: Kube, fault: Fault, selector: str) -> tuple[Object, ...]:
-    """Return the pods that the fault hits."""
+    """Return the workload's pods that match *selector*, or only the one pod if the fault names a pod."""
     pods = kube.find("pods", fault.target.namespace or "", selector=selector)
     return tuple(pod for pod in pods if fault.pod in ("", pod["metadata"]["name"]))
 

@@ -237,9 +237,9 @@ def _is_current(row: ResourceStatus) -> bool:
 
 
 def _namespaces(adapters: Adapters, state: State, cluster: str) -> list[str]:
-    """Return the namespaces whose logs and events are exported.
+    """Return the namespaces of a cluster whose logs and events are exported.
 
-    In an existing cluster, only namespaces that the lab uses.
+    That is all of them, except in a cluster that Forge did not create, where only the lab's own are exported.
     """
     if adapters.clusters.driver(cluster) is not Driver.EXISTING:
         return [found["metadata"]["name"] for found in adapters.kube(cluster).find("namespaces", None)]

@@ -86,7 +86,10 @@ def _pod_log(lab: LocatedLab, kube: Kube, container: PodContainer) -> list[str]:
 
 
 def service_log(lab: LocatedLab, name: str) -> list[str]:
-    """Return the last lines of a service's log, masked."""
+    """Return the last lines of a service's log, with secrets masked.
+
+    The list is empty if the log or the lab's secrets cannot be read.
+    """
 
     def lines() -> Iterator[str]:
         for line in LabLogs(lab, LogRequest((name,), LOG_LINES, only_services=True)).stored():

@@ -19,7 +19,7 @@ from forge.plan.values import Observed, RecordPhase
 
 _POLL_S = 0.5
 _ENGINE_POLL_S = 2.0
-"""The polling interval on a container engine, where each check starts the engine's client twice."""
+"""The seconds between polls for service exits on Docker or Podman, where each poll runs the CLI twice."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ class ExitWatch:
         self._last = self._look()
 
     def follow(self, cancel: Cancel) -> Iterator[ServiceExit]:
-        """Yield each exit until cancelled."""
+        """Poll the lab's services, and yield each exit of a service until cancelled."""
         while not cancel.wait(self._pause_s):
             found = self._look()
             if found is None:

@@ -66,9 +66,9 @@ class LogRequest:
 
 
 class LabLogs:
-    """Reads the logs that a request selects.
+    """Reads and follows the logs of the services and pods that a `LogRequest` selects.
 
-    `follow` continues after the last line that `stored` returned.
+    `stored` and `stream` give the lines logged so far. `follow` then continues after the last of those lines.
     """
 
     def __init__(
@@ -296,7 +296,10 @@ def _opened(lines: Iterator[LogLine]) -> Iterator[LogLine]:
 
 
 def _why_without_log(state: State, name: str) -> str:
-    """Explain why a forward or workload that `status` lists has no log. Returns "" for any other name."""
+    """Explain why a port forward or an applied workload without pods has no log.
+
+    Returns "" if *name* is neither a forward nor an applied workload.
+    """
     for key, record in state.resources.items():
         if key.kind == "forward" and name == str(key):
             return "has no log of its own; name the workload that it leads to"

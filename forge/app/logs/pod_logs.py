@@ -21,7 +21,11 @@ A few errors are normal while a container is being replaced.
 
 
 def stored_lines(kube: Kube, container: PodContainer, tail: int | None, since: float) -> list[LogLine]:
-    """Return the lines of the container's last two runs, which are all that a kubelet keeps."""
+    """Return the log lines of a container's current and previous run, which are all that a kubelet keeps.
+
+    Lines from before the Unix time *since* are left out. With *tail*, at most that many last lines are
+    returned.
+    """
     query = replace(container.log, tail=tail, since=since)
     lines = list(_read(kube, container, query))
     if container.restarts and (tail is None or len(lines) < tail):
@@ -45,7 +49,10 @@ def stream_stored(kube: Kube, container: PodContainer, tail: int | None, since: 
 
 
 class ContainerFollower:
-    """Streams the lines of one container that are newer than *since*."""
+    """Follows the log of one pod's container across restarts, and passes each new line to *emit*.
+
+    Lines from before the Unix time *since* are skipped.
+    """
 
     def __init__(
         self,

@@ -31,7 +31,10 @@ def running_clusters(state: State) -> list[str]:
 
 
 def states(lab: LocatedLab, cancel: Cancel, pause_s: float = POLL_S) -> Iterator[State]:
-    """Yield the lab's state at intervals, until cancelled. While the lab is down, the state is empty."""
+    """Read and yield the lab's recorded state every *pause_s* seconds, until cancelled.
+
+    While the lab is down, the state is empty. A read that fails is skipped.
+    """
     while not cancel.is_set():
         with suppress(ForgeError):
             yield lab.store.read() or State(Owner("", ""))
@@ -54,7 +57,11 @@ def start_thread(call: Callable[[], None]) -> Thread:
 
 
 def watch_pods(lab: LocatedLab, on_pod: PodCallback, cancel: Cancel) -> None:
-    """Report every pod and its changes until cancelled. After a lost connection, pods are reported again."""
+    """Call *on_pod* for each pod in the lab's running clusters and for each change to it, until cancelled.
+
+    In a cluster that Forge did not create, only the lab's namespaces are watched. After a lost connection,
+    pods are reported again.
+    """
     watches: dict[tuple[str, str], Thread] = {}
     known: dict[tuple[str, str], dict[str, Object]] = {}
 

@@ -176,7 +176,11 @@ class ClusterReader:
         return Details(addresses, facts, self._events(kube, events))
 
     def log(self, ref: ObjectRef, source: str, tail: int = LOG_LINES) -> LogTail:
-        """Return the end of the log of a workload's container. An unknown *source* selects the first one."""
+        """Return the last *tail* log lines of one of a workload's containers, with secrets masked.
+
+        *source* names the container as `POD/CONTAINER`. An unknown *source* selects the first container of
+        the newest pod that has a log.
+        """
         kube = self._adapters.kube(self._name)
         sources = dict(_containers(self._with_pods(kube, ref)[1]))
         if not sources:
@@ -207,7 +211,10 @@ class ClusterReader:
         return logs
 
     def _with_pods(self, kube: Kube, ref: ObjectRef) -> tuple[Object | None, Sequence[Object]]:
-        """Fetch a workload and its pods, newest first."""
+        """Fetch a workload and its pods, newest first. Return (None, ()) if the workload does not exist.
+
+        The credentials in the pods' specs are added to the masker.
+        """
         workload = kube.get(*ref.address) if (ref.api_version, ref.kind) in KINDS else None
         if workload is None:
             return None, ()
@@ -242,7 +249,7 @@ class ClusterReader:
 
 
 def recorded_workloads(state: State, cluster: str) -> Iterator[ObjectRef]:
-    """The workloads that the lab's steps applied."""
+    """Yield the workloads, Jobs and pods that the lab's steps have applied to a cluster."""
     for key, record in state.resources.items():
         if key.cluster == cluster:
             yield from (ref for ref in record.objects if (ref.api_version, ref.kind) in KINDS)

@@ -52,9 +52,10 @@ def read_drift(lab: LocatedLab, state: State) -> Drift:
 
 
 def _edited(report: LabStatus, adapters: LabAdapters) -> Iterator[Edit]:
-    """Find the workloads that were changed outside Forge.
+    """Yield each applied workload that was changed or deleted outside Forge.
 
-    `status` names only the step, which may have applied many workloads.
+    `status` reports drift only for a whole step, which may have applied many workloads, so each is checked
+    here.
     """
     held = faulted_uids(report.faults)
     clusters = (row.live for row in report.rows if row.key.kind == "cluster" and row.live)
@@ -70,7 +71,10 @@ def _edited(report: LabStatus, adapters: LabAdapters) -> Iterator[Edit]:
 
 
 def dependencies(desired: Mapping[Key, Desired]) -> tuple[tuple[str, str], ...]:
-    """Return the ids of clusters and services in pairs, where the first depends on the second."""
+    """Return the dependencies among the lab's clusters and services, as (dependent, dependency) ID pairs.
+
+    An ID looks like `service/db`. A resource inside a cluster counts as that cluster.
+    """
     pairs = ((item_of(one.key), item_of(need.key)) for one in desired.values() for need in one.needs)
     return tuple(sorted({(one, other) for one, other in pairs if one and other and one != other}))
 

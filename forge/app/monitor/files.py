@@ -24,10 +24,10 @@ _DOWN = State(Owner("", ""))
 
 
 class WatchedFiles:
-    """Caches a lab's parsed files, and parses one again when it changes. Not thread-safe.
+    """Caches a lab's forge.yaml, state and activity log, and parses each again when it changes.
 
     `stamp` changes whenever forge.yaml or the state does. While `config_error` is set, the lab's secrets are
-    unknown.
+    unknown. Not thread-safe.
     """
 
     def __init__(self, lab: LocatedLab, masker: Masker) -> None:
@@ -73,9 +73,10 @@ class WatchedFiles:
         return {self._lab.config, self._lab.state_dir / OVERRIDES_FILE, self._attachment_file, *self._read}
 
     def _load(self) -> None:
-        """Load forge.yaml.
+        """Load forge.yaml, and cache the result or the error.
 
-        Each file's version is noted before the read, so that a later edit causes a reload.
+        The inode, change time and size of each file are noted before it is read, so that a later edit causes
+        a reload.
         """
         self._read = set()
         stamps = _stamp(self._config_files())
@@ -91,9 +92,9 @@ class WatchedFiles:
         self._config_stamp = stamps
 
     def _learn_secrets(self) -> None:
-        """Read the values that the page must mask.
+        """Add the lab's secret values to the masker, and update `spec` and `config_error`.
 
-        A run generates and captures secrets, so they are read with each change of the state.
+        A run generates and captures secrets, so they are read again whenever the state changes.
         """
         loaded = self._loaded
         self.spec, self.config_error = None, loaded if isinstance(loaded, ForgeError) else None

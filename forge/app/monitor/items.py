@@ -62,8 +62,8 @@ class LabObservations:
 def items(found: LabObservations) -> Iterator[Item]:
     """Yield each cluster, workload and service with its health and its active faults.
 
-    If a fault has taken an item down, the item's health is `faulted`. Other faults, such as a delay, are
-    only listed.
+    If a fault has stopped, killed, paused or isolated an item, or one of its pods, the item's health is
+    `faulted`. Other faults, such as a delay, are only listed.
     """
     by_name = {fault.name: fault for fault in found.state.faults}
     by_target: dict[str, list[str]] = {}
@@ -88,7 +88,10 @@ def items(found: LabObservations) -> Iterator[Item]:
 
 
 def _pods_with_faults(found: LabObservations, listed: Collection[str]) -> Iterator[Item]:
-    """Yield an item for each pod that a fault names. The page otherwise shows only the pod's workload."""
+    """Yield a web page item for each pod that is itself a fault's target and is not in *listed*.
+
+    The page otherwise shows only the pod's workload.
+    """
     for target in dict.fromkeys(fault.target for fault in found.state.faults):
         if target.kind == POD and str(target) not in listed:
             parent = f"cluster/{target.cluster}"

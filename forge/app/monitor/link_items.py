@@ -1,4 +1,7 @@
-"""Build the page's links: one for each pair of clusters or services with a declared link or a fault."""
+"""Build the network links that the web page shows between the lab's clusters and services.
+
+There is one for each pair with a link from forge.yaml or a network fault.
+"""
 
 from __future__ import annotations
 

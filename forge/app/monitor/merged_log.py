@@ -1,4 +1,4 @@
-"""Merge the logs of services and pods into the text that the page shows."""
+"""Merge the logs of services and pods into the single log that the lab's web page shows."""
 
 from __future__ import annotations
 

@@ -1,10 +1,10 @@
-"""Decide what to read of a lab and when, and assemble the results.
+"""`Monitor`, which polls a lab's health for the web page and `lab.monitor()`, on this schedule:
 
     files                    on each call; parsed only if they changed
     services, each cluster   every few seconds, and when the state changes
     drift                    every 20 s or more, and when the state changes, but never during a command
 
-Nothing is read between calls.
+A read starts only when a method of the monitor is called.
 """
 
 from __future__ import annotations
@@ -105,7 +105,11 @@ class Monitor:
         return self._masker.text(text)
 
     def snapshot(self, wait_s: float = 0.3) -> Snapshot:
-        """Return the lab's health. Reads that are in progress get at most *wait_s* to finish."""
+        """Return the current health of the lab and of its clusters, workloads, services and links.
+
+        Background reads that are in progress get at most *wait_s* seconds to finish. Otherwise their previous
+        results are used.
+        """
         with self._lock:
             return self._snapshot(wait_s)
 
@@ -275,7 +279,8 @@ class Monitor:
     def _refresh(self, state: State, stamp: object, wait_s: float) -> _Session | None:
         """Start the background reads that are due, and wait up to *wait_s* for them.
 
-        Returns the lab's readers, which are replaced if the lab was recreated, or None if it is down.
+        Returns the session that holds the lab's connections and readings, or None if the lab is down. A lab
+        that was recreated gets a new session.
         """
         if self._session is None or self._session.identity != (state.owner, state.runtime):
             self.close()

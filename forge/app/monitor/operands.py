@@ -1,4 +1,7 @@
-"""Judge a cluster's objects that `status` checks but the web page's workload lists leave out."""
+"""Check the readiness of custom resources, volume claims and the like, for the lab's web page.
+
+`status` checks these objects too, but the monitor does not find them by listing workloads.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +57,10 @@ def other_verdicts(
 
 
 def _read_resources(kube: Kube, refs: Collection[ObjectRef]) -> Iterator[Object]:
-    """Fetch these objects with one request for each kind and namespace, because the page polls often."""
+    """Yield the live Kubernetes objects for *refs*, skipping those that are missing or may not be read.
+
+    One request is made for each kind and namespace, because the web page polls often.
+    """
     identities = {ref.identity for ref in refs}
     for group, kind, namespace in {identity[:3] for identity in identities}:
         for live in unless_refused(partial(kube.select, f"{kind}.{group}", namespace)) or ():

@@ -18,9 +18,10 @@ T = TypeVar("T")
 
 _PAUSE_PER_SECOND_READ = 30
 _REST_PER_SECOND_READ = 3
-"""The minimum pause between two background reads, in seconds for each second that the last one took.
+"""The factor by which a background read's duration is multiplied to get the minimum pause after it.
 
-It also applies when the lab has changed, which otherwise triggers a read at once.
+This pause applies even if the lab has changed, which otherwise triggers a read at once. It never exceeds the
+regular polling interval.
 """
 _OVERDUE_S = 10.0
 
@@ -55,9 +56,10 @@ class PolledValue(Generic[T]):
         return not self._idle.is_set() and time.monotonic() - self._began > _OVERDUE_S
 
     def refresh(self, read: Callable[[], T], stamp: object, pause_s: float) -> None:
-        """Start a background read if one is due and none is running.
+        """Call *read* in a background thread, if a read is due and none is running.
 
-        A read is due after the pause, or sooner if *stamp*, the version of the lab's files, has changed.
+        A read is due *pause_s* seconds after the last one, or later if that one was slow. It is due sooner if
+        *stamp*, the version of the lab's files, has changed.
         """
         if self._idle.is_set() and time.monotonic() >= (
             self._due if stamp == self.result.stamp else self._rested

@@ -61,7 +61,10 @@ class LiveService:
 
 
 class ServiceReader:
-    """Reads the lab's services for the page. Its methods raise ForgeError if the engine does not answer."""
+    """Reads the state, health and logs of a lab's services for the web page.
+
+    Its methods raise ForgeError if the engine does not answer.
+    """
 
     def __init__(self, host: Host, masker: Masker) -> None:
         self._host = host
@@ -69,7 +72,10 @@ class ServiceReader:
         self._with_known_secrets: set[str] = set()
 
     def services(self, state: State, desired: Mapping[Key, Desired]) -> dict[Key, LiveService]:
-        """Return the state of each of the lab's services, with the health checks from *desired* run."""
+        """Observe the lab's services, and return the state and health of each one that exists.
+
+        The health checks that *desired* defines are run on the running services.
+        """
         names = {key: record.name for key, record in state.resources.items() if key.kind == "service"}
         look = Look(time.time(), faults_ended_at(state))
         observed = self._host.observe(state.owner, names) if names else {}
@@ -97,7 +103,11 @@ class ServiceReader:
     def log(
         self, live: Observed, desired: Callable[[], Mapping[Key, Desired]], tail: int = LOG_LINES
     ) -> LogTail:
-        """Return the masked end of a service's log. It is withheld if the service's secrets are unknown."""
+        """Return the last *tail* lines of a service's log, with secrets masked.
+
+        If the service was started with other settings than the desired ones, its secrets are unknown. The
+        result then has only an explanation.
+        """
         if not self._knows_secrets(live, desired):
             return LogTail(problem=f"The log is not shown: {_UNKNOWN_SECRETS}.")
         return LogTail(self._masker.log(line.text for line in self._host.logs(live, tail=tail)))

@@ -129,7 +129,10 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class ItemEvent:
-    """One event of an item on the page, such as a Kubernetes Event."""
+    """One event that the web page lists for a cluster, workload, service or link.
+
+    It is a Kubernetes Event, an action of Forge, or a failure that the monitor has observed.
+    """
 
     at: float
     text: str

@@ -22,7 +22,7 @@ PULL_POLICY_HINT = (
 def build_ids(lab: LabAdapters, image: Desired | None, current: Recorded | None) -> frozenset[str]:
     """Return the image IDs that count as the current build: the last full build and its live updates.
 
-    The set is empty if the lab does not build the image.
+    The set is empty if the lab does not build the image, has not built it yet, or skips the build.
     """
     resource = image and image.resource
     if not isinstance(resource, ImageResource) or resource.build is None or current is None or not current.id:
@@ -66,9 +66,10 @@ class NodeBuilds:
         return self._ids.get(short_reference(reference), frozenset())
 
     def image_id(self, reported: str) -> str:
-        """Return the image id behind what a pod's status reports.
+        """Return the image ID for the `imageID` value in a pod's container status.
 
-        A kubelet reports `NAME@DIGEST` in place of the id, if the node knows the image by a digest.
+        A kubelet reports `NAME@DIGEST` in place of the ID, if the node knows the image by a digest. That is
+        looked up on the nodes. Any other value, or one that is not found, is returned unchanged.
         """
         if self._cluster is not None and "@" in reported and reported not in self._resolved:
             found = self._lab.images.on_nodes(self._cluster, [reported])

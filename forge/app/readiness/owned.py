@@ -115,7 +115,8 @@ class OwnedWorkloads:
     def _namespaces(self) -> set[str]:
         """Return the namespaces in which to list workloads, where "" means all namespaces.
 
-        In an existing cluster, all are searched only if the lab has a cluster-scoped custom resource.
+        In a cluster that Forge did not create, only the namespaces of the lab's objects are searched, unless
+        the lab has applied a cluster-scoped custom resource.
         """
         refs = [ref for ref, _ in self._applied.values()]
         if self._driver is not Driver.EXISTING:

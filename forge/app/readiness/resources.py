@@ -1,4 +1,4 @@
-"""Observe applied objects that run no containers, such as custom resources and volume claims."""
+"""Readiness checks for applied objects that run no containers, such as custom resources and volume claims."""
 
 from __future__ import annotations
 

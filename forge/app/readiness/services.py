@@ -72,7 +72,10 @@ class ServiceTarget:
         self.owner = desired.key
         self.reloaded_at = 0.0
         self.awaits_first_check = False
-        """Whether the next `observe` waits a moment for its health check, to save polls."""
+        """If True, the next `observe` waits briefly for the health check's result before it returns.
+
+        A check that passes quickly then needs no second poll.
+        """
         self.failures = 0
         """The number of consecutive failures of the service's health check."""
         self._host = host
@@ -98,7 +101,10 @@ class ServiceTarget:
         return self._check is not None
 
     def begin_with(self, live: Observed) -> None:
-        """Supply a recent observation of the service, so that the first poll need not inspect it."""
+        """Supply a recent observation of the service, so that the first poll need not inspect it.
+
+        It is ignored if the service has no health check, or uses the one that its image defines.
+        """
         if self._check is not None and self._check.type is not ProbeType.IMAGE:
             self._live = live
             self._inspected_at = time.monotonic()
@@ -164,7 +170,8 @@ class ServiceTarget:
     def _inspect(self) -> Observed | None:
         """Return the service as the runtime reports it, or None if it is gone.
 
-        An inspection starts a process, so it is done less often while only probes fail.
+        An inspection starts a process. While a running service's health check is still undecided, the
+        previous observation is therefore reused for up to `_REINSPECT_S`.
         """
         before = self._live
         if self._check is not None and before is not None and before.phase is Phase.RUNNING:
@@ -197,7 +204,10 @@ class ServiceTarget:
         return with_exit_judged(live, self._desired.lifetime, None)
 
     def _probe(self, live: Observed, check: HealthCheck) -> tuple[Probe, str]:
-        """Return what the health check has shown so far, and run it again unless it has passed."""
+        """Return the health check's status (passed, pending or exhausted) and its last failure message.
+
+        While the status is pending, this starts another check in the background unless one is running.
+        """
         if self._result is not None and self._result.ok:
             return Probe.PASSED, ""
         detail = self._result.detail if self._result is not None else ""
@@ -225,9 +235,11 @@ class ServiceTarget:
 
 
 def _state_of(live: Observed, host: Host) -> ContainerState:
-    """Describe a service for `readiness.judge`, with the time that it has spent waiting for a CPU.
+    """Convert an observed service into the `ContainerState` that `readiness.judge` takes.
 
-    If the user has set FORGE_MIN_UPTIME, that time is not extended on a busy machine.
+    The result includes the time that the service has waited for a CPU, which lengthens its required uptime on
+    a busy machine. If the user has set FORGE_MIN_UPTIME, that wait is given as 0, so that their value applies
+    as it is.
     """
     return replace(service_state(live), cpu_wait_s=0.0 if is_uptime_configured() else host.cpu_wait_s(live))
 
@@ -235,7 +247,8 @@ def _state_of(live: Observed, host: Host) -> ContainerState:
 def service_health(host: Host, desired: Desired | None, live: Observed, look: Look) -> HealthReport:
     """Check a running service's health and ports once, for `status` and the web page.
 
-    The report has no probe if the service is ready and has no health check.
+    The report's `probe` is the result of the check, or says why the service is not ready. It is None if a
+    ready service has no health check, or if its health could not be judged.
     """
     listeners = host.listeners(live.key)
     if why := mix_up(listeners or ()):

@@ -33,7 +33,8 @@ class LastWait:
     Attributes:
         is_met: True if the resource met the condition when it was read.
         is_applied: True if a step applied the resource, and False if a command or an operator created it.
-        followers: The later steps in the cluster that do more than wait, and so may end the condition.
+        followers: The later steps in the cluster that do more than wait, and so may make the condition false
+            again.
     """
 
     step: Key
@@ -82,10 +83,11 @@ def last_waits(
 def before_run(
     waits: Iterable[LastWait], planned: Collection[Key], records: Mapping[Key, Recorded]
 ) -> list[Recorded]:
-    """Return the records of `wait` steps, without the lasting conditions that this run may undo.
+    """Return updated records of `wait` steps, which stop requiring conditions that this run may undo.
 
-    A condition is lasting if it still held at the end of an earlier run. A planned step that comes after the
-    `wait` may change that. Only the affected records are returned.
+    A record's `lasting` field lists the resources whose awaited condition still held at the end of an earlier
+    run. A resource is dropped from it if it meets the condition at present, and a *planned* step comes after
+    the `wait`. Only the affected records are returned.
     """
     changed: dict[Key, Recorded] = {}
     for wait in waits:
@@ -97,9 +99,10 @@ def before_run(
 
 
 def after_run(waits: Iterable[LastWait], records: Mapping[Key, Recorded]) -> list[Recorded]:
-    """Return the records of `wait` steps, with each condition that holds after the run marked as lasting.
+    """Return updated records of `wait` steps, which list the resources whose condition outlasted the run.
 
-    Later checks require a lasting condition of its resource, since the later steps have not ended it.
+    The resources' UIDs go into each record's `lasting` field, where those that were already lasting stay.
+    Since the later steps did not undo the awaited condition, future readiness checks require it.
     """
     lasting: dict[Key, list[str]] = {}
     for wait in waits:
@@ -109,7 +112,10 @@ def after_run(waits: Iterable[LastWait], records: Mapping[Key, Recorded]) -> lis
 
 
 def _parts(steps: Mapping[Key, StepResource]) -> Iterator[tuple[Key, StepType]]:
-    """Yield the steps in order, with the waits rendered."""
+    """Yield (key, step) for each step in order, with a step that has nested steps replaced by those.
+
+    If a step contains a `wait`, its templates are rendered first, as far as their values are known.
+    """
     for key, resource in steps.items():
         leaves = resource.step.leaves()
         if any(leaf.awaited_condition() for leaf in leaves):

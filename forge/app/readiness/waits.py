@@ -32,7 +32,10 @@ _VARIABLE = "FORGE_MIN_UPTIME"
 _LOADING_UPTIMES = 2.5
 """The time that a program without a probe may need before it serves, in multiples of the minimum uptime."""
 _CLOCK_TOLERANCE_S = 1.0
-"""Kubernetes rounds its times down to whole seconds."""
+"""The seconds by which a container may seem to have started before the action that created it.
+
+Kubernetes rounds its times down to whole seconds.
+"""
 _UNSEEN = Verdict(Cause.STARTING)
 _WAITING = (Decision.WAIT, Decision.FAIL_UNLESS_OTHERS_START)
 
@@ -129,10 +132,11 @@ class Waits:
         search: Search = lambda _: (),
         crashes_since: float = math.inf,
     ) -> None:
-        """Poll the targets until one fails, or none is worth waiting for any longer. Raises Interrupted.
+        """Poll the readiness targets until all are ready or given up on, or until one has failed.
 
-        Each verdict and decision is updated in place. The targets that *search* finds are appended to
-        *awaited*. Only runs that began after the Unix time *crashes_since* count towards a crash loop.
+        A failure is not raised: each `Awaited` gets its verdict and decision in place. The targets that
+        *search* finds are appended to *awaited*. Only container runs that began after the Unix time
+        *crashes_since* count towards a crash loop. Raises Interrupted if the run is cancelled.
         """
         began = time.time()
         token = object()

@@ -87,7 +87,7 @@ class WorkloadTarget:
         return replace(program, containers=containers, reloaded_at=self.reloaded_at)
 
     def status(self, verdict: Verdict) -> WorkloadStatus | None:
-        """Return the status from the last `observe`, or None if that did not find the workload."""
+        """Return the workload's status as `observe` last saw it, or None if `observe` has never found it."""
         if not self._objects:
             return None
         return workload_status(str(self.owner.cluster), self._objects[0], self._pods, verdict)
@@ -99,7 +99,7 @@ class WorkloadTarget:
         return next(filter(None, map(self.builds.earlier_build_in, self._pods)), "")
 
     def _as_operand(self, kube: Kube, live: Object, program: Program) -> Program:
-        """Return the state of a workload that an operator owns, allowing for what the operator will still do.
+        """Adjust the readiness state of a workload that an operator owns, for what the operator will fix.
 
         The operator replaces old pods and retries failed Jobs itself, so neither has to fail the wait.
         """
@@ -113,7 +113,10 @@ class WorkloadTarget:
         return program if for_lab == verdict else Program(controller=for_lab)
 
     def _owning_resources(self, kube: Kube, live: Object) -> list[Object]:
-        """Fetch the custom resources that own a workload, either directly or as the lab's applied object."""
+        """Fetch the custom resources among a workload's direct owners and its `root`.
+
+        `root` is the object that a step applied and that owns the workload, perhaps through other objects.
+        """
         addresses = {}
         for one in live["metadata"].get("ownerReferences") or ():
             addresses[one["uid"]] = (one["apiVersion"], one["kind"], self.ref.namespace, one["name"])
@@ -139,9 +142,10 @@ class WorkloadTarget:
         return program
 
     def _allowed_images(self, live: Object) -> Mapping[str, Collection[str]]:
-        """Return the image ids that each container of a restartable workload may run.
+        """Return, by container name, the IDs of the lab's image builds that the workload's pods may run.
 
-        Other kinds are not restarted for a new build, and only get a warning.
+        The result is empty if images are not checked. It is also empty for a Job or a bare pod, which Forge
+        does not restart for a new build.
         """
         if self.builds is None or self.ref.kind not in KINDS:
             return {}

@@ -177,9 +177,9 @@ class DiskFull(FaultKind):
             journal.remove_fault(fault)
 
     def lapse(self, fault: Fault, lab: LabView) -> str:  # noqa: ARG002 - it cannot lapse
-        """Return "", because this fault cannot lapse.
+        """Return "", because a `disk-full` fault never counts as having lost its effect.
 
-        Space that the service frees itself is part of its effect.
+        If the service frees space itself, that is part of its reaction to the fault.
         """
         return ""
 
@@ -253,7 +253,8 @@ def _volumes(
 ) -> list[Observed]:
     """Return the named volumes that a service mounts, on which a disk fault acts.
 
-    Raises UsageError FG0840 if the service mounts none, or if its writes would bypass one of them.
+    Raises UsageError FG0840 if the service mounts none, or if its writes would not reach one of them, as when
+    another mount covers a folder inside the volume.
     """
     mounted = context.host.disks.mounted_by(service)
     volumes = [live for key, live in observed.items() if is_named_volume(key) and live.id in mounted]

@@ -31,9 +31,10 @@ from forge.stack.drift import observe_objects
 
 
 class HaltingFault(FaultKind):
-    """A fault that stops, kills or pauses its target.
+    """The base class of the faults that stop, kill or pause a service, a workload or a cluster.
 
-    `up`'s planner later starts a service or cluster again.
+    Its `restore` handles only workloads. A service or a cluster is started again by the plan that `up` or
+    `fault restore` makes.
     """
 
     @abstractmethod
@@ -110,7 +111,11 @@ class HaltingFault(FaultKind):
         return fault, lambda recorded: self.halt_workload(recorded, context.apply_context(name))
 
     def _require_replaceable(self, context: FaultContext, target: FaultTarget, pod: Object) -> None:
-        """Refuse to stop or kill an ownerless pod, unless the kubelet will restart its containers."""
+        """Refuse to stop or kill a pod that has no owner, because no controller would replace it.
+
+        A kill is allowed if Forge can reach the cluster's kind nodes and the pod's `restartPolicy` is not
+        `Never`, since the kubelet then restarts the containers.
+        """
         if not self.ends_processes or not workloads.is_unowned_pod(pod):
             return
         clusters = context.adapters.clusters
@@ -158,7 +163,10 @@ def _require_nodes(context: FaultContext, fault: Fault, hint: str) -> None:
 
 
 def service_lapse(fault: Fault, lab: LabView) -> str:
-    """Return why a halted service is running in spite of its fault, or "" if it is still halted."""
+    """Return a message if a service that a fault stopped or paused runs again, even in part, or else "".
+
+    The result is always "" for a fault on a cluster or a workload, which are not checked.
+    """
     live = lab.services.get(fault.key) if fault.key.kind == TargetType.SERVICE else None
     if live is not None and live.phase is Phase.RUNNING:
         return f"{fault.key} runs again"

@@ -95,9 +95,9 @@ class TrafficFault(FaultKind):
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:
         """Return a reason if the test's requests bypassed this network fault, and otherwise "".
 
-        A reason is returned if this machine sends requests directly to the target, and the fault has met no
-        traffic between the target and its peers. For any other target, or with named peers, a lack of traffic
-        may simply mean that the requests do not need that link.
+        A reason is returned if this machine sends requests directly to the target, and no traffic has passed
+        between the target and its peers since the fault began. For any other target, or with named peers, a
+        lack of traffic may simply mean that the requests do not need that link.
         """
         target = Key(fault.target.type.value, fault.target.name)
         if fault.has_named_peers or not lab.gets_requests(target) or self.has_met_traffic(fault, lab):
@@ -156,7 +156,10 @@ def _prepare_links(context: FaultContext, request: FaultRequest, faults: list[Fa
 
 
 class DroppingFault(TrafficFault):
-    """A network fault that only drops packets, which a node's firewall can also do between pods."""
+    """The base class of `partition` and `loss`, the network faults that only drop packets.
+
+    Unlike `delay`, they can also target a workload, because a node's firewall can drop packets between pods.
+    """
 
     targets = (*TrafficFault.targets, TargetType.WORKLOAD)
     settings: ClassVar[tuple[str, ...]] = (*TrafficFault.settings, "pod")
@@ -177,7 +180,7 @@ class DroppingFault(TrafficFault):
         return injections
 
     def injections_outside_pods(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
-        """Validate the targets that are services or clusters, and return their faults."""
+        """Validate the targets that are services or clusters, and return the injection for each of them."""
         return super().injections(context, request)
 
     def restore(self, fault: Fault, context: RestoreContext) -> None:
@@ -197,7 +200,11 @@ class DroppingFault(TrafficFault):
 
 @final
 class Partition(DroppingFault):
-    """Cut targets off. A whole cluster is cut off by its driver, and its fault then has no `traffic`."""
+    """The `partition` fault, which drops all packets between its targets and their peers.
+
+    A cluster for which no peers or direction are given is disconnected by its driver instead of by link
+    rules. The record of that fault then has no `traffic`.
+    """
 
     mode = FaultMode.PARTITION
     swept = TrafficFault.targets
