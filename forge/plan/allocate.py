@@ -1,6 +1,7 @@
 """Allocate a lab's subnet, service addresses, cluster blocks and load-balancer pools.
 
-An allocation is stable while its owner remains in forge.yaml; new owners take the first free range. A
+A service or cluster keeps its addresses while it remains in forge.yaml and the subnet and pool size stay the
+same. A new one takes the first free range. A
 container engine's subnet is split into quarters:
 
     first      the gateway and addresses that the engine assigns (cluster nodes)
@@ -38,12 +39,15 @@ _LOOPBACK_BLOCKS = range(16, 255)
 
 
 _BLOCK = 4096
-"""Addresses in a cluster's /20 block. Half are for pods, far more than one machine runs."""
+"""The number of IP addresses in an embedded cluster's /20 block.
+
+Half are for pods, which is far more than one machine runs.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class AllocationRequest:
-    """The addresses that a lab needs.
+    """A lab's request for a subnet, service IP addresses and load-balancer pools.
 
     Attributes:
         environment: The lab's name, whose hash decides where the search for a free subnet starts.
@@ -87,10 +91,11 @@ def is_allocated(request: AllocationRequest, recorded: Allocation) -> bool:
 
 
 def allocate(request: AllocationRequest, recorded: Allocation, taken: Mapping[str, str]) -> Allocation:
-    """Keep the recorded addresses and allocate the missing ones.
+    """Return a lab's subnet, service addresses and pools, keeping recorded ones and allocating the rest.
 
-    `taken` maps each CIDR in use outside this environment to its user. Raises UsageError if the configured
-    subnet is too small, OperationFailed if it is in use or no subnet is free.
+    Recorded addresses are dropped if the subnet changes. `taken` maps each CIDR in use outside this lab to
+    its user. Raises UsageError if the subnet is too small, and OperationFailed if it is in use, no subnet is
+    free or no service address is left.
     """
     if not request.network:
         return Allocation()
@@ -117,7 +122,7 @@ def service_range(runtime: str, subnet: str) -> Iterator[IPv4Address]:
 
 @dataclass(frozen=True, slots=True)
 class BlockLayout:
-    """Layout of an embedded cluster's /20: two addresses, then the Service and pod CIDRs.
+    """The addresses within an embedded cluster's /20: API server, node, Service CIDR and pod CIDR.
 
     The load-balancer pool lies between the two CIDRs.
     """
@@ -129,7 +134,11 @@ class BlockLayout:
 
 
 def block_layout(block: str) -> BlockLayout:
-    """Split a block: 512 addresses for the cluster, 512 for Services, 1,024 for the pool, 2,048 for pods."""
+    """Divide an embedded cluster's /20 CIDR into its API and node addresses, Service CIDR and pod CIDR.
+
+    The block has 512 addresses for the cluster itself, 512 for Services, 1,024 for the load-balancer pool and
+    2,048 for pods.
+    """
     network = IPv4Network(block)
     return BlockLayout(
         api=str(network[1]),
@@ -265,7 +274,7 @@ def _range(pool: str) -> tuple[int, int]:
 
 
 def _size(pool: str | None) -> int:
-    """Addresses in a pool; 0 for none."""
+    """Return the number of IP addresses in a range written as `first-last`, or 0 for None."""
     if pool is None:
         return 0
     first, last = _range(pool)
@@ -284,7 +293,7 @@ def _subnet_full(what: str, why: str, hint: str) -> UsageError:
 def _candidates(request: AllocationRequest) -> Iterator[IPv4Network]:
     """Yield the candidate subnets, starting at a hash of the lab's name.
 
-    The same lab therefore gets the same subnet each time, and two labs rarely try the same one first.
+    The same lab therefore tries the same subnet first each time, and two labs rarely start with the same one.
     """
     if traits_of(request.runtime).uses_loopback:
         blocks: Iterable[IPv4Network] = [IPv4Network(f"127.{x}.0.0/16") for x in _LOOPBACK_BLOCKS]

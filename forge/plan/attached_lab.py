@@ -72,12 +72,18 @@ def _dependencies(container: ProjectContainer, attachment: Attachment) -> list[s
 
 
 def container_fingerprint(container_id: str) -> str:
-    """Return the fingerprint of an attached container. Its settings cannot change, so its id is enough."""
+    """Return the value that stands in for the configuration hash of an attached project's container.
+
+    Compose replaces a container to change its settings, so the container's id is enough.
+    """
     return f"container:{container_id}"
 
 
 def desired_resources(attachment: Attachment) -> dict[Key, Desired]:
-    """Return an attachment's parts as desired resources, for the health checks and ports of `status`."""
+    """Describe an attached Compose project's containers, or an attached kind cluster, as `Desired` values.
+
+    `status` reads their health checks and ports.
+    """
     desired = {}
     if attachment.is_cluster:
         for key in (Key("cluster", attachment.name), workloads_key(attachment.name)):
@@ -106,7 +112,10 @@ def desired_resources(attachment: Attachment) -> dict[Key, Desired]:
 
 
 def workloads_key(cluster: str) -> Key:
-    """Return the key of the record that lists an attached cluster's workloads, as a lab's step would."""
+    """Return the state key under which the workloads of an attached kind cluster are recorded.
+
+    It has the form of a stack step's key, because an ordinary lab records its workloads under its steps.
+    """
     return Key("step", f"{cluster}/attached/workloads")
 
 

@@ -130,7 +130,10 @@ class Attachment:
         return [one.name for one in self.containers if one.is_job and one.service not in awaited]
 
     def compose_command(self, verb: str, names: Iterable[str] = ()) -> str:
-        """Return a Compose command for these containers. With `-p`, most verbs need no Compose file."""
+        """Return a command such as `docker compose -p shop start web`, in backticks for use in a message.
+
+        *names* are Forge's names of the containers. With `-p`, most Compose commands need no Compose file.
+        """
         wanted = set(names)
         services = sorted({one.service for one in self.containers if one.name in wanted})
         return f"`{shlex.join([self.runtime, 'compose', '-p', self.name, *verb.split(), *services])}`"
@@ -202,7 +205,10 @@ def _free_name(container: ProjectContainer, taken: Collection[str], *, is_replic
 
 
 def _with_last_addresses(now: ProjectContainer, before: ProjectContainer | None) -> ProjectContainer:
-    """Keep the addresses and automatic ports of a stopped container, which the engine no longer reports."""
+    """Fill in a stopped container's IP addresses and automatic host ports from its earlier record.
+
+    The engine does not report them for a stopped container. A container that was replaced inherits nothing.
+    """
     if before is None or before.id != now.id:
         return now
     networks = {name: address or before.networks.get(name, "") for name, address in now.networks.items()}

@@ -1,4 +1,4 @@
-"""Parse a Containerfile, to find its parent images and the context files that it copies or runs on."""
+"""Parse a Containerfile, to find its parent images, the files it copies, and the RUNs that may read them."""
 
 from __future__ import annotations
 

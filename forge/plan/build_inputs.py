@@ -21,7 +21,10 @@ def changed_inputs_text(image: Observed) -> str:
 
 
 def edited_images_in_use(plan: Plan, observed: Mapping[Key, Observed]) -> dict[Key, list[str]]:
-    """Map each image whose files have changed since its last build to the services that run from it."""
+    """Map each image whose files have changed since its last build to the running services that use it.
+
+    An image that no running or paused service uses is left out.
+    """
     users: dict[Key, list[str]] = {}
     for key, desired in plan.desired.items():
         if key.kind != "service" or key not in observed or not observed[key].is_active:

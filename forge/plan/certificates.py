@@ -19,7 +19,8 @@ _DAY: Final = 86400.0
 def renewal_reason(made_at: float, not_after: float, now: float) -> str:
     """Return why a certificate needs renewal, or an empty string. Times are Unix seconds.
 
-    A certificate issued in the future, because the clock was set back, is not yet valid and is renewed too.
+    A certificate is renewed when less than a third of its lifetime is left. It is also renewed if its issue
+    date is more than a day in the future, as after the clock was set back.
     """
     if now < made_at - _DAY:
         return "its issue date is in the future"
@@ -54,7 +55,10 @@ def path_lengths(parents: Mapping[str, str | None]) -> dict[str, int]:
 
 
 def destination_conflicts(places: Iterable[tuple[str, str]]) -> Iterator[str]:
-    """Yield a message for each destination with two writers, given (writer, destination) pairs."""
+    """Yield an error message whenever two certificates would be written to the same folder or Secret.
+
+    *places* holds pairs of a certificate's description, such as `certificate web`, and its destination.
+    """
     first: dict[str, str] = {}
     for who, where in places:
         other = first.setdefault(where, who)
@@ -63,7 +67,11 @@ def destination_conflicts(places: Iterable[tuple[str, str]]) -> Iterator[str]:
 
 
 def invalid_names(wanted: AuthorityResource | LeafResource) -> Iterator[str]:
-    """Yield a message for each name that X.509 does not allow."""
+    """Yield a message for each invalid name in a certificate's subject or alternative names.
+
+    It checks the length of the common name and the organization, and that DNS names and URIs are printable
+    ASCII without spaces.
+    """
     for what, text in (("commonName", wanted.common_name), ("organization", wanted.organization)):
         if text is not None and len(text) > MAX_NAME:
             yield f"{what} {text!r} has {len(text)} characters; the limit is {MAX_NAME}"

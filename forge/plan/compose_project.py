@@ -15,7 +15,9 @@ from forge.spec.compose.project import lab_name
 
 
 def require_project(running: str, wanted: str, other_way: str) -> None:
-    """Raise UsageError FG0405 if the lab's project name and the command's are both known, and differ.
+    """Refuse a command whose Compose project name differs from the name that the lab was started with.
+
+    Raises UsageError FG0405. The check is skipped if either name is empty.
 
     Args:
         other_way: An alternative to `--name`, which the error's hint suggests.

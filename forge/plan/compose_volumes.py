@@ -21,7 +21,11 @@ from forge.spec.compose.project import lab_name
 
 
 def with_compose_names(desired: Mapping[Key, Desired], names: Mapping[str, str]) -> dict[Key, Desired]:
-    """Add Compose's name to each volume of a Compose file, so that a new volume is labelled with it."""
+    """Return the desired resources, with each volume in *names* given the name that Compose would use.
+
+    *names* maps a volume's name in the lab to Compose's name for it, such as `shop_data`. A new volume gets
+    that name as a label.
+    """
     labelled = dict(desired)
     for key, volume in desired.items():
         if key.kind == "volume" and key.name in names:
@@ -31,15 +35,19 @@ def with_compose_names(desired: Mapping[Key, Desired], names: Mapping[str, str])
 
 
 def is_shared(held: Collection[str]) -> bool:
-    """Return True if a volume holds the data of several Compose names, or of unknown ones.
+    """Return True unless a lab's volume is known to hold the data of exactly one Compose volume.
 
-    *held* is the set of those names. Only an earlier release can have left a volume in that state.
+    *held* has the names of the Compose volumes, such as `dev_data` and `test_data`, as which the volume has
+    been used. Only an earlier release can have left a volume with several names, or with unknown ones.
     """
     return len(held) != 1 or UNKNOWN_NAME in held
 
 
 def second_name_refusal(volume: str, held: Collection[str], meant: str) -> UsageError | None:
-    """Return the error FG0961 if a volume would be used under a second Compose name, or else None.
+    """Return the error FG0961 if a lab's volume holds one Compose volume's data and is wanted for another.
+
+    That happens when `name: ${STAGE}_data` resolves to another name than before. Returns None if the name is
+    the same, or if an earlier release has already left the volume shared between names.
 
     Args:
         held: The Compose names whose data the volume already holds.
@@ -60,12 +68,14 @@ def second_name_refusal(volume: str, held: Collection[str], meant: str) -> Usage
 
 
 def sharing_warning(volume: str, held: Collection[str], meant: str, *, has_own_name: bool) -> str:
-    """Return the warning for a volume that holds several Compose names' data, or "" if none is needed.
+    """Return a warning if a lab's volume may hold the data of several Compose volumes, or else "".
 
-    *held* are those names, and *meant* is the one that this command uses.
+    *held* has the names of the Compose volumes as which it has been used, and *meant* is the name that this
+    command uses.
 
-    A volume without a `name` changes its name only with the project's, which is rare. If nothing is known
-    about such a volume, one warning is enough, and later commands are silent until a second name appears.
+    A volume without a `name` in the Compose file changes its name only with the project's, which is rare. If
+    nothing is known about such a volume, one warning is enough, and later commands are silent until a second
+    name appears.
     """
     if not is_shared(held):
         return ""

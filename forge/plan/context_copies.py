@@ -53,7 +53,8 @@ class ContextCopy:
     def feeds_a_command(self, path: str) -> bool:
         """Return True if a later RUN instruction probably reads this file.
 
-        That is so if the file is copied by name, is a dependency list, or appears in the RUN's script.
+        That is so if the file is copied by name, lists dependencies as `package.json` does, or appears in the
+        RUN's script.
         A RUN that merely follows the COPY of the file's folder does not count.
         """
         if not self.runs:

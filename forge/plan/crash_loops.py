@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from forge.plan.values import EndedRun
 
 SLOW_START_S = 60.0
-"""A program that exits within this time has most likely failed to start."""
+"""The longest run, in seconds, after which a program's exit is taken for a failure to start."""
 _REGULAR_RUNS = 3
 _REGULAR_SPREAD = 1.25
 _MARGIN = 1.5

@@ -25,7 +25,11 @@ class ServiceRun:
 
     @property
     def is_dead(self) -> bool:
-        """Whether the service is down, although no command or fault has stopped it."""
+        """Whether the service has crashed and is down.
+
+        It is False if a command or a fault stopped the service, if a fault has filled its disk, or if it is a
+        one-off job that succeeded earlier and only failed when repeated.
+        """
         if self.is_held or self.has_full_disk or self.live.phase is Phase.STOPPED:
             return False
         if self.live.detail == REPEAT_FAILED:
@@ -43,9 +47,10 @@ def unexplained_exits(before: Mapping[str, ServiceRun], after: Mapping[str, Serv
 
 
 def deaths(before: Mapping[str, ServiceRun], after: Mapping[str, ServiceRun]) -> dict[str, str]:
-    """Return those `crashes` in which a running service went down, and was not started again.
+    """Return how each service crashed that was running at the first observation and has stayed down.
 
-    A command that starts or restarts services cannot be the cause of these.
+    The result maps a service's name to a phrase such as "exited with 1". A service that was started again in
+    between is left out, so a command that starts or restarts services cannot be the cause.
     """
     found = {}
     for name, how in crashes(before, after).items():

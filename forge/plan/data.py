@@ -79,7 +79,7 @@ UNKNOWN_NAME = ""
 
 @dataclass(frozen=True, slots=True)
 class VolumeClaims:
-    """The facts that can prevent `down -v` from deleting a kept volume.
+    """The facts that decide whether `down -v` must spare a named volume that a plain `down` keeps.
 
     Attributes:
         declared: The volumes that the lab's files use now. As with Compose, no others are deleted.

@@ -21,7 +21,10 @@ DOWN: Final = "down"
 CLUSTER_DELETE: Final = "cluster delete"
 POWER_LOSS: Final = "fault power-loss"
 SWEEP: Final = "a sweep's renewal"
-"""The policy name of a sweep's reset. The sweep deletes only what it created; see forge/sweep/reset.py."""
+"""The `DeletionPolicy.command` under which a fault sweep resets a lab between rounds.
+
+It may delete data, because the sweep deletes only what it created; see forge/sweep/reset.py.
+"""
 _EXIST_TO_DELETE: Final = frozenset({DOWN, CLUSTER_DELETE, POWER_LOSS, SWEEP})
 
 
@@ -84,9 +87,9 @@ class DeletionPolicy:
 
     @property
     def discards_layers(self) -> bool:
-        """Whether this command may discard the files that a container wrote outside its volumes.
+        """Whether this command may discard a container's writable layer although it may delete no other data.
 
-        Only `up --watch` may, as `docker compose watch` does.
+        That is true only of `up --watch`, which behaves like `docker compose watch`.
         """
         return self.command == SAVE
 
@@ -115,9 +118,12 @@ class DeletionPolicy:
     def check(self, deletion: Deletion) -> None:
         """Check that one deletion is allowed, and raise an error if it is not.
 
-        Raises NotOurs FG0876 if the lab does not own the target, unless forge.yaml asks for the deletion. If
-        the target holds data, raises UsageError FG0874 if this command may not delete data, and FG0875 if the
-        plan did not warn about the loss.
+        Raises NotOurs FG0876 if the lab does not own the target. If the target holds data, raises UsageError
+        FG0874 if this command may not delete data, and FG0875 if the plan of `up` did not warn about the
+        loss.
+
+        A deletion that forge.yaml asks for needs neither ownership nor a warning. Commands whose purpose is
+        to delete, such as `down`, need no warning either.
         """
         if not deletion.is_ours and not deletion.is_requested:
             raise NotOurs(

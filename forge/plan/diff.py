@@ -42,7 +42,8 @@ def diff(
 ) -> tuple[Change, ...]:
     """Return one change per resource, KEEP included, that turns *observed* into *desired*.
 
-    Only resources labelled with this environment's id are changed or removed. Raises NotOurs, listing every
+    Apart from images, which have no owner, only resources labelled with this lab's id are changed or removed.
+    Raises NotOurs, listing every
     conflict, if a desired name belongs to another owner, and UsageError if a volume's size has changed.
     """
     wanted = {d.key: d for d in desired}
@@ -105,9 +106,10 @@ def _skip_deleted_clusters(changes: dict[Key, Change], observed: Mapping[Key, Ob
 
 
 def _loses_contents(verb: Verb, cluster: Observed | None) -> bool:
-    """Return True if a cluster's objects disappear with it, and so need not be removed one by one.
+    """Return True if this action on a cluster destroys its objects, which then need no removal of their own.
 
-    An `existing` cluster still needs its cleanup, unless the lab brought it up and it is gone.
+    Forge does not delete a cluster with the driver `existing`, so its objects must be removed one by one. The
+    exception is one that a step of this lab created, if it is being replaced or does not run.
     """
     if verb not in (Verb.REMOVE, Verb.REPLACE):
         return False
@@ -239,7 +241,7 @@ def _missing(desired: Desired, recorded: Recorded | None) -> Change:
 
 
 def _running(desired: Desired, found: Observed, recorded: Recorded | None) -> Change:
-    """Return the change for an existing, up-to-date resource: keep it, start it or wait for its health."""
+    """Return the change for an existing resource with an unchanged configuration: KEEP, START or WAIT."""
     key = desired.key
     match found.phase:
         case Phase.PRESENT:
@@ -282,9 +284,10 @@ def _propagate_replacements(
 
 
 def _propagate_updates(wanted: Mapping[Key, Desired], changes: dict[Key, Change]) -> None:
-    """Mark a resource for update when a resource in its `follows` changes, transitively.
+    """Change a KEEP or WAIT in *changes* to an UPDATE if a resource in its `Desired.follows` changes.
 
-    A WAIT does not count as a change.
+    This repeats until every indirect dependent is covered. Only a creation, start, update or replacement
+    counts as a change, and a service with `autoStart: false` is left alone.
     """
     waiting = True
     while waiting:
@@ -301,7 +304,11 @@ def _propagate_updates(wanted: Mapping[Key, Desired], changes: dict[Key, Change]
 def _recheck_health(
     wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed], changes: dict[Key, Change]
 ) -> None:
-    """Put running services through their health check again when a cluster that they depend on starts."""
+    """Plan a new health check for unchanged running resources that depend on a cluster which changes.
+
+    The cluster may be created, started, updated or replaced, and the dependency may be indirect. Only
+    resources that `up` waits for are checked.
+    """
     dependents: dict[Key, list[Key]] = {}
     for key, desired in wanted.items():
         for need in desired.needs:
@@ -330,7 +337,10 @@ def _note_swapped_volumes(
 
 
 def _note_abandoned_volumes(observed: Mapping[Key, Observed], changes: dict[Key, Change]) -> None:
-    """Add a note to the plan when a removed resource leaves data that a renamed one would not get."""
+    """Add a note to a service's removal in the plan if it leaves data behind in an anonymous volume.
+
+    The removal may really be a rename, and the service would start without that data under its new name.
+    """
     lasting = {live.id for key, live in observed.items() if is_named_volume(key) or live.kept}
     for key in [key for key, change in changes.items() if change.verb is Verb.REMOVE]:
         for target, volume in observed[key].volumes.items():

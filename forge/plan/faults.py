@@ -39,7 +39,10 @@ OVERDUE_S: Final = 10.0
 
 
 class FaultMode(StrEnum):
-    """The names under which faults are stored. Each has a class in forge/app/faults/kinds."""
+    """The kinds of fault, such as `pause` or `delay`, as the state file spells them.
+
+    Each has a class in forge/app/faults/kinds.
+    """
 
     STOP = "stop"
     KILL = "kill"
@@ -112,7 +115,7 @@ KINDS: Final = {
     "StatefulSet": ("statefulset", "statefulsets", "sts"),
     "ReplicaSet": ("replicaset", "replicasets", "rs"),
 }
-"""Scalable apps/v1 kinds and their command-line aliases."""
+"""The workload kinds that a fault can scale to zero, each with its spellings in a fault's target."""
 API_VERSION: Final = "apps/v1"
 POD: Final = "Pod"
 """The kind of a target that is one pod. Some operators create pods without a workload."""
@@ -120,7 +123,10 @@ POD: Final = "Pod"
 
 @dataclass(frozen=True, slots=True)
 class FaultTarget:
-    """A service, cluster or workload. Only workloads set cluster, kind and namespace (None matches any)."""
+    """The service, cluster or Kubernetes workload at which a fault is aimed.
+
+    Only a workload sets `cluster`, `kind` and `namespace`. A namespace of None matches any namespace.
+    """
 
     type: TargetType
     name: str
@@ -244,7 +250,11 @@ class Fault:
 
     @property
     def key(self) -> Key:
-        """Key of the action that restores the target."""
+        """The key of the plan action that ends this fault.
+
+        For a stopped, killed or paused service or cluster, it is that resource's own key. Any other fault has
+        a key of the kind `fault`.
+        """
         target = self.target
         keeps_running = self._is_named_by_mode or self.mode is FaultMode.PARTITION
         if target.type is TargetType.WORKLOAD or keeps_running:
@@ -258,7 +268,11 @@ class Fault:
 
 
 def with_fault(faults: Iterable[Fault], new: Fault) -> tuple[Fault, ...]:
-    """Return *faults* with a new one. A workload that is faulted twice keeps its original replica count."""
+    """Return the records of the active faults with *new* added, or merged into a record of the same name.
+
+    A merge keeps the first record's data for undoing the fault, such as the original replica count. If the
+    workload or container has been replaced since, *new* replaces the old record instead.
+    """
     kept = {fault.name: fault for fault in faults}
     old = kept.get(new.name)
     # A second fault on the same target finds it already scaled to 0 or stopped. The first record has the
@@ -290,7 +304,7 @@ def _matches(held: FaultTarget, wanted: FaultTarget) -> bool:
 
 
 def faulted_uids(faults: Iterable[Fault]) -> frozenset[str]:
-    """Return the UIDs of workloads with an active fault."""
+    """Return the Kubernetes UIDs that these faults have recorded for their target workloads."""
     return frozenset(fault.uid for fault in faults if fault.uid)
 
 
@@ -301,12 +315,14 @@ def services_with_full_disks(faults: Iterable[Fault]) -> list[Key]:
 def with_faults_restored(
     faults: Iterable[Fault], desired: Mapping[Key, Desired], *, partial: bool = False
 ) -> dict[Key, Desired]:
-    """Extend the desired state so that `up` ends the active faults.
+    """Return the desired state, extended so that `up` ends the active faults.
 
-    Faulted services start regardless of autoStart, and workloads and partitions are restored before any step
-    runs in their cluster. The action that ends a network fault has no dependencies, so it starts no cluster
-    or service. In a *partial* run, such as a service's restart, nothing depends on that action either, so the
-    network fault stays.
+    Faulted services start regardless of autoStart. Workloads and partitions are restored before any step runs
+    in their cluster.
+
+    The action that ends a fault with `traffic`, such as a delay, has no dependencies, so it starts no cluster
+    or service. In a *partial* run, such as a service's restart, nothing depends on that action either, so
+    that fault stays.
     """
     wanted = dict(desired)
     for fault in faults:
@@ -370,7 +386,10 @@ def with_other_faults_kept(
 
 
 def with_fault_causes(faults: Iterable[Fault], changes: Iterable[Change]) -> tuple[Change, ...]:
-    """Set the fault as the cause of each change that restores one, for display in the plan."""
+    """Return the changes, with a cause such as "undoes fault stop service/db" on those that end a fault.
+
+    The plan shows these changes as a START. A resource that is replaced or created keeps its own cause.
+    """
     ended = {fault.key: fault for fault in faults}
     return tuple(
         Change(Verb.START, change.key, ended[change.key].cause)

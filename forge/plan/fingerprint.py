@@ -39,7 +39,10 @@ _PLAIN = re.compile(r"[0-9a-f]{32,64}")
 
 
 def fingerprint(resource: Resource | LabResource) -> str:
-    """Hash a resource. Class and field names are included, so renaming one replaces running resources."""
+    """Return the hash of a resource's settings, with which `up` detects edits of forge.yaml.
+
+    Class and field names are part of the hash, so renaming one in Forge's code replaces running resources.
+    """
     text = json.dumps(_plain(resource), sort_keys=True, separators=(",", ":"), ensure_ascii=False)
     return hashlib.sha256(text.encode()).hexdigest()[:LENGTH]
 
@@ -54,7 +57,10 @@ def keyed(item: T, key: bytes) -> T:
 
 
 def has_other_key(item: Observed | Recorded | None, key: bytes) -> bool:
-    """Return True if an item's hash was made with a key that has since been lost, and cannot be compared."""
+    """Return True if a resource's stored hash is an HMAC made with another key than *key*.
+
+    That happens when the lab's random key was lost. Such a hash cannot be compared with a new one.
+    """
     value = None if item is None else item.id if item.key.traits.keyed_field == "id" else item.fingerprint
     return value is not None and "-" in value and not value.startswith(_prefix(key))
 

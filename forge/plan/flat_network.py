@@ -1,7 +1,9 @@
-"""Allocate the pod and Service ranges of flat networks, and keep their routes in partial runs.
+"""Allocate the pod and Service CIDRs of clusters on a flat network, where pods reach other clusters.
 
-A range is stable while its cluster remains in forge.yaml. That includes a cluster that leaves its flat
-network, because other ranges would replace it.
+The module also adds the routes between those clusters to a run that covers only a part of the lab.
+
+A CIDR is stable while its cluster remains in forge.yaml. That includes a cluster that leaves its flat
+network, because a change of its CIDRs would make `up` replace the cluster.
 """
 
 from __future__ import annotations
@@ -120,9 +122,11 @@ def _refuse_overlap(
 def with_routes(
     desired: Mapping[Key, Desired], only: tuple[Key, ...], running: Collection[Key]
 ) -> tuple[Mapping[Key, Desired], tuple[Key, ...]]:
-    """Add the routes to and from a partial run's clusters to that run, without adding further clusters.
+    """Extend a run that covers only the resources in *only* with the IP routes of its clusters.
 
-    `running` has the recorded resources that no fault has stopped.
+    Returns the new *desired* and *only*. The flat-network routes to and from those clusters are added without
+    the dependencies that would bring up further clusters. *running* has the recorded resources that no fault
+    has stopped.
     """
     routes = {key: d.resource for key, d in desired.items() if isinstance(d.resource, RoutesResource)}
     if not routes or not only:

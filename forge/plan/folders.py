@@ -1,4 +1,4 @@
-"""Describe the user's own folders to which services can write. No I/O."""
+"""Types and path helpers to find the host folders that services can write to. No I/O."""
 
 from __future__ import annotations
 

@@ -34,7 +34,10 @@ def forward_binding(forward: Forward, allocated: Mapping[str, int]) -> PortBindi
 
 
 def host_ports(spec: Environment, allocated: Mapping[str, int]) -> Iterator[tuple[Key, PortBinding]]:
-    """Yield every host port on which the lab listens, with the key of the resource that listens."""
+    """Yield the host port of each service's or cluster's `ports` and of each forward, with its owner's key.
+
+    Ports that only a cluster's `kindConfig` maps are not included.
+    """
     for service in spec.spec.services:
         for binding in port_bindings(service, allocated):
             yield Key("service", service.name), binding

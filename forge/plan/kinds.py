@@ -1,7 +1,7 @@
-"""The traits of each kind of resource, which planning and scheduling need.
+"""A table of how each kind of resource, such as a volume or a service, is ordered and deleted.
 
-They are here, and not in the kinds' own modules, because they must be known from a key alone: `down` has no
-forge.yaml, and the public functions `diff` and `order` get no catalog.
+These traits are here, and not in the kinds' own modules, because they must be known from a resource's key
+alone: `down` has no forge.yaml, and the public functions `diff` and `order` get no catalog.
 """
 
 from __future__ import annotations
@@ -73,4 +73,4 @@ TRAITS: Mapping[str, KindTraits] = {
 """The traits of each kind, in the order in which plans list the kinds."""
 
 NO_TRAITS = KindTraits()
-"""The traits of a fault, and of any kind that this release does not know."""
+"""The all-default `KindTraits` for a key whose kind is not in TRAITS, such as a fault's key."""

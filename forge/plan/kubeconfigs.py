@@ -1,7 +1,7 @@
 """Merge Forge's clusters into a user's kubeconfig and remove them again.
 
 Forge tags its entries with an extension that holds the environment id, which kubectl preserves. Untagged
-entries are never changed.
+entries stay, unless `merge_entries` adds one of the same name; `conflicting_entries` finds those beforehand.
 """
 
 from __future__ import annotations
@@ -19,7 +19,10 @@ _LISTS: Final = (("clusters", "cluster"), ("users", "user"), ("contexts", "conte
 def conflicting_entries(
     document: KubeconfigDocument, new: KubeconfigDocument, owner: Owner
 ) -> tuple[str, ...]:
-    """List entries of `new` whose names belong to another owner, such as `context kind-east`."""
+    """List the entries of the kubeconfig `new` whose names *document* already uses for something else.
+
+    That is any cluster, user or context that is not tagged as this lab's. An example is `context kind-east`.
+    """
     found = []
     for many, one in _LISTS:
         for entry in _entries(new, many):
@@ -30,9 +33,10 @@ def conflicting_entries(
 
 
 def merge_entries(document: KubeconfigDocument, new: KubeconfigDocument, owner: Owner) -> KubeconfigDocument:
-    """Replace the owner's entries, and any with the same names, by those of `new`.
+    """Return the kubeconfig *document* with this lab's clusters, users and contexts replaced by `new`.
 
-    The current context is kept if it still exists; otherwise it becomes the first one in `new`.
+    Other entries that have the same name as one in `new` are replaced too. The current context is kept if it
+    still exists; otherwise it becomes the first one in `new`.
     """
     result = remove_entries(document, owner)
     for many, one in _LISTS:
@@ -47,7 +51,10 @@ def merge_entries(document: KubeconfigDocument, new: KubeconfigDocument, owner: 
 
 
 def remove_entries(document: KubeconfigDocument, owner: Owner) -> KubeconfigDocument:
-    """Remove the owner's entries, clearing the current context if it was one of them."""
+    """Return a kubeconfig without this lab's clusters, users and contexts.
+
+    `current-context` is cleared if it names no remaining context.
+    """
     result = dict(document)
     for many, one in _LISTS:
         result[many] = [e for e in _entries(document, many) if not _is_ours(e, one, owner)]

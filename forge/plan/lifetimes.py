@@ -1,6 +1,7 @@
 """Decide what it means that a service has exited with 0. No I/O.
 
-The code alone says nothing: a migration ends with 0, and so does PostgreSQL after `docker stop`. So a service
+The exit code alone says nothing: a migration ends with 0, and so does PostgreSQL after `docker stop`. So a
+service
 is a job if forge.yaml says so (its `Lifetime`), or if it ended during the `up` that started it (`left_as` in
 its record). If that `up` left it running, Forge cannot tell, and asks the user to set `job` in forge.yaml.
 
@@ -26,7 +27,7 @@ EXITED = (
 REPEAT_FAILED = "succeeded earlier, and failed when it ran again"
 """The `detail` of a FAILED run-once service that had succeeded before.
 
-Only a whole `up`, or a command that names the service, starts it again.
+Only an `up` of the whole lab, or a command that names the service, starts it again.
 """
 IF_ONCE = "if it must run only once, as `createdb` must, give it `job: true` in forge.yaml"
 IF_A_JOB = "if it is meant to end, give it `job: true` in forge.yaml"
@@ -57,7 +58,10 @@ def has_succeeded(live: Observed) -> bool:
 
 
 def starts_again(desired: Desired) -> bool:
-    """Return True if `up` starts this service again after any exit, as `docker compose up` does."""
+    """Return True for a Compose service that `up` starts again even after it has exited with 0.
+
+    `docker compose up` does the same. A service with `job: true` or `autoStart: false` is excluded.
+    """
     is_of_compose = isinstance(desired.resource, ServiceResource) and desired.resource.compose_defaults
     return is_of_compose and desired.start and desired.lifetime is not Lifetime.JOB
 
@@ -112,7 +116,11 @@ def is_repeat(desired: Desired, live: Observed, record: Recorded, verb: Verb) ->
 
 
 def completed_services(observed: Mapping[Key, Observed], records: Mapping[Key, Recorded]) -> set[str]:
-    """Return the names of the services that have completed without ever listening on a port."""
+    """Return the names of the services that count as finished jobs: they succeeded and never listened.
+
+    That includes a job whose finished container was pruned, and one that succeeded earlier and was run again.
+    A service that the next `up` must resume is left out.
+    """
     names = set()
     for key, record in records.items():
         if key.kind != "service" or record.has_listened or record.resume:

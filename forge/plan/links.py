@@ -1,6 +1,7 @@
-"""Combine a lab's links and network faults into the impairment of each direction.
+"""Compute the delay, loss and rate limit between each pair of a lab's clusters and services.
 
-The links come from the state, not from forge.yaml, so a fault never applies an edit that `up` has not.
+They combine the declared links with the active network faults. The links come from the state file, and not
+from forge.yaml, so a fault never applies an edit that `up` has not applied.
 """
 
 from __future__ import annotations
@@ -29,7 +30,10 @@ MODULES_FIX: Final = (
 )
 
 Paths = Mapping[tuple[Key, Key], Impairment]
-"""The impairment of each direction, by (sender, receiver). Unimpaired directions are left out."""
+"""A map from (sender, receiver) to the delay, loss and rate limit of the traffic in that direction.
+
+Directions with normal traffic are left out.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,13 +98,16 @@ def decode(settings: str) -> LinkResource:
 
 
 def impairment(stored: Iterable[float]) -> Impairment:
-    """Build an impairment from its stored tuple. Each value must be a number, as it ends up in commands."""
+    """Build an `Impairment` from the delay, jitter, loss and rate that the state file stores.
+
+    Raises ValueError or TypeError for a value that is not a number, because the values end up in commands.
+    """
     delay_s, jitter_s, loss, rate = map(float, stored)
     return Impairment(delay_s, jitter_s, loss, int(rate))
 
 
 def short_name(end: Key, ends: Iterable[Key]) -> str:
-    """Return a cluster's or service's name, prefixed by its kind only if another end has the same name."""
+    """Return a name such as `east`, or `cluster/east` if another key in *ends* has the same name."""
     return str(end) if any(other.name == end.name and other != end for other in ends) else end.name
 
 

@@ -36,13 +36,16 @@ class Listener:
 
 
 def unserved(service: ServiceResource, listeners: Collection[Listener]) -> list[PortBinding]:
-    """Return the published ports behind which nothing listens."""
+    """Return a service's published TCP ports for which nothing listens at the service's IP address."""
     addresses = {listener.address for listener in listeners}
     return [port for port in service.tcp_ports if (service.address, port.container) not in addresses]
 
 
 def unpublished(published: Collection[PortBinding], listeners: Collection[Listener]) -> list[PortBinding]:
-    """Return a binding for each unpublished port of a service, with the address that reaches it."""
+    """Return a `PortBinding` for each port on which a service listens without publishing it.
+
+    The binding's host side is the address at which this machine reaches that port.
+    """
     known = {port.container for port in published if port.protocol == "tcp"}
     found = []
     for listener in listeners:
@@ -67,7 +70,11 @@ def reachable_ports(
     *,
     has_image: bool,
 ) -> tuple[PortBinding, ...]:
-    """Return the published ports that lead to the service. Without an image, add its unpublished ones."""
+    """Return the host ports at which a service can be reached.
+
+    These are its published TCP ports that have a listener, and all its published UDP ports. For a service
+    without an image, the unpublished ports on which it listens are added.
+    """
     served = {listener.address for listener in listeners}
     ports = [port for port in published if port.protocol != "tcp" or (address, port.container) in served]
     if not has_image:
@@ -111,7 +118,10 @@ def is_test_misled(use: OutsiderUse) -> bool:
 
 
 def mix_up(listeners: Collection[Listener]) -> str:
-    """Describe which services connected to an outside program on this service's port, or return ""."""
+    """Return a warning if other services reached an outside program instead of this service, or else "".
+
+    That happens when a program outside the lab holds the same port on localhost.
+    """
     for listener in listeners:
         if listener.misled:
             clients = ", ".join(f"service/{name}" for name in listener.misled)
@@ -120,7 +130,11 @@ def mix_up(listeners: Collection[Listener]) -> str:
 
 
 def port_warnings(service: ServiceResource, listeners: Collection[Listener]) -> Iterator[str]:
-    """Yield a warning for each port at which this machine would expect the service, but cannot reach it."""
+    """Yield warnings about ports at which clients on this machine would fail to reach a service.
+
+    One is for a port that a program outside any lab holds on localhost, unless `mix_up` reports it. Another
+    is for a published port without a listener, if the service listens anywhere at all.
+    """
     by_port = {listener.port: listener for listener in listeners}
     for listener in by_port.values():
         # Copies of a lab run side by side, each at the addresses that `up` prints.

@@ -20,7 +20,10 @@ MOST_UPDATES = 50
 """The most live updates before a full build. Each adds a layer, and Docker allows 125 in an image."""
 
 STOP_GRACE_S = 2.0
-"""How long a service gets to end for a live update. As PID 1, a program may ignore SIGTERM."""
+"""The seconds between SIGTERM and SIGKILL when a service is restarted for a live update.
+
+The time is short, because a program that runs as PID 1 may ignore SIGTERM.
+"""
 
 EVERYTHING = ("*",)
 
@@ -50,9 +53,10 @@ class ImageHistory:
     versions: tuple[ImageVersion, ...]
 
     def needed_by(self, user: str, image_id: str) -> str:
-        """Return the id of the version that a service or workload, such as `service/db`, must be running.
+        """Return the id of the oldest image version that is still current for a service or workload.
 
-        That is the newest version, up to *image_id*, whose changes require a restart of that *user*.
+        *user* is its name, such as `service/db`. The result is the newest version, up to *image_id*, whose
+        changes require a restart of *user*, or *image_id* itself if there is none.
         """
         is_node_id = all(version.id != image_id for version in self.versions)
         is_reached = False
@@ -114,7 +118,10 @@ def reload_signals(changed: Iterable[str], rules: Sequence[LiveRule], user: str)
 
 
 def needed_build(history: ImageHistory, sources: LiveSources) -> str:
-    """Return why an edit of files that `liveUpdate` maps still needs a full build, or ""."""
+    """Return why a changed file needs a full build although a `liveUpdate` rule covers it, or "".
+
+    The result is also "" if other build inputs have changed, since those cause a full build anyway.
+    """
     if history.other_inputs != sources.other_inputs:
         return ""
     for path in changed_files(history, sources):
@@ -130,7 +137,11 @@ def changed_files(history: ImageHistory, sources: LiveSources) -> tuple[str, ...
 
 
 def rules_for(path: str, rules: Sequence[LiveRule]) -> list[LiveRule]:
-    """Return the live-update rules for a path of the build context. The longest matching source wins."""
+    """Return the live-update rules that copy a path of the build context.
+
+    Of the rules whose `source` contains the path, those with the longest source apply. The list is empty if
+    any rule that contains the path excludes it, even a rule with a shorter source.
+    """
     holding = [rule for rule in rules if _contains_path(rule.source, path)]
     if any(DockerIgnore.parse("\n".join(rule.exclude)).excludes(path) for rule in holding if rule.exclude):
         return []

@@ -42,9 +42,9 @@ class Loss:
 
 
 def holds_data(ref: ObjectRef) -> bool:
-    """Whether deleting this Kubernetes object also deletes stored data or other objects.
+    """Return True for a PersistentVolumeClaim, PersistentVolume, Namespace or CustomResourceDefinition.
 
-    That is true of a PersistentVolumeClaim, a PersistentVolume, a Namespace and a CRD.
+    Deleting an object of these kinds may delete stored data.
     """
     group, kind, _, _ = ref.identity
     return (group, kind) in _KINDS_WITH_DATA
@@ -65,9 +65,10 @@ def undo_name(output: StepOutput) -> str:
 
 
 def output_loss(step: Key, output: StepOutput) -> Loss | None:
-    """Return the loss from removing a step's output, or None if the next `up` can make it again.
+    """Return the data loss from cleaning up a removed step's file or undo command, or None.
 
-    A file that a command wrote counts as a loss, and so does running an undo command.
+    Deleting a file that a command wrote counts as a loss, and so does running an undo command. A rendered
+    template, a kubeconfig or a DNS zone does not, because the next `up` can make it again.
     """
     if output.is_undo:
         return Loss(undo_name(output), "its undo command may delete data")
@@ -110,9 +111,10 @@ def service_loss(change: Change, files: Iterable[str], runtime: str) -> Loss | N
 
 
 def resource_loss(key: Key, live: Observed) -> Loss | None:
-    """Return the data loss from deleting a whole resource, or None if it holds no data.
+    """Return the data loss from deleting a cluster, volume, certificate authority or generated secret.
 
-    A cluster whose creation never finished has no id yet, and holds none.
+    Returns None for other kinds, for a resource that Forge keeps instead of deleting, and for a cluster whose
+    creation never finished.
     """
     is_unfinished_cluster = key.traits.is_cluster and not live.id
     if not key.traits.data_loss or live.kept or is_unfinished_cluster:

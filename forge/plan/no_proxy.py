@@ -45,9 +45,10 @@ def lab_hosts(spec: Environment, allocation: Allocation) -> tuple[str, ...]:
 
 
 def exemptions(env: Mapping[str, str], hosts: Sequence[str]) -> dict[str, str]:
-    """Return `no_proxy` and `NO_PROXY` with *hosts* added, or nothing if *env* sets no proxy.
+    """Return the variables `no_proxy` and `NO_PROXY` for a service, with localhost and *hosts* added.
 
-    A proxy that is itself part of the lab is meant to see the lab's traffic.
+    The result is empty if *env* sets no proxy. It is also empty if a proxy is one of *hosts*, because a proxy
+    inside the lab is meant to see the lab's traffic. A value of `*` stays as it is.
     """
     proxies = {_host(value) for name, value in env.items() if name.lower() in _PROXIES and value}
     if not proxies or not proxies.isdisjoint(hosts):

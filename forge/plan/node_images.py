@@ -32,10 +32,10 @@ def tag_for(base_id: str, references: Collection[str]) -> str:
 
 
 def only_with_loads(desired: Mapping[Key, Desired]) -> dict[Key, Desired]:
-    """Return the desired state, with cached node images disabled for clusters whose loads are omitted.
+    """Return the desired state, with cached node images disabled where this run skips an image load.
 
-    The loads are what updates a stale cache. After `cluster create`, a pod would otherwise run whichever
-    version of an image the cache holds.
+    A cached kind node image may hold outdated application images, and only loading them again replaces those.
+    After a partial run such as `cluster create`, pods would otherwise run the outdated versions.
     """
     result = dict(desired)
     for key, one in desired.items():

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, TypeAlias
 
 FIELD_MANAGER = "praxis-forge"
-"""The field manager of every write to a Kubernetes API."""
+"""The field manager name under which Forge applies its own manifests to a Kubernetes API."""
 
 _SELF_DELETING = "ttl:watched"
 """The value of `ObjectRef.fields` for a Job that deletes itself, which is exempt from drift detection."""
@@ -55,7 +55,7 @@ class ObjectRef:
 
     @classmethod
     def of(cls, obj: Object, default_namespace: str = "") -> ObjectRef:
-        """Refer to an object by name only."""
+        """Build a reference from an object's API version, kind, namespace and name, without its UID."""
         meta = obj["metadata"]
         return cls(obj["apiVersion"], obj["kind"], meta.get("namespace") or default_namespace, meta["name"])
 
@@ -134,7 +134,10 @@ class Chart(NamedTuple):
 UNDO = "undo"
 FILE = "file"
 FOUND_FILE = "found-file"
-"""The kind of an output file that existed before its step ran. Forge never deletes such a file."""
+"""The `StepOutput.kind` of a file that a step writes, but that existed before the step first ran.
+
+Forge never deletes such a file.
+"""
 
 
 class StepOutput(NamedTuple):

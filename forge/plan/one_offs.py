@@ -1,4 +1,7 @@
-"""Derive the container or process that `run` starts from its service, as Compose does. No I/O."""
+"""Build the one-off container or process of `praxis-forge run`, as `docker compose run` does. No I/O.
+
+The module also finds the active network faults that such a container would bypass.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,10 @@ from forge.plan.values import Key
 
 KIND: Final = "run"
 _LONGEST_STEM = 48
-"""The longest part of a service's name in a one-off's name, which must remain a valid host name."""
+"""How many characters of a service's name go into the name of its `praxis-forge run` container.
+
+The limit keeps that name a valid host name.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,9 +45,10 @@ class OneOff:
 
 
 def one_off_of(service: ServiceResource, request: OneOff, unique: str) -> ServiceResource:
-    """Return the container or process that runs a service once.
+    """Return a copy of a service's definition for `praxis-forge run`, with the request's overrides applied.
 
-    It has neither the service's aliases nor its address, so it gets none of the service's traffic.
+    The copy has neither the service's aliases nor its IP address, so the lab's traffic to the service does
+    not reach it. It has no restart policy and no health check, and publishes ports only on request.
     """
     args = request.command
     entrypoint = request.entrypoint

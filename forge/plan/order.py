@@ -73,10 +73,10 @@ def removal_order(changes: Iterable[Change], made_at: Mapping[Key, float]) -> tu
 
 
 def _removed_first(active: Mapping[Key, Change]) -> list[Need]:
-    """Return the removals of services that new services must wait for, to take over their ports.
+    """Return a dependency on each service removal in the plan, for services that may need the freed ports.
 
-    The list is empty if the plan also removes a cluster or a step, whose undo command may need those
-    services.
+    The list is empty if the plan also removes a cluster or anything inside one, because a step's undo command
+    may need those services.
     """
     removed = [key for key, change in active.items() if change.verb is Verb.REMOVE]
     if any(key.cluster is not None or key.traits.is_cluster for key in removed):
@@ -130,7 +130,7 @@ def _is_applied(change: Change | None) -> bool:
 
 
 def topological(actions: Mapping[Key, Action]) -> list[Key]:
-    """Sort by dependencies, keeping input order for ties.
+    """Return the actions' keys, each after the keys that it waits for. Ties keep their input order.
 
     Validation rejects cycles, so one found here is a bug and raises ValueError.
     """

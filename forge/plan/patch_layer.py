@@ -1,7 +1,7 @@
 """Compute the image layer of a live update, from the changed files and the image's current content.
 
-A layer must never leave old code running. So an edit is refused unless the image holds the file's previous or
-new content at the mapped path, which proves that the build only copies it.
+A layer must never leave old code running. So an edit of an existing file is refused unless the image holds
+the file's previous or new content at the mapped path, which proves that the build only copies it.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class LayerEntry:
 
     @property
     def deletes(self) -> str:
-        """The path that this entry removes, if it is a whiteout."""
+        """The path that this entry deletes from the image if it is a whiteout (`.wh.NAME`), or else ""."""
         folder, name = posixpath.split(self.path)
         return posixpath.join(folder, name.removeprefix(_WHITEOUT)) if name.startswith(_WHITEOUT) else ""
 
@@ -123,7 +123,10 @@ def parents(path: str) -> Iterator[str]:
 def _require_plain_copy(
     change: FileChange, image: Mapping[str, ImageFile], children: Mapping[str, list[str]]
 ) -> None:
-    """Raise NeedsBuild unless writing or deleting this file in the image equals a full build's result."""
+    """Raise NeedsBuild if copying or deleting this file in the image might not match a full build.
+
+    One example is a file that the build has modified after copying it.
+    """
     path = change.path
     if any(part.startswith(_WHITEOUT) for part in path.split("/")):
         raise NeedsBuild(f"a layer cannot hold the name {path}")

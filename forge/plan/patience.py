@@ -9,9 +9,12 @@ from enum import Enum, auto
 from forge.plan.readiness import Cause, State, Verdict
 
 PATIENCE_S = 60.0
-"""How long to wait for a program that this run has changed. It covers Docker's longest back-off."""
+"""The seconds that `up` waits for a service or workload that it has changed to become ready.
+
+This covers Docker's longest restart back-off. See `Expectation.is_required` for longer waits.
+"""
 SHORT_PATIENCE_S = 10.0
-"""How long to wait for a program that this run has not changed."""
+"""The seconds that `up` waits for a service or workload that it has not changed to become ready."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +37,7 @@ class Expectation:
 
 @dataclass(frozen=True, slots=True)
 class Clock:
-    """The points in time that decide whether a wait goes on, in Unix seconds.
+    """The points in time, in Unix seconds, that decide how long `up` waits for a program to be ready.
 
     Attributes:
         quiet_at: When the last resource came up whose absence may have made the program crash.
@@ -52,7 +55,10 @@ class Clock:
 
 
 class Decision(Enum):
-    """The next step of a wait for one program. GIVE_UP warns that it is not ready, but the run succeeds."""
+    """What `up` does next while it waits for one service or workload to become ready.
+
+    GIVE_UP warns that the program is not ready, but the run succeeds.
+    """
 
     DONE = auto()
     WAIT = auto()

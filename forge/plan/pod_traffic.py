@@ -15,12 +15,12 @@ from dataclasses import dataclass
 from typing import Final
 
 API_SERVER: Final = "api"
-"""`CLUSTER/api` names the cluster's API server as a peer."""
+"""The name that stands for a cluster's API server as the peer of a network fault, as in `east/api`."""
 
 _NEIGHBOUR_DISCOVERY = (135, 136)
-"""The ICMPv6 types of neighbour discovery, IPv6's counterpart of ARP, which are never dropped.
+"""The ICMPv6 types of neighbour discovery, IPv6's counterpart of ARP, which a fault never drops.
 
-Without them, the node would lose the pod, and its probes would fail.
+Without them, the node could not reach the pod, and the kubelet's probes would fail.
 """
 
 
@@ -87,7 +87,7 @@ class PodTraffic:
 
 @dataclass(frozen=True, slots=True)
 class PodRoute:
-    """How a node reaches a pod's address: the veth device, and the node's address, from which probes come."""
+    """A node's route to one pod: the pod's veth device, and the source address of the kubelet's probes."""
 
     device: str
     node_address: str
@@ -176,7 +176,7 @@ def pod_change(recorded: Sequence[PodPlace], present: Sequence[PodPlace]) -> str
 
 
 def why_unsupported_proxy(settings: Mapping[str, object] | None) -> str:
-    """Return why calls through Services might bypass the fault's rules, or "" if they cannot.
+    """Return why traffic through Kubernetes Services might bypass a pod fault's iptables rules, or "".
 
     *settings* is kube-proxy's configuration, or None if the cluster has no kube-proxy.
     """

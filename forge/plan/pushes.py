@@ -14,9 +14,10 @@ from forge.plan.values import Desired, Key, Observed, Phase, Recorded, RecordPha
 def pushed_images(
     desired: Mapping[Key, Desired], recorded: Mapping[Key, Recorded], observed: Mapping[Key, Observed]
 ) -> dict[Key, Observed]:
-    """Return an observation for each image whose last push to a registry is still up to date.
+    """Return a PRESENT `Observed` for each image push that need not be repeated.
 
-    That push must have had the desired destination, and the engine's current image.
+    That is so if the state file records a finished push of the engine's current image to the desired
+    destination. The registry itself is not asked.
     """
     found = {}
     for key, wanted in desired.items():

@@ -20,9 +20,15 @@ MIN_UPTIME_S = 4.0
 It is enough for an interpreter to import an application, and for a kubelet to report an exit.
 """
 SETTLE_S = 0.4
-"""The uptime after which dependents may start. A program that cannot start exits much sooner."""
+"""The seconds that a program must stay up before the resources that depend on it may start.
+
+A program that cannot start exits much sooner.
+"""
 _MAX_LOST_UPTIMES = 7
-"""The most time that waiting for a CPU can add to a wait, in multiples of the minimum uptime."""
+"""A cap on the time spent waiting for a CPU that is subtracted from a container's uptime.
+
+The cap is this multiple of the minimum uptime, so that a busy machine cannot delay readiness forever.
+"""
 MAX_RESTARTS = 3
 """The number of restarts after which a service that is down again counts as being in a crash loop."""
 _RECENT_S = 600.0
@@ -147,9 +153,10 @@ def not_judged(remark: str = "") -> Verdict:
 
 
 def are_judged(verdicts: Collection[Verdict]) -> bool:
-    """Return True if these verdicts give evidence about the readiness of the resource they belong to.
+    """Return True if the verdicts on a resource's parts, such as its workloads, show whether it is ready.
 
-    At least one verdict must be judged, and no unjudged verdict may carry a warning.
+    At least one verdict must have `is_judged` set, and none of the others may carry a warning. Otherwise the
+    resource is reported as "not judged".
     """
     has_doubt = any(verdict.remark and not verdict.is_judged for verdict in verdicts)
     return not has_doubt and any(verdict.is_judged for verdict in verdicts)
@@ -194,9 +201,10 @@ def _of_pod(verdict: Verdict, pod: str) -> Verdict:
 
 
 def _judge_restarts(container: ContainerState, uptime_s: float, min_uptime_s: float, since: float) -> Verdict:
-    """Judge a running container that has crashed repeatedly: it must outlast its earlier runs.
+    """Decide from a running container's earlier crashes whether it is still in a crash loop.
 
-    An exit with 0 is no crash here, since many workers end after some time to be started afresh.
+    After two or more restarts, it must outlast its earlier runs to count as ready. A last exit with 0 is no
+    crash, since many workers end after some time to be started afresh.
     """
     if container.restarts < 2 or container.exit_code == 0 or container.started_at < since:
         return Verdict()

@@ -69,10 +69,10 @@ class LocalRegistry:
     address: str
 
     def route(self, reference: str) -> RegistryRoute:
-        """Return an image's references in this registry, for the host and for the nodes.
+        """Return the two names of an image in this registry: one to push to, and one for nodes to pull.
 
-        The repository starts with the image's own registry, so that images with the same path in two
-        registries do not collide.
+        The repository path starts with the image's original registry, so that images with the same path in
+        two registries do not collide.
         """
         host, _, path = qualify(reference).partition("/")
         name = f"{_repository(host)}/{path}"
@@ -85,7 +85,10 @@ class LocalRegistry:
 
 
 def with_registry_services(spec: Environment, runtime: str) -> Environment:
-    """Add a service for each registry. The embedded runtime pulls no images, and gets none."""
+    """Return the spec with a service added for the lab's local image registry and each pull-through cache.
+
+    The embedded runtime pulls no images, and gets none.
+    """
     if (registry := spec.spec.registry) is None or not traits_of(runtime).runs_images:
         return spec
     added = [_local_service(registry)] if registry.local else []
@@ -104,7 +107,8 @@ def local_registry(spec: Environment, allocation: Allocation) -> LocalRegistry |
 def node_hosts(spec: Environment, cluster: str, allocation: Allocation) -> dict[str, str]:
     """Return containerd's hosts.toml for a cluster's nodes, keyed by the registry that each file mirrors.
 
-    A node tries the local registry first, then the cache, and then the upstream registry.
+    A node tries the lab's local registry first, if the lab builds images under that registry's name. It then
+    tries that registry's pull-through cache, if any, and last the registry itself.
     """
     entries: dict[str, list[str]] = {}
     if local := local_registry(spec, allocation):
@@ -121,7 +125,7 @@ def node_hosts(spec: Environment, cluster: str, allocation: Allocation) -> dict[
 
 
 def cached_host(volume: str) -> str:
-    """Return the upstream registry of a cache's volume."""
+    """Return the registry host, such as `docker.io`, from the name of a pull-through cache's volume."""
     return volume.removeprefix(CACHE_VOLUMES).rpartition(".")[0].replace("_", ":")
 
 

@@ -115,7 +115,10 @@ class Clusters(Protocol):
         ...
 
     def await_thawed(self, name: str, since: float, progress: Progress, cancel: Cancel) -> None:
-        """Wait until everything that was ready before `freeze` is ready again. Raises Unhealthy FG0703."""
+        """Wait until a cluster that was unfrozen is as ready as it was before `freeze`.
+
+        *since* is the Unix time of the freeze. Raises Unhealthy FG0703 if the cluster does not recover.
+        """
         ...
 
     def remove(self, observed: Observed, full_name: str, cancel: Cancel) -> None:
@@ -172,11 +175,17 @@ class Clusters(Protocol):
         ...
 
     def partition_has_met_traffic(self, name: str, since: float) -> bool:
-        """Whether the cluster's partition, which began at *since*, has held up a packet or a connection."""
+        """Return True if the partition that cuts off a cluster has blocked any packet or connection so far.
+
+        *since* is the Unix time at which the partition began.
+        """
         ...
 
     def set_routes(self, name: str, wanted: RoutesResource | None) -> None:
-        """Route a KIND cluster's running nodes to its peers; None removes the routes. Idempotent."""
+        """Set the IP routes from a KIND cluster's running nodes to the other clusters of its flat network.
+
+        None removes the routes. Idempotent.
+        """
         ...
 
     def route_drift(self, wanted: RoutesResource) -> str:
@@ -184,7 +193,7 @@ class Clusters(Protocol):
         ...
 
     def addresses(self, name: str) -> ClusterAddresses | None:
-        """Return where the lab network reaches a cluster, or None while it is not up."""
+        """Return a cluster's API URL, lab network addresses and CA, or None while it is not up."""
         ...
 
     def update_images(self, wanted: ClusterResource) -> None:
@@ -200,7 +209,10 @@ class Images(Protocol):
         ...
 
     def next_layer(self, wanted: ImageResource, owner: Owner) -> Sequence[LayerEntry]:
-        """Return the layer that `build` will add for a pending live update. Raises NeedsBuild."""
+        """Return the files that the next live update of an image will add as a layer.
+
+        Raises NeedsBuild if only a full build can apply the changes.
+        """
         ...
 
     def changed_inputs(self, wanted: ImageResource) -> Sequence[str]:
@@ -212,17 +224,21 @@ class Images(Protocol):
         ...
 
     def note_parents(self, wanted: ImageResource) -> None:
-        """Record the current parent images for an image whose parents were never recorded."""
+        """Record the current ids of an image's parent (FROM) images, unless some are recorded already.
+
+        `has_new_parent` compares against these ids.
+        """
         ...
 
     def history(self, reference: str) -> ImageHistory | None:
-        """Return the versions of an image with live updates, if this lab has built it."""
+        """Return a live-updated image's versions since its last full build, or None if none are recorded."""
         ...
 
     def on_nodes(self, cluster: ClusterResource, references: Collection[str]) -> Mapping[str, str]:
-        """Map each reference to its image id, if all nodes have the same version of that image.
+        """Return the id of each of these images that is already up to date on all running nodes of a cluster.
 
-        If the engine has the image too, its version must also match.
+        The result is keyed by image reference. All nodes must have the same version of the image, and so must
+        the container engine, if it has the image.
         """
         ...
 

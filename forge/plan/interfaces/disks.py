@@ -28,7 +28,10 @@ class Disks(Protocol):
         ...
 
     def why_bypassed(self, volume: Observed, service: Observed) -> str:
-        """Return why some of the service's writes below its mount do not reach this volume, or ""."""
+        """Return why some files that a service writes under a volume's mount point miss the volume, or "".
+
+        For example, the service's image may declare another `VOLUME` inside that mount point.
+        """
         ...
 
     def was_written(self, volume: Observed, since: float) -> bool:
@@ -40,11 +43,11 @@ class Disks(Protocol):
         ...
 
     def power_switch(self, volume: Observed) -> AbstractContextManager[Callable[[], bool]]:
-        """Prepare a power loss on a volume, and yield the function that discards its unsynced data.
+        """Return a context manager that simulates a power loss on a volume.
 
-        Inside the block, the death of the volume's services does not flush it. Call the function only once
-        they are dead. They can start again after the block. It returns False if it is known to have discarded
-        nothing.
+        Entering it yields a function that discards the volume's unsynced writes, and returns False if it is
+        known to have discarded nothing. Inside the block, kill the services that use the volume, and then
+        call the function; their death does not flush the writes. They can start again after the block.
         """
         ...
 

@@ -35,9 +35,9 @@ class Forwards(Protocol):
         ...
 
     def try_connection(self, wanted: ForwardResource, access: ClusterAccess) -> str:
-        """Try one connection to a pod of the forward's Service, and return why it failed, or "".
+        """Try one connection to a pod of a port forward's Service. Return why it failed, or "" on success.
 
-        Raises OperationFailed if no pod could ever accept a connection.
+        Raises OperationFailed for a failure that waiting cannot fix, such as a lack of permission.
         """
         ...
 

@@ -46,7 +46,11 @@ class PortHolder:
 
 @dataclass(frozen=True, slots=True)
 class NetworkUsage:
-    """Subnets (CIDR -> route, engine network or lab) and requested ports that are in use on the host."""
+    """The subnets and ports that are already in use on the host, as `Host.survey` found them.
+
+    `subnets` maps each CIDR to a description of its user: a route, an engine network or a lab. `ports` has
+    the listeners on the ports that the caller asked about.
+    """
 
     subnets: Mapping[str, str]
     ports: tuple[PortHolder, ...] = ()
@@ -163,7 +167,10 @@ class Host(Protocol):
         ...
 
     def reserve_subnet(self, subnet: str, owner: Owner) -> bool:
-        """Reserve a subnet against this machine's other labs. Returns False if one already has it."""
+        """Reserve a subnet for this lab. Returns False if another lab on this machine already has it.
+
+        Only the embedded runtime keeps reservations. With a container engine, the result is always True.
+        """
         ...
 
     def create_network(self, key: Key, wanted: NetworkResource, owner: Owner, fingerprint: str) -> str:
@@ -213,7 +220,10 @@ class Host(Protocol):
         ...
 
     def written_files(self, observed: Observed, *, with_temporary: bool = False) -> Collection[str]:
-        """List the files that a service wrote outside its mounts, apart from logs and temporary ones."""
+        """List the data files that a service wrote outside its mounts, which are lost when it is removed.
+
+        Logs are left out, and so are temporary files unless *with_temporary* is set.
+        """
         ...
 
     def stop_service(self, observed: Observed, grace_s: float | None = None) -> str:
@@ -241,11 +251,18 @@ class Host(Protocol):
         ...
 
     def expected_listeners(self, service: Key, port: int) -> Sequence[Listener]:
-        """Return the sockets that the service would have if it listened on 0.0.0.0:*port*."""
+        """Return the `Listener` that an embedded service would have if it listened on 0.0.0.0:*port*.
+
+        It shows whether a program outside the lab holds that port on localhost. The result is empty with a
+        container engine, or if the service's address is unknown.
+        """
         ...
 
     def displaced_listeners(self, service: Key) -> Sequence[Listener]:
-        """Return the ports that the service has given up, because a program outside the lab holds them."""
+        """Return the ports that a service wanted but does not listen on, because an outside program has them.
+
+        With a container engine, the result is empty.
+        """
         ...
 
     def last_listeners(self, service: Key) -> Sequence[Listener] | None:
@@ -264,11 +281,17 @@ class Host(Protocol):
         ...
 
     def offer_ports(self, service: Key) -> None:
-        """Make a service's unpublished ports reachable on localhost, if they have become free there."""
+        """Make an embedded service's unpublished ports reachable on localhost, where those ports are free.
+
+        With a container engine, this does nothing.
+        """
         ...
 
     def folder_writers(self, projects: Collection[ProjectIdentity]) -> Sequence[FolderWriter]:
-        """List the host paths that the running containers of any lab, or of these projects, can write to."""
+        """List the host paths that running containers of any lab, or of these Compose projects, can write to.
+
+        On the embedded runtime, the list is empty.
+        """
         ...
 
     def cpu_wait_s(self, observed: Observed) -> float:
@@ -317,7 +340,10 @@ class Host(Protocol):
         ...
 
     def one_offs(self, owner: Owner) -> Sequence[Observed]:
-        """Return the containers or processes of `run` that still run, were kept, or were left by a kill."""
+        """List this lab's containers or processes that `praxis-forge run` started and that still exist.
+
+        They may still be running, have been kept on request, or be left over because Forge was killed.
+        """
         ...
 
     def remove_one_off(self, observed: Observed) -> None:

@@ -28,7 +28,11 @@ class JobHistory(Protocol):
     """Stores the last seen state of each Job with `ttlSecondsAfterFinished` in a cluster. Thread-safe."""
 
     def note(self, job: Object) -> None:
-        """Remember this version of a Job, in memory."""
+        """Remember a Job's latest state in memory, until `save` writes it to disk.
+
+        A Job is ignored if it has no `ttlSecondsAfterFinished`, belongs to a CronJob, or was already seen to
+        have finished.
+        """
         ...
 
     def all(self) -> Sequence[SeenJob]: ...
@@ -38,5 +42,8 @@ class JobHistory(Protocol):
         ...
 
     def end_run(self) -> None:
-        """Forget the Jobs that were noted but not saved."""
+        """Clear the Job states held in memory at the end of a command.
+
+        Those that `save` wrote stay on disk.
+        """
         ...

@@ -22,11 +22,11 @@ class KeyMaterial(Protocol):
     """
 
     def observe(self, owner: Owner, keys: Collection[Key]) -> Mapping[Key, Observed]:
-        """Report the requested authorities, leaves and secrets that exist, without parsing certificates.
+        """Return the state of those requested CAs, certificates and generated secrets that exist on disk.
 
-        All belong to the state directory's owner. Complete ones are PRESENT, with their fingerprint and
-        their SHA-256 as id. Expiring or damaged ones, and those signed by another CA key, are BROKEN with
-        the reason.
+        No certificate is parsed, and all count as belonging to the state directory's owner. A complete one is
+        PRESENT, with its configuration fingerprint, and with its SHA-256 as `id`. One that is near expiry,
+        damaged or signed by another CA key is BROKEN, with the reason.
         """
         ...
 
@@ -73,11 +73,14 @@ class KeyMaterial(Protocol):
         ...
 
     def bundles(self) -> Mapping[str, str]:
-        """Return each authority's ca.crt: its certificate, then those above it."""
+        """Map each CA's name to its ca.crt: its own certificate, then those of its issuers."""
         ...
 
     def read_secret(self, name: str) -> bytes:
-        """Return the value, for use in Secrets and mounted files only. Raises OperationFailed FG0774."""
+        """Return a generated secret's plain value. Raises OperationFailed FG0774 if it cannot be read.
+
+        Use the value only in Kubernetes Secrets and mounted files.
+        """
         ...
 
     def fingerprints(self) -> tuple[Mapping[str, str], Mapping[str, str], Mapping[str, str]]:

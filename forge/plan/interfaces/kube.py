@@ -106,7 +106,7 @@ class Kube(Protocol):
         ...
 
     def select(self, resource: str, namespace: str, *, fields: str = "") -> tuple[Object, ...]:
-        """List the objects that match a field selector. An empty namespace means all of them."""
+        """List the objects of a resource type that match a field selector. An empty namespace means all."""
         ...
 
     def observe(self, refs: Collection[ObjectRef]) -> Mapping[ObjectRef, ObjectRef]:
@@ -138,9 +138,10 @@ class Kube(Protocol):
         ...
 
     def namespace_contents(self, namespace: str, selector: str = "") -> tuple[ObjectRef, ...]:
-        """List a namespace's objects of every kind, except built-in and terminating ones.
+        """List the objects of all kinds that users or their controllers have put into a namespace.
 
-        Raises OperationFailed if any kind cannot be listed, since the result would be incomplete.
+        Kubernetes' default objects, terminating objects and telemetry such as Events are left out. Raises
+        OperationFailed if a kind cannot be listed, since the result would be incomplete.
         """
         ...
 
@@ -155,7 +156,7 @@ class Kube(Protocol):
         ...
 
     def timed_log(self, query: LogQuery) -> Iterator[tuple[float, str]]:
-        """Yield each line with its Unix time, until the log or the connection ends."""
+        """Yield each line of a container's log with its Unix time, until the log or the connection ends."""
         ...
 
     def pod_changes(self, namespace: str) -> Iterator[tuple[Object, bool]]:

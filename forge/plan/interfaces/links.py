@@ -20,9 +20,10 @@ class Links(Protocol):
         ...
 
     def prepare_host(self, wanted: Topology, service: Key, *, is_cut: bool) -> Sequence[str]:
-        """Check that a fault between a service and this machine would take effect. Raises ForgeError.
+        """Check that a network fault between a service and this machine can work. Raises ForgeError if not.
 
-        Returns warnings about the traffic that it will not cover.
+        Returns warnings about traffic that the fault will not affect. *is_cut* is True if it drops all
+        packets.
         """
         ...
 
@@ -35,9 +36,15 @@ class Links(Protocol):
         ...
 
     def drift(self, wanted: Topology) -> Mapping[frozenset[Key], str]:
-        """Describe how the running lab's links differ from *wanted*, for each pair of ends."""
+        """Describe each difference between the network rules in force and the delay and loss in *wanted*.
+
+        The result is keyed by the pair of clusters or services that the difference concerns.
+        """
         ...
 
     def has_met_traffic(self, wanted: Topology, paths: Paths, since: float) -> bool:
-        """Whether a packet or a connection has used these paths of a fault, which began at *since*."""
+        """Return True if any packet or connection has passed between the endpoints of a network fault.
+
+        *paths* holds the fault's (sender, receiver) pairs, and *since* is the Unix time at which it began.
+        """
         ...

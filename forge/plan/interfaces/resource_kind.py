@@ -165,7 +165,10 @@ class ApplyContext:
 
 
 class LabAdapters(Protocol):
-    """Lazily created adapters for everything other than the host runtime."""
+    """A lab's lazily created clients for its clusters, images, certificates, files, links and tools.
+
+    The container runtime itself is not among them; see `Host`.
+    """
 
     @property
     def containers(self) -> Containers: ...
@@ -200,7 +203,10 @@ class LabAdapters(Protocol):
     def job_history(self, cluster: str) -> JobHistory: ...
 
     def open_context(self, context: str) -> AbstractContextManager[Kube]:
-        """Connect to a context of the user's kubeconfig without recording it. Raises OperationFailed."""
+        """Open a temporary API client for a context of the user's kubeconfig. Raises OperationFailed.
+
+        Nothing about the cluster is written to the lab's state.
+        """
         ...
 
 

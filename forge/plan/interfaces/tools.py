@@ -28,9 +28,10 @@ class CommandResult:
     is_truncated: bool = False
 
     def whole_output(self, command: str) -> bytes:
-        """Return all of stdout. Raises OperationFailed FG0740, naming *command*, if its end is missing.
+        """Return the command's stdout, or raise OperationFailed FG0740 if it was cut off at the size limit.
 
-        The first part of a YAML stream is valid too, so applying it would prune the objects of the rest.
+        *command* is the name to show in that error. A truncated YAML stream can still be valid, and applying
+        it would prune the Kubernetes objects in the missing part.
         """
         if self.is_truncated:
             raise OperationFailed(

@@ -32,7 +32,7 @@ class DoctorFinding:
 
 @dataclass(frozen=True, slots=True)
 class HostFacts:
-    """The measurements of the host that `doctor` checks. A value is None if it is unavailable.
+    """The measurements of the host that `doctor` checks. Unless noted, None means that a value is unknown.
 
     Attributes:
         is_engine_elsewhere: True if containers run in a VM or on another machine. `memory_available` and

@@ -47,7 +47,10 @@ class EnvironmentSummary:
 def unregistered_environments(
     known: Mapping[str, EnvironmentSummary], engine: Mapping[Owner, int]
 ) -> tuple[EnvironmentSummary, ...]:
-    """List environments found on the engine but missing from `known`, which is keyed by environment id."""
+    """Return an UNKNOWN row of `ls` for each lab that the container engine has, but *known* lacks.
+
+    *known* is keyed by lab id, and *engine* has the number of each lab's resources on the engine.
+    """
     return tuple(
         EnvironmentSummary(owner, EnvironmentStatus.UNKNOWN, runtime="docker", on_engine=count)
         for owner, count in sorted(

@@ -50,7 +50,11 @@ class ObjectDiff:
 
 
 def field_changes(before: Object, after: Object, secrets: Collection[str]) -> tuple[FieldChange, ...]:
-    """Compare two objects. If either value of a field may be a secret, both are masked."""
+    """Return the fields that differ between two versions of a Kubernetes object.
+
+    `status`, most metadata and the bookkeeping labels of Forge and Helm are ignored. If either value of a
+    field may be a secret, both are masked.
+    """
     sides = [_content(before), _content(after)]
     old, new = (dict(_leaves(side, side)) for side in sides)
     redacted = [dict(_leaves(side, without_secrets(side, ("object",)))) for side in sides]
@@ -98,7 +102,7 @@ def _content(whole: Object) -> Object:
 def _leaves(shape: object, value: object, path: str = "") -> Iterator[tuple[str, object]]:
     """Yield the path and value of each leaf of *value*, which is *shape* or a masked copy of it.
 
-    List items that have a `name` are addressed by that name instead of their index.
+    List items are addressed by their `name` if all have a distinct one, and otherwise by their index.
     """
     if isinstance(shape, dict) and isinstance(value, dict) and shape:
         for key, inner in shape.items():

@@ -17,7 +17,10 @@ VERBOSE_ONLY = "| "
 
 
 class ActionEventType(StrEnum):
-    """The stages of an action, in chronological order."""
+    """The types of progress event that a plan's action emits, from STARTED to its final outcome.
+
+    GATE concerns the wait for a condition, such as `healthy`, after the action has been applied.
+    """
 
     STARTED = "started"
     PROGRESS = "progress"
@@ -45,7 +48,7 @@ class ActionEvent:
 
 @dataclass(frozen=True, slots=True)
 class ActionTiming:
-    """When an action started, was applied and passed its gate, in seconds since the run began.
+    """When an action started, was applied and finished its readiness wait, in seconds since the run began.
 
     Attributes:
         waited_for: The key of the action whose completion let this one start.
