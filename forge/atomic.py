@@ -21,8 +21,8 @@ _VERSION_PREFIX: Final = "..forge-"
 def write(path: Path, data: bytes, mode: int = 0o600, *, sync: bool = True) -> None:
     """Replace a file atomically with *data*, and give it exactly *mode*, whatever the umask.
 
-    Raises OSError, leaving the old content. Turn off *sync* (fsync) only for a file that is worthless after a
-    power cut.
+    Raises OSError; the file then has its old content, unless only the final fsync of its folder failed. Turn
+    off *sync* (fsync) only for a file that is worthless after a power cut.
     """
     temporary = _temporary(path)
     with _opened(path.parent) as folder:
@@ -61,7 +61,7 @@ def publish(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> None:
 
     *files* maps each relative path to its content and mode. Each name in the folder is a symlink through
     `..data`, which one rename points at the new version. There is no fsync: callers compare the content and
-    publish it again. Raises OSError, leaving the previous version in place.
+    publish it again. Raises OSError. A failure before that rename leaves the previous version in place.
     """
     version = folder / f"{_VERSION_PREFIX}{os.urandom(4).hex()}"
     version.mkdir()

@@ -1,8 +1,9 @@
 """Lets an embedded lab borrow a localhost port, and give it back when Forge needs that port.
 
-A listener on 0.0.0.0 also answers at the machine's localhost, though its lab publishes no such port. That
-must not block a published port or a forward of any embedded lab. So the borrower has an abstract Unix socket
-named after the port, and gives the port back when a datagram arrives there.
+An embedded service that listens on 0.0.0.0 also gets that port on the machine's localhost, although its lab
+does not publish it. Such a port is "borrowed". That must not block a published port or a forward of any
+embedded lab. So the borrower has an abstract Unix socket named after the port, and gives the port back when a
+datagram arrives there.
 """
 
 from __future__ import annotations
@@ -25,9 +26,10 @@ _own_claims: dict[str, Callable[[], None]] = {}
 
 
 class Claim:
-    """A marker that this process has borrowed a localhost port, and frees it on request.
+    """A marker that this process serves an unpublished port on localhost, and will free it on request.
 
-    *give_back* must free the port and call `close`. Creating one may raise OSError.
+    *give_back* is called when Forge needs the port, and must free it and call `close`. Creating a Claim may
+    raise OSError.
     """
 
     def __init__(
@@ -62,9 +64,10 @@ def is_borrowed(port: int, protocol: str = "tcp") -> bool:
 
 
 def reclaim(port: int, protocol: str = "tcp") -> None:
-    """Ask the borrower of a port to free it, if there is one, and wait up to five seconds.
+    """Ask an embedded lab that serves an unpublished port on localhost to free it, and wait up to 5 s.
 
-    A failure is ignored, because the caller's `bind` then fails.
+    Does nothing if no lab has borrowed the port. A failure is ignored, because the caller's `bind` then
+    fails.
     """
     name = _name(port, protocol)
     if name in _own_claims:

@@ -26,9 +26,9 @@ from forge.plan.values import Key, Observed, Owner
 
 
 def service(live: Observed, context: ApplyContext) -> None:
-    """Remove a service, after checking the deletion policy against the files that it has now.
+    """Remove a service, after checking the deletion policy against the files that the service has now.
 
-    It may have written its first data since the plan was made.
+    The files are listed again because the service may have written its first data since the plan was made.
     """
     if context.deletions.discards_layers and losses.has_layers(context.host.runtime):
         may_hold_data = False
@@ -105,7 +105,7 @@ def forward(live: Observed, context: ApplyContext) -> None:
 
 
 def key_material(live: Observed, context: ApplyContext) -> None:
-    """Delete an authority, a certificate or a secret."""
+    """Delete the files of a CA, a certificate or a generated secret, after checking the deletion policy."""
     context.deletions.check(_of_resource(live, context))
     context.material.remove(live.key)
 
@@ -167,7 +167,7 @@ def _requested(name: str, cluster: str) -> Deletion:
 
 
 def pods(refs: Collection[ObjectRef], kube: Kube, context: ApplyContext, grace_s: int | None) -> bool:
-    """Delete the pods of a workload that a fault names, and return whether there were any."""
+    """Delete pods for a fault or a sweep's reset, and return True if any of them existed."""
     return bool(kube.delete(refs, grace_s=grace_s, cancel=context.cancel))
 
 
@@ -211,7 +211,10 @@ def _stores_in(namespace: str, kube: Kube) -> list[Object]:
 
 
 def _all_owners(objects: Iterable[Object], kube: Kube) -> set[tuple[str, str, str]]:
-    """Return the kind, namespace and name of the objects' owners, of their owners, and so on."""
+    """Return the kind, namespace and name of the objects' owners, of their owners, and so on.
+
+    Owners that are Pods are ignored, because a volume claim that a Pod owns is only scratch space.
+    """
     owners: set[tuple[str, str, str]] = set()
     unvisited = list(objects)
     while unvisited:
@@ -246,7 +249,10 @@ def _unless_forbidden() -> Iterator[None]:
 
 
 def step_file(step: Key, output: StepOutput, context: ApplyContext) -> None:
-    """Delete a file that a step wrote. One that was there before the step stays."""
+    """Delete a file that a stack step wrote, after checking the deletion policy.
+
+    A file that existed before the step first ran is kept.
+    """
     # The original spec.root is unknown, but the path was checked when it was written.
     files = context.files.within(ANY_ROOT)
     if output.kind == FOUND_FILE:

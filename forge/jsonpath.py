@@ -41,7 +41,10 @@ class JsonPath:
         return tuple(v for piece in self.pieces if not isinstance(piece, str) for v in _find(piece, document))
 
     def text(self, document: Mapping[str, Any]) -> str:
-        """Format as kubectl does: matches separated by spaces, objects and lists as JSON."""
+        """Render the template for a document, as `kubectl -o jsonpath` does.
+
+        Several matches of one path are separated by spaces, and objects and lists are written as JSON.
+        """
         return "".join(
             piece if isinstance(piece, str) else " ".join(map(_format, _find(piece, document)))
             for piece in self.pieces
@@ -104,7 +107,11 @@ def _compile(path: str) -> JSONPath | CompoundJSONPath:
 
 
 def _to_rfc9535(token: re.Match[str]) -> str:
-    """Rewrite field names as bracketed JSON strings, so that any character is allowed in them."""
+    """Rewrite one token of a kubectl JSONPath in standard (RFC 9535) syntax, such as `.a` to `["a"]`.
+
+    The bracketed form allows any character in a field name. Quoted strings become JSON strings, and numbers
+    stay unchanged.
+    """
     if token["quoted"]:
         return json.dumps(_unescape(token["quoted"][1:-1]))
     if token["dots"]:

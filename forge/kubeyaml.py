@@ -61,7 +61,10 @@ class Loader(yaml.composer.Composer, yaml.CSafeLoader):
         yaml.composer.Composer.__init__(self)
 
     def compose_node(self, parent: yaml.Node | None, index: yaml.Node | int | None) -> yaml.Node:
-        """Let a later anchor reuse a name, which YAML allows but PyYAML rejects."""
+        """Compose the next YAML node, letting it reuse an earlier anchor name.
+
+        YAML allows that, but PyYAML rejects it.
+        """
         event: Any = self.peek_event()
         if not isinstance(event, yaml.AliasEvent):
             self.anchors.pop(event.anchor, None)

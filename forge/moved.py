@@ -47,7 +47,7 @@ class MovedModules:
         return ModuleSpec(name, self) if name in MOVED else None  # type: ignore[arg-type]
 
     def create_module(self, _: ModuleSpec) -> None:
-        """Let Python make the placeholder that `exec_module` replaces."""
+        """Return None, so that Python creates an empty module, which `exec_module` then replaces."""
 
     def exec_module(self, placeholder: ModuleType) -> None:
         sys.modules[placeholder.__name__] = importlib.import_module(MOVED[placeholder.__name__])

@@ -1,4 +1,4 @@
-"""The deadline, the retry loop and the polling loop that everything in Forge shares."""
+"""A deadline class, a retry loop with exponential back-off, and a polling loop, all cancellable."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _LONGEST_PAUSE_S = 10.0
 
 
 class Deadline:
-    """A cancellation signal that also fires after `seconds` (None for no limit)."""
+    """A cancellation signal that is set when *cancel* is set, or after *seconds* (None for no time limit)."""
 
     def __init__(self, cancel: Cancel, seconds: float | None) -> None:
         self._cancel = cancel
@@ -44,7 +44,7 @@ class Deadline:
 
     @property
     def is_late(self) -> bool:
-        """Whether the time ran out, and the enclosing cancellation signal is not set."""
+        """Whether the deadline has timed out, as opposed to being cancelled by the signal that it wraps."""
         return self.has_passed and not self._cancel.is_set()
 
     def is_set(self) -> bool:
@@ -66,7 +66,8 @@ def retry(
 
     `on_retry` gets the reason and a count from 1.
 
-    A cancellation makes a failure final. One during a pause ends the pause, and the next call sees it.
+    Once *cancel* is set, a failure is raised instead of retried. If it is set during a pause, the pause ends
+    early and *call* runs one last time.
     """
     for attempt in range(retries):
         try:

@@ -1,9 +1,8 @@
 """Schedule a plan's actions in dependency order with bounded parallelism.
 
-A failed action skips its dependents while the others continue. A failed removal does not hold up the removals
-that come after it. After cancellation no new action starts.
-Waiting for readiness does not count against the parallelism limit. Workers report to a single scheduler
-thread, so the scheduler needs no lock.
+If an action fails, its dependents are skipped while the others continue. A failed removal does not hold up
+the removals that come after it. After cancellation no new action starts. Waiting for readiness does not count
+against the parallelism limit. Workers report to a single scheduler thread, so the scheduler needs no lock.
 """
 
 from __future__ import annotations
@@ -66,7 +65,10 @@ def apply(
 
 @dataclass(frozen=True, slots=True)
 class _WorkerResult:
-    """A worker's result. `condition` is the awaited condition, or None for the action itself."""
+    """A worker thread's report that an action, or the wait for one of its conditions, has ended.
+
+    `condition` is the awaited condition, such as `healthy`, or None for the action itself.
+    """
 
     key: Key
     condition: Condition | None
@@ -261,7 +263,8 @@ def _gates(
 ) -> frozenset[Condition]:
     """Return the conditions, such as started or healthy, to wait for after an action has run.
 
-    They are the conditions that its dependents need, and the resource's own readiness.
+    For a service, they are the conditions that its dependents need, and its own readiness. A wait task gets
+    STARTED. Removals and other kinds of resource get none.
     """
     key = action.change.key
     wanted = desired.get(key)

@@ -47,7 +47,10 @@ def parallel_map(function: Callable[[T], R], items: Sequence[T], workers: int) -
 
 
 def in_background(function: Callable[[], R], name: str | None = None) -> Future[R]:
-    """Call a function in a thread of its own. Unlike in a pool, a call that hangs does not delay the exit."""
+    """Call a function in a new daemon thread, and return a Future for its result.
+
+    Unlike in a thread pool, a call that hangs does not delay the exit of the process.
+    """
     future: Future[R] = Future()
 
     def run() -> None:
@@ -64,7 +67,10 @@ def in_background(function: Callable[[], R], name: str | None = None) -> Future[
 
 @contextmanager
 def repeating(function: Callable[[], None], interval_s: float) -> Iterator[None]:
-    """Call a function in a thread after each interval, until the block ends. A running call is awaited."""
+    """Call *function* every *interval_s* seconds in a background thread, until the `with` block ends.
+
+    Leaving the block waits for a call that is in progress.
+    """
     has_ended = threading.Event()
 
     def repeat() -> None:
@@ -109,7 +115,8 @@ class SharedCalls(Generic[R]):
 class BatchedCalls(Generic[T, R]):
     """Combines the single-item lookups of several threads into one call for many items.
 
-    Threads that ask while a call runs share the next call. So no answer is older than its question.
+    Threads that ask while a call runs share the next call. A thread therefore never gets the result of a call
+    that began before it asked.
     """
 
     def __init__(self, look_up: Callable[[list[T]], R]) -> None:

@@ -1,8 +1,7 @@
 """Allocate a lab's subnet, service addresses, cluster blocks and load-balancer pools.
 
 A service or cluster keeps its addresses while it remains in forge.yaml and the subnet and pool size stay the
-same. A new one takes the first free range. A
-container engine's subnet is split into quarters:
+same. A new one takes the first free range. A container engine's subnet is split into quarters:
 
     first      the gateway and addresses that the engine assigns (cluster nodes)
     second     static service addresses

@@ -54,8 +54,7 @@ class ContextCopy:
         """Return True if a later RUN instruction probably reads this file.
 
         That is so if the file is copied by name, lists dependencies as `package.json` does, or appears in the
-        RUN's script.
-        A RUN that merely follows the COPY of the file's folder does not count.
+        RUN's script. A RUN that merely follows the COPY of the file's folder does not count.
         """
         if not self.runs:
             return False

@@ -43,8 +43,8 @@ def diff(
     """Return one change per resource, KEEP included, that turns *observed* into *desired*.
 
     Apart from images, which have no owner, only resources labelled with this lab's id are changed or removed.
-    Raises NotOurs, listing every
-    conflict, if a desired name belongs to another owner, and UsageError if a volume's size has changed.
+    Raises NotOurs, listing every conflict, if a desired name belongs to another owner, and UsageError if a
+    volume's size has changed.
     """
     wanted = {d.key: d for d in desired}
     _refuse_foreign(owner, wanted, observed)

@@ -32,7 +32,7 @@ KIND: Final = "fault"
 """The `Key.kind` of a plan's action that ends a fault on a workload, a disk or the network."""
 
 HOST: Final = Key("machine", "host")
-"""This machine as the peer of a network fault. Users write `host`."""
+"""The key that stands for this machine as the peer of a network fault. Users write `host`."""
 
 OVERDUE_S: Final = 10.0
 """Seconds after the end of a timed fault's duration at which a fault still active counts as overdue."""
@@ -263,7 +263,7 @@ class Fault:
 
     @property
     def cause(self) -> str:
-        """The cause that the plan shows for restoring the target."""
+        """The reason that a plan shows for ending this fault, such as "undoes fault delay:east"."""
         return f"undoes {self}"
 
 

@@ -1,9 +1,9 @@
 """Decide what it means that a service has exited with 0. No I/O.
 
 The exit code alone says nothing: a migration ends with 0, and so does PostgreSQL after `docker stop`. So a
-service
-is a job if forge.yaml says so (its `Lifetime`), or if it ended during the `up` that started it (`left_as` in
-its record). If that `up` left it running, Forge cannot tell, and asks the user to set `job` in forge.yaml.
+service is a job if forge.yaml says so (its `Lifetime`), or if it ended during the `up` that started it
+(`left_as` in its record). If that `up` left it running, Forge cannot tell, and asks the user to set `job` in
+forge.yaml.
 
 Like `docker compose up -d`, a plain `up` repeats a one-off that nothing waits for, and only warns if that
 fails. `status` and `up --wait` report the failure, unless `job: true` says that the first run was enough.

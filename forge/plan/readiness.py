@@ -20,7 +20,7 @@ MIN_UPTIME_S = 4.0
 It is enough for an interpreter to import an application, and for a kubelet to report an exit.
 """
 SETTLE_S = 0.4
-"""The seconds that a program must stay up before the resources that depend on it may start.
+"""The seconds that a program must stay up before its dependents may start, if no probe shows its health.
 
 A program that cannot start exits much sooner.
 """

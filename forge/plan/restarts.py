@@ -1,4 +1,8 @@
-"""Plan restarts for inputs that programs read only at start-up, which fingerprints do not cover."""
+"""Plan the restart of a service or workload when an input that it reads only at start-up changes.
+
+Such an input, for example a rebuilt image or a mounted file, does not change the resource's configuration
+hash.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +44,10 @@ class RestartTrigger:
 
 
 class RestartKind(Enum):
-    """The ways to get changed inputs into a workload, from the quickest to the one that always works."""
+    """The ways to get changed files into a workload: a reload, a restart of its containers, or a rollout.
+
+    They are ordered from the quickest to the one that always works.
+    """
 
     RELOAD = auto()
     IN_PLACE = auto()
@@ -80,7 +87,10 @@ def with_restarts(changes: Mapping[Key, Change], triggers: Iterable[RestartTrigg
 
 
 def with_causes(changes: Mapping[Key, Change], triggers: Sequence[RestartTrigger]) -> dict[Key, Change]:
-    """Extend the cause of each update with the programs that it restarts, and the reason."""
+    """Return the changes, with the cause of each UPDATE extended by the restarts that it triggers.
+
+    An example is "restarts Deployment shop/web because image app:1 changed".
+    """
     result = dict(changes)
     for key, change in changes.items():
         if change.verb is Verb.UPDATE:

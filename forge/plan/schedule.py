@@ -37,7 +37,7 @@ def task_of(key: Key) -> Task | None:
 
 
 def subject_of(key: Key) -> Key:
-    """Return the resource that a task belongs to."""
+    """Return the key of the resource that a restart or wait task belongs to, given the task's key."""
     return Key.parse(key.name)
 
 

@@ -38,7 +38,7 @@ _TEST_FILE = _any_of(
 _GIT_SETTING = _any_of(".gitignore", ".gitattributes", ".gitkeep", ".gitmodules", ".gitlab-ci.yml")
 _TEST_FOLDERS = frozenset({"test", "tests", "__tests__", "testdata", "e2e", "cypress"})
 _TOP_FOLDERS = frozenset({"doc", "docs", "spec", ".github"})
-"""Folders that hold no code, but only at a project's top level.
+"""Names of folders that are taken to hold no application code, if they are at a project's top level.
 
 Deeper down, a folder such as `app/docs` is often a module of the application.
 """
@@ -54,7 +54,11 @@ def is_database_file(name: str) -> bool:
 
 
 def may_be_code(path: PurePosixPath) -> bool:
-    """Return False for documents, tests and files that programs write. The path is relative to a project."""
+    """Guess from a path, relative to the project's root, whether a running service may use the file as code.
+
+    The result is False for documentation, tests, git settings and files that programs write, such as logs and
+    caches. It is True for anything else.
+    """
     folders = path.parts[:-1]
     if any(map(is_written_by_programs, path.parts)):
         return False

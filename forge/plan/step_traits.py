@@ -36,7 +36,10 @@ def awaits_readiness(desired: Desired) -> bool:
 
 
 def has_passed(desired: Desired, live: Observed | None) -> bool:
-    """Return True if a step has completed at least once with its current definition."""
+    """Return True if a stack step's last run completed, and its definition has not changed since.
+
+    A step that is only marked to run again (PENDING) counts too.
+    """
     if live is None or live.fingerprint != desired.fingerprint:
         return False
     return live.phase is Phase.PRESENT or live.detail == PENDING

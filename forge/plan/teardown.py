@@ -14,9 +14,11 @@ from forge.spec.rules.graph import without_cycles
 def with_teardown_order(
     actions: Sequence[Action], observed: Mapping[Key, Observed], recorded: Mapping[Key, Recorded]
 ) -> tuple[Action, ...]:
-    """Order the removals so that undo commands still find the parts of the lab that they need.
+    """Return the actions, reordered so that a removed step's undo command runs while the lab is still up.
 
-    If there are such removals, remove the contents of all clusters one by one, newest first, before the rest.
+    The resources inside all clusters are then removed one at a time, newest first, and networks, services and
+    clusters wait for the undo commands. The contents of a cluster whose kubeconfig a step writes go first. If
+    nothing that is removed needs the rest of the lab, the order is unchanged.
     """
     verbs = {action.change.key: action.change.verb for action in actions}
     removed = [key for key, verb in verbs.items() if verb is Verb.REMOVE]

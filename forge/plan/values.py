@@ -36,7 +36,7 @@ class Key:
 
     @property
     def cluster(self) -> str | None:
-        """The containing cluster, or None for a host-level resource."""
+        """The name of the cluster that contains this resource, or None if it is not inside a cluster."""
         return self.name.partition("/")[0] if self.traits.place == "cluster" else None
 
     @classmethod
@@ -146,9 +146,12 @@ class Desired:
 
 
 PENDING = "an earlier run left it unfinished"
-"""The `detail` of a step that must run again, although it has not changed."""
+"""The `Observed.detail` of an unchanged stack step that an earlier run has marked to be run again."""
 UNREACHABLE = "its API is unreachable"
-"""The start of the `detail` of a cluster that counts as stopped, although its nodes are running."""
+"""The prefix of `Observed.detail` for a cluster whose nodes run, but whose API server does not respond.
+
+Such a cluster counts as STOPPED.
+"""
 PAUSED = "paused"
 """The `detail` of a STOPPED service whose processes are frozen."""
 
@@ -330,8 +333,8 @@ class Verb(StrEnum):
 class Change:
     """A planned action on one resource, such as creating or replacing it, with its cause.
 
-    UPDATE reconciles in place and may find nothing to do. WAIT only awaits the health gate; KEEP does
-    nothing.
+    UPDATE reconciles in place and may find nothing to do. WAIT only waits until the resource is healthy; KEEP
+    does nothing.
 
     Attributes:
         data_loss: A phrase that describes the stored data which the action deletes.
@@ -367,7 +370,8 @@ class Action:
 class Plan:
     """The actions of a run in dependency order, and the resources that stay unchanged.
 
-    Read `actions`. The field keeps its released name, `steps`, for callers that construct or copy a plan.
+    `actions` is the preferred name for the field `steps`, which keeps its name for callers that construct or
+    copy a plan.
 
     Attributes:
         schedule: The actions with their restarts and waits, as a run of `up` takes them.

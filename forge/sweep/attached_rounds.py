@@ -1,4 +1,4 @@
-"""The rounds of a sweep on an attachment, which the sweep neither starts nor resets."""
+"""Run a fault sweep on the user's own Compose project or kind cluster, without starting or resetting it."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ class AttachedRounds(Rounds):
         )
 
     def begin(self, on_plan: Callable[[Plan], None], on_event: OnEvent) -> None:  # noqa: ARG002 - nothing is planned
-        """Check that all of the attachment's services are running. Raises Unhealthy FG0973 otherwise."""
+        """Check that the attached project or cluster works, and note its running services and its jobs.
+
+        Raises Unhealthy FG0973 if it does not work. Nothing is started.
+        """
         require_working(self.located)
         attachment = self.located.required_attachment()
         services = self.lab.spec().services

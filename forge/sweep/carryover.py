@@ -70,9 +70,10 @@ class Layout:
         return next((word for word in words if word not in ("sh", "/bin/sh", "-c", "exec")), "")
 
     def _are_tiers(self, first: str, second: str) -> bool:
-        """Return True if one service is the other's client, as an application is its database's.
+        """Return True if two services look like an application and its database, and not like two replicas.
 
-        A standby also depends on its primary, but the two then have a client in common.
+        That is so if one depends on the other, and no service uses both. A standby also depends on its
+        primary, but those two have a client in common.
         """
         is_chain = first in self.with_dependencies([second]) or second in self.with_dependencies([first])
         return is_chain and not any({first, second} <= self._used_by(name) for name in self.ports)
@@ -96,10 +97,12 @@ class Layout:
 
 
 def round_to_wait_out(experiment: Experiment, earlier: Sequence[Row], layout: Layout) -> Experiment | None:
-    """Return the last earlier fault whose after-effects the sweep must wait out before this experiment.
+    """Return the latest earlier fault whose effect on a proxy must wear off before this experiment, or None.
 
     After a fault on one replica, a proxy may keep avoiding that replica, so a fault on another would cause an
-    outage. Returns None if there is no such fault.
+    outage. For a service that has a possible replica, a fault on any other target counts, except on the
+    service that receives the sweep's requests. For a workload or cluster, only a fault on the same program
+    counts.
 
     The earlier fault's outcome does not matter, because a proxy also avoids a server on which requests have
     timed out. Declared dependencies do not matter either, because a replica fails with any service it uses.
@@ -119,7 +122,11 @@ def round_to_wait_out(experiment: Experiment, earlier: Sequence[Row], layout: La
 def remembered_round(
     experiment: Experiment, earlier: Sequence[Row], survey: LabSurvey, layout: Layout
 ) -> Experiment | None:
-    """Return the last *earlier* fault whose after-effects could make this fault an outage, or None."""
+    """Return the latest earlier fault that could be the real cause of an outage in this round, or None.
+
+    For example, a proxy may still avoid the replica that the earlier fault hit. The result is None if no data
+    outlives a round, or if this target has already caused an outage.
+    """
     if not survey.carried_data:
         return None
     # An earlier fault on the same target has already caused an outage, so the target is known to be a single

@@ -18,7 +18,8 @@ _STACK_FRAME = re.compile(r"\s+(File |at |raise |except |from )")
 def last_errors(logs: Mapping[str, Sequence[str]], down: Collection[str]) -> list[str]:
     """Return the last error lines of the failing services' logs, each prefixed with its service's name.
 
-    For a service that is down, its last log line is included even if that does not look like an error.
+    If no service is down, the logs of all services are searched. For a service that is down, its last log
+    line is included even if that does not look like an error.
 
     Args:
         logs: What each service has logged since the fault began. The lines are masked already.
@@ -38,7 +39,7 @@ def last_errors(logs: Mapping[str, Sequence[str]], down: Collection[str]) -> lis
 
 
 def _last_distinct(lines: Sequence[str]) -> list[str]:
-    """Return the last few distinct lines, ignoring digits.
+    """Return the last three distinct log lines. Lines that differ only in their digits count as the same.
 
     A server logs the same error for each request, and only its timestamps and ids differ.
     """

@@ -34,7 +34,7 @@ class Interval:
 def count_intervals(periods: Sequence[Period], requests: Sequence[Request]) -> list[Interval]:
     """Count the requests and failures in each period of a sweep that no row of its table covers.
 
-    *periods* must be in chronological order.
+    A period without requests is left out. *periods* must be in chronological order.
     """
     later_starts = [period.began for period in periods[1:]]
     groups: list[list[Request]] = [[] for _ in periods]

@@ -77,7 +77,11 @@ class Row:
 
 
 def sweep_passes(rows: Sequence[Row]) -> bool:
-    """Whether a sweep succeeded: every row passes, and at least one fault was not skipped."""
+    """Return True if every fault of a sweep passed or was skipped, and at least one was not skipped.
+
+    A fault passes if the requests were unaffected or recovered, or if `--expect` accepts an outage that the
+    restore ended.
+    """
     return all(row.passes for row in rows) and any(row.outcome is not Outcome.SKIPPED for row in rows)
 
 
@@ -115,9 +119,9 @@ class SweepResult:
 
     @property
     def late_failures(self) -> list[Interval]:
-        """The intervals after the baseline in which requests failed although no fault was active.
+        """The periods between or after the sweep's rounds in which requests failed without an active fault.
 
-        The list is empty if the sweep resets the lab, or has left it broken.
+        The list is empty if the sweep resets the lab between rounds, or has left it broken.
         """
         if self.survey.reset_method is not ResetMethod.NONE or self.final_problem:
             return []
@@ -188,10 +192,11 @@ def of_both_tries(first: Row, second: Row, head_start_s: float) -> Row:
 
 
 def _recovered(row: Row, span: FaultSpan, requests: Sequence[Request], hold_s: float) -> Row:
-    """Return the row of a round in which requests failed and then succeeded again.
+    """Return *row* as `recovered` or `down`, for a round in which requests failed and then succeeded again.
 
     The recovery time counts from the start of the fault, or from the restore if requests failed only then.
-    A recovery that takes longer than *hold_s* counts as an outage.
+    The outcome is `down` if the failures after the fault, or those after the restore, went on for longer than
+    *hold_s*.
     """
     by_fault = []
     by_restore = []

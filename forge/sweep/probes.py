@@ -1,4 +1,7 @@
-"""The request that a sweep repeats. A probe raises an error if the request fails."""
+"""Send the request that a fault sweep repeats: an HTTP request for `--url`, or a shell `--command`.
+
+Such a function is called a probe, and raises an error if the request fails.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,7 @@ _MAX_REDIRECTS = 10
 
 
 class RequestFailed(Exception):
-    """The answer had an error status, or the command did not exit with 0."""
+    """A sweep's request got a status other than 2xx or an unexpected redirect, or its command failed."""
 
 
 class Landing:
@@ -42,7 +45,13 @@ class Landing:
         self._pages: set[bytes] = set()
 
     def check(self, asked: httpx.URL, answered: httpx.URL) -> None:
-        """Raise RequestFailed if a request was redirected to another page than during the baseline."""
+        """Check where a request ended after its redirects, against where the baseline's requests ended.
+
+        *asked* is the requested URL, and *answered* is the final one. A request that ends at its own URL
+        always passes. During the baseline, redirect targets are learned as normal, unless the first request
+        was not redirected. Any other redirect raises RequestFailed, unless its target resembles the learned
+        ones.
+        """
         if answered.raw_path == asked.raw_path:
             self._is_direct = self._is_direct or not self.paths
             return
@@ -108,9 +117,10 @@ def url_probe(
 
 
 def _following_port(lab: Lab, url: httpx.URL) -> Callable[[], httpx.URL]:
-    """Return a function that gives the URL with the present host port of the container that it leads to.
+    """Return a function that returns *url*, updated to the current host port of the container it reaches.
 
-    The engine picks a new automatic host port each time that a container starts.
+    The engine picks a new automatic host port each time that a container starts. A URL that is not a
+    container's published port on localhost stays unchanged.
     """
 
     def host_ports() -> dict[tuple[str, int], int]:
@@ -147,7 +157,10 @@ def _send(
 
 
 def run_command(line: str, timeout_s: float) -> None:
-    """Run a shell command, whose requests to this machine bypass any HTTP proxy."""
+    """Run the sweep's `--command` in a shell, and raise RequestFailed if it does not exit with 0.
+
+    Localhost is added to its `no_proxy`, so that its requests to this machine bypass any HTTP proxy.
+    """
     env = {**os.environ, **exemptions(os.environ, hosts=())}
     with command.start(("/bin/sh", "-c", line), env) as running:
         output = running.output(timeout_s=timeout_s)

@@ -1,8 +1,9 @@
 """Decide whether a sweep may reset a lab between rounds. No I/O.
 
 A server remembers a failover, so each fault is best tried on a fresh lab. But any start may run an
-entrypoint that wipes a database. So a sweep resets only a lab that it created entirely. On any other lab,
-it does only what the user could type: bring the lab up, and then inject and restore each fault.
+entrypoint that wipes a database. So a sweep recreates only a lab that it created entirely. On any other lab,
+unless `--restart` allows restarts, it does only what the user could type: bring the lab up, and then inject
+and restore each fault.
 """
 
 from __future__ import annotations
@@ -110,7 +111,8 @@ def repeated_jobs(plan: Plan, jobs: Collection[str]) -> list[str]:
 def edited_programs(plan: Plan, observed: Mapping[Key, Observed]) -> list[Key]:
     """Return the services and steps whose running containers or pods a plan may replace or remove.
 
-    An update that every run repeats counts only if the plan also builds or pulls an image.
+    Some resources are planned as an UPDATE on every `up`, even without an edit. Those count only if the plan
+    also builds or pulls an image.
     """
     rebuilds = any(action.change.key.kind == "image" for action in plan.actions)
     found = []

@@ -44,9 +44,9 @@ from forge.sweep.workloads import lasting_volumes, list_items, running_workloads
 _LOG_TAIL = 1000
 _POLL_S = 0.3
 _STAY_UP_S = 0.5
-"""The shortened minimum uptime after a reset.
+"""The seconds that a server without a readiness probe must stay up after a sweep has recreated it.
 
-It can be short, because the sweep's own requests then show whether a server without a probe works.
+This is shorter than for `up`, because the sweep's own requests then show whether the server works.
 """
 
 
@@ -127,7 +127,10 @@ class Rounds:
         self._runner.options = replace(self._runner.options, left_alone=keys | self.kept_images)
 
     def edited_code(self) -> EditedCode:
-        """Return the source edits that processes from before the sweep have not loaded."""
+        """Return the source files that were edited after a service started, so that it still runs old code.
+
+        Only processes that were running before the sweep are considered.
+        """
         return find_edited_code(self.located, observe_services(self.located, is_quick=True).live, self._began)
 
     def newer_files(self) -> list[NewerFiles]:
@@ -152,7 +155,7 @@ class Rounds:
             return not adapters.clusters.why_no_nodes(cluster)
 
     def ports(self) -> dict[str, set[int] | None]:
-        """Return the ports on which each running service listens, or None if they cannot be seen."""
+        """Map each running service to its listening TCP ports, or to None if they cannot be read."""
         found = observe_services(self.located, is_quick=True)
         declared = {service.name for service in self.facts.services}
         running = [live for name, live in found.live.items() if live.is_active and name in declared]
@@ -169,7 +172,10 @@ class Rounds:
         self._look_at_mounts()
 
     def note_late_jobs(self) -> None:
-        """Treat the services that completed after the baseline as jobs, so that none is restarted."""
+        """Mark services that finished after the baseline as jobs, so that the sweep does not run them again.
+
+        That applies only to a service that never listened on a port, and whose `job` setting is unknown.
+        """
         found = observe_services(self.located, is_quick=True)
         observed = {live.key: live for live in found.live.values()}
         lifetimes = self.lab.spec().lifetimes
@@ -195,7 +201,7 @@ class Rounds:
         return {name for name, live in observed.items() if live.phase in phases}
 
     def await_first_jobs(self, timeout_s: float) -> None:
-        """Give the jobs time to complete before the baseline."""
+        """Wait up to *timeout_s* for the lab's jobs, such as migrations, to end before the baseline."""
         self.await_jobs(timeout_s)
 
     def await_jobs(self, timeout_s: float) -> set[str]:
@@ -244,7 +250,7 @@ class Rounds:
         self.is_halted = False
 
     def repair_command(self) -> str:
-        """Return the part of a message that tells the user which commands restart a broken lab."""
+        """Return the commands that restart a broken lab, in backticks, for use after "To fix it, run"."""
         if self.is_halted:
             return "`praxis-forge up`"
         ended = sorted(self._running - self.facts.jobs - self.services_in(Phase.RUNNING))
@@ -253,7 +259,11 @@ class Rounds:
         return f"`praxis-forge service restart {' '.join(ended or self.servers)}`"
 
     def last_errors(self, since: float) -> list[str]:
-        """Return the last error lines that the services logged after a Unix time, masked."""
+        """Return the last error lines that services logged after the Unix time *since*, with secrets masked.
+
+        If any service is down or unhealthy, only those services count. The list is empty if the logs cannot
+        be read.
+        """
         try:
             down = {name for name, run in services.service_runs(self.located).items() if run.is_dead}
             down.update(

@@ -51,7 +51,7 @@ _MIN_SUCCESSES = 5
 _BASELINE_S = 3.0
 _POLL_S = 0.3
 _LAST_REQUEST_S = 0.1
-"""Extra waiting time, so that the last request of a `--rest` period has finished at the first check."""
+"""The seconds that a sweep waits after a `--rest` period, so that its last request can finish."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +72,10 @@ class Timing:
 
     @property
     def baseline_s(self) -> float:
-        """The length of the baseline, and of the warm-up before a fault that a replica could absorb."""
+        """How many seconds the sweep sends requests before its first fault, to check that the lab works.
+
+        A lab that was reset also gets this long to warm up before a fault on a target that has a replica.
+        """
         return min(_BASELINE_S, self.hold_s)
 
     @property
@@ -116,13 +119,14 @@ class Sweep:
         return self._rounds.survey.reset_method is not ResetMethod.NONE
 
     def intervals(self) -> list[Interval]:
-        """Count the requests that were sent between rounds, and so belong to no row."""
+        """Count the requests that belong to no row: the baseline's, and those between and after rounds."""
         return count_intervals(self._periods, self._traffic.requests)
 
     def check_baseline(self) -> None:
-        """Check that the lab is healthy and answers every request before any fault. Raises Unhealthy FG0940.
+        """Check that the lab is healthy and that every request succeeds before any fault is injected.
 
-        It then records the lab's running services and jobs, and accepts crashes of its services from here on.
+        Raises Unhealthy FG0940 otherwise. On success, it records the lab's running services and jobs, and
+        from then on treats crashes of services as results of the faults.
         """
         self._progress("checking the baseline")
         problem = self._await_working()
@@ -139,7 +143,11 @@ class Sweep:
         self._lab.expect_crash(*(service.name for service in self._lab.spec().services))
 
     def rows(self, experiments: Sequence[Experiment], ports: Mapping[str, set[int] | None]) -> Iterator[Row]:
-        """Run the experiments in turn, and yield a row for each."""
+        """Run the experiments in turn, and yield a row of the results table for each.
+
+        A skipped experiment is not run. If the lab does not work before a fault, that experiment and the
+        remaining ones are reported as `not-judged`.
+        """
         failure = ""
         confirmed: set[str] = set()
         earlier: list[Row] = []
@@ -169,7 +177,7 @@ class Sweep:
         """End a sweep: reset the lab if allowed, so that no failover stays behind, and check that it works.
 
         Returns a description of the problem, or an empty string. The check is skipped if no fault has been
-        injected since the last one.
+        injected since the lab was last checked.
         """
         self._progress("checking that the lab still works")
         return self._prepare("after the last round", 0.0)
@@ -207,10 +215,13 @@ class Sweep:
         return row
 
     def _await_cooldown(self, earlier: Experiment) -> str:
-        """Wait until `--recovery` seconds after an earlier fault, so that a proxy uses that server again.
+        """Keep sending requests until `--recovery` seconds have passed since an earlier fault's round ended.
 
-        Returns why the lab does not work afterwards, or "". Repeating the next fault after an outage would be
-        no substitute: by then, that fault may hit what has become the standby.
+        That lets a proxy return to the server that the earlier fault hit. Returns why the lab does not work
+        afterwards, or "".
+
+        Skipping the wait and repeating the next fault after an outage would not do: by then, that fault may
+        hit what has become the standby.
         """
         left_s = self._ended_at[earlier] + self._timing.recovery_s - time.time()
         if left_s <= 0:
@@ -379,9 +390,10 @@ class Sweep:
 
 
 def require_an_answer(rounds: Rounds, probe: Probe, timeout_s: float) -> None:
-    """Check that the lab answers the sweep's request at all, before any service is restarted.
+    """Check that the sweep's request reaches the lab, before any service is restarted.
 
-    A 5xx status counts as an answer. Raises Unhealthy FG0940 if the request keeps failing for *timeout_s*.
+    The check passes on two successes in a row, or on any 5xx status, which shows that the URL is right.
+    Raises Unhealthy FG0940 if the request keeps failing in another way for *timeout_s*.
     """
     deadline = time.monotonic() + timeout_s
     while True:

@@ -83,13 +83,14 @@ class Experiment:
         return str(self) in arguments or (bool(self.pod) and f"{self.fault}:{self.target}" in arguments)
 
     def awaits_request(self, arguments: Sequence[str], possible: Sequence[Experiment]) -> bool:
-        """Whether this fault runs only on request, and none of the command's arguments requests it."""
+        """Return True if this experiment is opt-in, and no command-line argument asks for it."""
         return self.opt_in is not None and not any(self.is_requested_by(one, possible) for one in arguments)
 
     def is_requested_by(self, argument: str, possible: Sequence[Experiment]) -> bool:
         """Whether an argument such as `kill:*` explicitly requests this experiment by its fault's name.
 
-        *possible* are all of the lab's experiments.
+        *possible* are all of the lab's experiments. If this experiment has an `OptIn.own_target`, the
+        argument must not also match one that runs by default.
         """
         if not argument.startswith(f"{self.fault}:") or not self.matches(argument):
             return False
@@ -111,9 +112,11 @@ class Experiment:
 def select(
     possible: Sequence[Experiment], only: Sequence[str], skipped: Sequence[str], expected: Sequence[str]
 ) -> list[Experiment]:
-    """Return the experiments that the arguments, `--skip` and `--expect` select, in the order to run them.
+    """Return the experiments that match the patterns in *only*, or all of them, in the order to run them.
 
-    Raises UsageError FG0780 for a pattern that matches nothing.
+    Those that match *skipped* (`--skip`) stay in the list with a `skip_reason`, and those that match
+    *expected* (`--expect`) may cause an outage. An opt-in experiment that no pattern requests is skipped or
+    left out. Raises UsageError FG0780 for a pattern that matches nothing.
     """
     for pattern in (*only, *skipped, *expected):
         if not any(experiment.matches(pattern) for experiment in possible):
@@ -160,7 +163,10 @@ def requests_for_more(
 
 
 def _order() -> list[str]:
-    """Return the fault names in sweep order: faults that end no process first, and whole clusters last."""
+    """Return the names of the fault kinds in the order in which a sweep runs them.
+
+    Kinds that end no process come first. Within each group, the kinds that apply to whole clusters come last.
+    """
     kinds = sorted(fault_kinds(), key=lambda kind: (kind.ends_processes, TargetType.CLUSTER in kind.swept))
     return [kind.mode.value for kind in kinds]
 

@@ -1,8 +1,8 @@
-"""Decide whether a running lab is too stale to sweep, and build the error messages for that. No I/O.
+"""Refuse to sweep a running lab in which a service has failed or still runs outdated code. No I/O.
 
-A sweep restarts nothing on a lab that it did not make, because a start may reset data. A worker that an
-earlier sweep crashed would then stay dead, and every row would say "unaffected". So the sweep stops, and
-prints the command that brings the lab up to date.
+By default, a sweep restarts nothing on a lab that it did not make, because a start may reset data. A worker
+that an earlier sweep crashed would then stay dead, and every row would say "unaffected". So the sweep stops,
+and prints the command that brings the lab up to date.
 """
 
 from __future__ import annotations

@@ -31,7 +31,10 @@ from forge.sweep.workloads import losses_by_step
 
 
 def data_in_memory(service: Service, volumes: Sequence[NamedVolume]) -> str:
-    """Return the path of a service's tmpfs that may hold data and is not scratch space, or ""."""
+    """Return the path of a service's first tmpfs that may hold data, or "" if it has none.
+
+    A tmpfs at a scratch path, such as /tmp, does not count.
+    """
     paths = [mount.partition(":")[0] for mount in service.tmpfs or ()]
     in_memory = {volume.name for volume in volumes if volume.tmpfs}
     paths += [mount.target for mount in service.volumes if mount.name in in_memory]
@@ -139,7 +142,8 @@ def _older_data(prepared: PreparedPlan, facts: LabFacts) -> Iterator[str]:
 def admit(prepared: PreparedPlan, facts: LabFacts, lab: Lab) -> None:
     """Check that a sweep may apply this plan to bring the lab up, and raise UsageError if not.
 
-    The code is FG0874 if the plan may destroy data, and FG0843 if a killed service could not start again.
+    The code is FG0874 if the plan may destroy data. It is FG0843 if a service would write to a folder that
+    holds the data of another running lab or Compose project.
     """
     DeletionPolicy("fault sweep").admit(prepared.plan)
     refusal = folder_in_use(prepared, lambda _: None, restarts_all=True)
@@ -178,7 +182,10 @@ class NewerFiles:
 def newer_files(
     root: Path, service: Service, started_at: float, facts: LabFacts, *, may_restart: bool
 ) -> Iterator[NewerFiles]:
-    """Yield the files of each of a service's mounts that changed after a Unix time, except a database's.
+    """Yield, for each of a service's bind mounts, the files that changed after the Unix time *started_at*.
+
+    Database files and editors' swap files are ignored. Nothing is yielded for a service with
+    `restartOnChange: []`, which reloads its files by itself.
 
     Args:
         may_restart: True if the user passed `--restart`. For a service without an image, any newer file in

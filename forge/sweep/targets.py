@@ -36,7 +36,9 @@ _PAUSES_FOREIGN_PODS = OptIn(_SHARED_CLUSTER, has_row=False)
 
 
 def list_experiments(lab: Lab, has_nodes: Callable[[str], bool] = lambda _: False) -> list[Experiment]:
-    """Return the possible faults of the running lab, except on jobs, Forge's helpers and Kubernetes itself.
+    """Return every fault and target that a sweep could try on the running lab.
+
+    Jobs, Forge's helpers and Kubernetes' own workloads are never targets.
 
     Args:
         has_nodes: Tells whether Forge can reach the nodes of an existing cluster, given its name.
@@ -79,7 +81,10 @@ def list_experiments(lab: Lab, has_nodes: Callable[[str], bool] = lambda _: Fals
 
 
 def _with_kills_opt_in(experiments: Sequence[Experiment], opt_in: OptIn) -> list[Experiment]:
-    """Mark each kill as opt-in, because in an attachment it acts on the user's real data."""
+    """Return the experiments, with those that kill processes set to run only on request.
+
+    In an attached Compose project or kind cluster, a kill acts on the user's real data.
+    """
     kills = {kind.mode.value for kind in fault_kinds() if kind.ends_processes}
     return [replace(one, opt_in=opt_in) if one.fault in kills else one for one in experiments]
 
@@ -87,7 +92,8 @@ def _with_kills_opt_in(experiments: Sequence[Experiment], opt_in: OptIn) -> list
 def foresee_experiments(lab: Lab) -> list[Experiment] | None:
     """List the faults that a sweep could try, from forge.yaml alone and without starting the lab.
 
-    Returns None if the lab has clusters, whose workloads are known only once they run.
+    Every service is included, even one that turns out to be a job. Returns None if the lab has clusters,
+    whose workloads are known only once they run.
     """
     spec = lab.spec()
     if spec.clusters:
@@ -115,9 +121,9 @@ def _kinds(target: TargetType) -> list[FaultKind]:
 def _of_service(
     service: Service, volumes: Sequence[NamedVolume], label: str, *, has_twin: bool
 ) -> Iterator[Experiment]:
-    """Yield the faults of one service, and mark those that would delete its data.
+    """Yield an experiment for each kind of fault that a sweep tries on one service.
 
-    A killed container keeps its files, apart from those in memory.
+    If the service keeps data in a tmpfs, a kill would delete that data, so it gets a `skip_reason`.
     """
     path = data_in_memory(service, volumes)
     for kind in _kinds(TargetType.SERVICE):
@@ -162,8 +168,8 @@ def _of_workload(
 def _partitions_of_members(workload: Workload) -> Iterator[Experiment]:
     """Yield one experiment for each pod of a StatefulSet, which cuts that pod off from its siblings.
 
-    Deployments get none: a pod that is cut off stays ready and keeps its share of requests, so the experiment
-    would always fail.
+    A StatefulSet with one replica gets none. Nor does a Deployment: a pod that is cut off stays ready and
+    keeps its share of requests, so the experiment would always fail.
     """
     if workload.target.kind == "StatefulSet" and replicas(workload.manifest) > 1:
         target = str(workload.target)

@@ -39,7 +39,11 @@ def list_items(lab: Lab) -> Sequence[Item]:
 
 
 def running_workloads(lab: Lab, items: Sequence[Item]) -> list[Workload]:
-    """List the workloads, without Kubernetes' own. Raises Unhealthy FG0940 if a cluster does not answer."""
+    """List the Deployments, StatefulSets, ReplicaSets and DaemonSets in the lab's clusters.
+
+    Stopped ones and those of Kubernetes itself are left out. Raises Unhealthy FG0940 if a cluster is not
+    healthy.
+    """
     found = []
     for cluster in items:
         if cluster.kind != "cluster":

@@ -35,7 +35,10 @@ class Files(Protocol):
         ...
 
     def path(self, path: str) -> Path:
-        """Resolve a path. Raises OperationFailed FG0731 if it escapes the root, even through a symlink."""
+        """Return the absolute location of a path that is written as in forge.yaml.
+
+        Raises OperationFailed FG0731 if it lies outside the allowed root, even through a symlink.
+        """
         ...
 
     def read(self, path: str) -> bytes:

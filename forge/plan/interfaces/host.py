@@ -355,7 +355,10 @@ class Host(Protocol):
         ...
 
     def release(self) -> None:
-        """End the helper processes of a stopped lab. Its services can be started again."""
+        """End the embedded runtime's helper processes after a lab has stopped.
+
+        The lab's services can still be started again. With a container engine, this does nothing.
+        """
         ...
 
     def close(self, owner: Owner) -> None:

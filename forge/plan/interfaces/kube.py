@@ -160,7 +160,10 @@ class Kube(Protocol):
         ...
 
     def pod_changes(self, namespace: str) -> Iterator[tuple[Object, bool]]:
-        """Yield every pod and then each change, with whether the pod is gone, until the connection ends."""
+        """Watch a namespace's pods: yield each existing pod, and then a pod each time that it changes.
+
+        Each comes with a flag that is True if the pod was deleted. The watch ends with the connection.
+        """
         ...
 
     def job_changes(self, namespace: str, cancel: Cancel) -> Iterator[Object]:

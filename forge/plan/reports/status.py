@@ -19,7 +19,10 @@ from forge.spec.lifetime import Lifetime
 
 
 class Health(StrEnum):
-    """The current health check result. NONE: the resource has no check, is not running or is not judged."""
+    """The result of a resource's health check, as `status` shows it.
+
+    NONE means that the resource has no check or is not running, or that nothing shows whether it works.
+    """
 
     HEALTHY = "healthy"
     UNHEALTHY = "unhealthy"
@@ -75,9 +78,10 @@ class HealthReport:
 
 @dataclass(frozen=True, slots=True)
 class ResourceStatus:
-    """A resource's desired, recorded and live state (None if absent), with one message per drift.
+    """One row of `status`: a resource's desired, recorded and live state, its health and its drift.
 
-    For a step whose last run has not succeeded, `unfinished` is `failed`, `interrupted` or `applying`.
+    A state is None if it is absent. `drift` has one message for each difference between the states. For a
+    step whose last run has not succeeded, `unfinished` is `failed`, `interrupted` or `applying`.
     """
 
     key: Key
@@ -136,7 +140,11 @@ class LabStatus:
 
     @property
     def ok(self) -> bool:
-        """Whether forge.yaml is valid, all resources are healthy, and no fault is overdue or has lapsed."""
+        """Whether the lab has a valid forge.yaml, and no drifted or unhealthy resource.
+
+        It is also False if a fault has outlasted its duration or lost its effect early, or if an attached
+        project has no containers left.
+        """
         has_bad_fault = bool(self.overdue or self.lapsed)
         # An attachment has no rows once the user has removed its containers. Without this check, the empty
         # list would count as healthy.

@@ -1,4 +1,4 @@
-"""Clusters, their load balancers and their stack steps."""
+"""The desired settings of clusters, their load balancers and their stack steps, as dataclasses."""
 
 from __future__ import annotations
 
@@ -23,7 +23,9 @@ class Driver(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ClusterResource:
-    """The desired settings of a Kubernetes cluster. A driver in parentheses is the only one to use a field.
+    """The desired settings of a Kubernetes cluster.
+
+    A field marked with a driver, such as (KIND), is used only by that driver.
 
     Attributes:
         name: The cluster's name in forge.yaml.

@@ -30,7 +30,9 @@ class AuthorityResource:
 
 @dataclass(frozen=True, slots=True)
 class LeafResource:
-    """A certificate and its key: tls.crt, tls.key (0600) and ca.crt in directory (absolute path).
+    """The desired settings of a TLS certificate that one of the lab's CAs signs.
+
+    Forge writes tls.crt, tls.key (0600) and ca.crt into `directory`, an absolute path.
 
     Attributes:
         reads: The template variables that the certificate's names refer to, each as a path of keys.
@@ -51,7 +53,11 @@ class LeafResource:
 
 @dataclass(frozen=True, slots=True)
 class LeafSecretResource:
-    """A Kubernetes Secret with a certificate and key. If `authority_format` is set, `leaf` names a CA."""
+    """A Kubernetes Secret into which Forge writes one of the lab's certificates and its key.
+
+    `leaf` is the certificate's name. If `authority_format` is set, it is the name of a certificate authority
+    instead.
+    """
 
     leaf: str
     cluster: str

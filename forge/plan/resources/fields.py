@@ -3,9 +3,15 @@
 from __future__ import annotations
 
 HASHED_IF_SET = {"hashed_if_set": True}
-"""Field metadata: the default is left out of fingerprints, so that adding a field replaces nothing."""
+"""Dataclass field metadata that leaves a field out of the configuration hash while it has its default.
+
+A new release can then add the field without making `up` replace existing resources.
+"""
 NOT_HASHED = {"hashed": False}
-"""Field metadata: the field is left out of fingerprints, so a change of it replaces nothing."""
+"""Dataclass field metadata that leaves a field out of the configuration hash.
+
+A change of that field therefore does not make `up` replace the resource.
+"""
 
 
 class Secret:

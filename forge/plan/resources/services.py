@@ -1,4 +1,4 @@
-"""Standalone services and their disks."""
+"""The desired settings of services outside the clusters: ports, mounts, health checks and volumes."""
 
 from __future__ import annotations
 
