@@ -84,8 +84,7 @@ def remove_orphans(
     """Remove the containers and other engine resources of orphaned labs, and unregister those labs.
 
     A lab is an orphan if its state directory is gone or belongs to another lab, unless it is known to have
-    moved. Returns each orphan with the
-    names of its resources, which *dry_run* only lists.
+    moved. Returns each orphan with the names of its resources, which *dry_run* only lists.
 
     Unregistered labs are skipped, because their directory is unknown. Embedded labs leave nothing behind: the
     supervisor exits when its directory is deleted.

@@ -21,8 +21,9 @@ class Retention:
     """Says which named volumes a `down` deletes. By default, it deletes those without `keep`.
 
     Attributes:
-        deletes_declared: True for `down -v`, which also deletes the kept volumes that the lab's files
-            declare, unless something else protects them, such as `keep` in forge.yaml or `external`.
+        deletes_declared: True for `down -v`, which also deletes the declared volumes that a plain `down`
+            keeps, such as those of a Compose file. A volume still stays if forge.yaml itself marks it `keep`,
+            or if something else protects it, such as `external`.
         older: For the cleanup after `test`: the names of the volumes from before the test. Older volumes
             stay, and those that the test created are deleted, even with `keep`.
     """
@@ -163,10 +164,10 @@ def existing_volumes(lab: LocatedLab) -> frozenset[str]:
 
 
 def _newly_kept(lab: LocatedLab, volumes: Collection[Key]) -> tuple[set[Key], str]:
-    """Return those of *volumes* that forge.yaml marks `keep`, although the last `up` did not, and a reason.
+    """Return the *volumes* that the user has marked `keep` in forge.yaml since the last `up`, and a reason.
 
-    If the file does not load but mentions `keep` or `include`, all of them are returned. The reason then says
-    so, and is otherwise empty.
+    If forge.yaml does not load but contains the word `keep` or `include`, all of *volumes* are returned, to
+    be safe. The reason explains that case to the user, and is otherwise empty.
     """
     if not volumes:
         return set(), ""

@@ -87,7 +87,7 @@ class RunOptions:
     builds: bool = True
 
     def factories(self, lab: LocatedLab, owner: Owner) -> RuntimeFactories:
-        """Return factories that open each runtime's host and adapters once."""
+        """Return the functions that open a runtime's host and adapters, and cache them by runtime name."""
         hosts: dict[str, Host] = {}
         adapters: dict[str, resource_kind.LabAdapters] = {}
 

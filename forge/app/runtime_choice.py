@@ -55,9 +55,9 @@ def choose_runtime(
 def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], pull: Cancel | None) -> str:
     """Return `docker` if a usable engine can run the lab, and otherwise `embedded`, and report why.
 
-    Embedded is chosen if a service has no image, the engine is unreachable or remote, or kind or a node image
-    is unavailable. If Forge itself runs in a container, a remote engine is still chosen for a lab that needs
-    one.
+    Embedded is chosen if a service has no image, the engine is unreachable or remote, kind is missing, or a
+    node image cannot be pulled. If Forge itself runs in a container, a remote engine is still chosen for a
+    lab with a service that cannot run embedded.
     """
     if spec is not None and spec.imageless:
         note(f"runtime: embedded (service {spec.imageless[0]} has no image)")
@@ -98,5 +98,5 @@ def _detect_runtime(spec: EnvironmentSpec | None, note: Callable[[str], None], p
 
 
 def _has_processes(spec: EnvironmentSpec) -> bool:
-    """Whether every service has a command for the embedded runtime."""
+    """Whether every service has a command with which the embedded runtime can run it as a host process."""
     return all(spec.process_of(service) is not None for service in spec.services)

@@ -50,7 +50,11 @@ def local_secrets(loaded: Loaded, state: State | None, adapters: LabAdapters) ->
 
 
 def lab_secrets(lab: LocatedLab, loaded: Loaded, state: State | None, adapters: LabAdapters) -> KnownValues:
-    """Return `local_secrets`, and for an attachment the secrets in its containers' settings."""
+    """Return the secret values to mask for a lab, without contacting any cluster.
+
+    They come from the lab's files and state, as in `local_secrets`. For an attached Compose project, the
+    secrets in its containers' variables and arguments are added.
+    """
     known = local_secrets(loaded, state, adapters)
     attachment = lab.attachment
     if attachment is not None and attachment.containers:
@@ -141,7 +145,10 @@ def add_pod_values(known: KnownValues, pod: Object) -> None:
 
 
 def add_service_values(known: KnownValues, desired: Mapping[Key, Desired]) -> None:
-    """Add the credentials in the services' variables, whose templates are rendered by now."""
+    """Add the credentials in the desired services' environment variables to the values to mask, *known*.
+
+    Unlike the values in forge.yaml, these have their templates rendered.
+    """
     for one in desired.values():
         if isinstance(one.resource, ServiceResource):
             for variable, value in one.resource.env.items():

@@ -22,9 +22,8 @@ def published_ports(
 ) -> tuple[PortBinding, ...]:
     """Return a service's published ports, or only those for the container port *target*.
 
-    Raises UsageError FG0408 if there are none. For an unknown service, *if_unknown* is added to the hint.
-
-    A service without an image is also reached where it listens, as any process of this machine is.
+    For a service without an image, the result also has the ports on which its process listens. Raises
+    UsageError FG0408 if there are none. For an unknown service, *if_unknown* is added to the hint.
     """
     state = lab.state()
     declared = with_registry_services(lab.load().environment, state.runtime).spec.services
@@ -58,9 +57,10 @@ def _matching(ports: Sequence[PortBinding], target: str | None) -> tuple[PortBin
 def _ports_of_process(
     lab: LocatedLab, name: str, published: list[PortBinding], target: str | None
 ) -> list[PortBinding]:
-    """Return the ports on which a service without an image listens, or listened before it ended.
+    """Return the *published* ports of a service without an image, plus those on which it really listens.
 
-    If it has just started, this waits for it to listen.
+    For a service that has ended, these are the ports on which it last listened. If it has just started, this
+    waits for it to listen.
     """
     host = open_host(lab.state().runtime, lab.state_dir)
     key = Key("service", name)

@@ -51,9 +51,10 @@ def services(lab: LocatedLab, open_host: labs.HostFactory = labs.open_host) -> t
 
 
 def container_ids(lab: LocatedLab, names: Sequence[str], *, with_exited: bool) -> list[str]:
-    """Return the ids of the named services' containers, or of all. Raises UsageError FG0408.
+    """Return the container IDs of the named services, or of all services if *names* is empty.
 
-    Containers that have exited are included only with *with_exited*.
+    Containers that have exited are included only with *with_exited*. The list is empty if the lab is down.
+    Raises UsageError FG0408 for an unknown name.
     """
     if lab.store.read() is None:
         return []
@@ -166,7 +167,7 @@ def _note_dependents_left_running(
 
 
 def _finished_one_offs(lab: LocatedLab, request: RunOptions) -> set[Key]:
-    """Return the services that exited with 0, are not declared a job or a server, and never listened.
+    """Return the services that exited with 0, are not declared a job or a server, and never opened a port.
 
     They may be jobs that seed data, so `restart` must not run them again as dependencies.
     """
@@ -206,7 +207,7 @@ def execute(
 
 
 def require_users(runtime: str, settings: CommandSettings) -> None:
-    """Raise UsageError FG0501 for --user where a command would run as the caller anyway."""
+    """Raise UsageError FG0501 if `--user` is given on the embedded runtime, which cannot change the user."""
     if settings.user and not traits_of(runtime).runs_images:
         why = "the embedded runtime runs every process as you"
         raise UsageError("FG0501", "--user needs a container", why=why, hint="leave it out", changed=False)
@@ -309,7 +310,8 @@ def _locked_services(
 def service_runs(lab: LocatedLab) -> dict[str, ServiceRun]:
     """Return the live state of each service by name, for detecting crashes. It is empty if the lab is down.
 
-    A service that Forge has stopped, has faulted or is replacing is marked as `held`.
+    A service is marked as `held` if Forge has stopped it, is replacing it, or has stopped, killed or paused
+    it with a fault.
     """
     state = lab.store.read()
     if state is None or not any(key.kind == "service" for key in state.resources):

@@ -1,9 +1,10 @@
 """Stop services in dependency order, for `stop`, `down` and replacements.
 
-A worker that gets SIGTERM hands its job back, so its queue must still run. Code that ends a service therefore
-calls `Shutdown.turn`, which first stops the dependents that the same command ends. Services that do not
-depend on each other end in parallel. A turn is exclusive, because many programs take a second signal as an
-order to drop their work. The host knows each service's signal and grace period.
+A worker that gets SIGTERM returns its job to the queue, so the queue must still be running. Code that ends a
+service therefore calls `Shutdown.turn`, which first stops the dependents that the same command ends. Services
+that do not depend on each other end in parallel. Only one thread at a time may stop a given service, because
+many programs take a second signal as an order to drop their work. The host knows each service's signal and
+grace period.
 """
 
 from __future__ import annotations
@@ -39,7 +40,10 @@ class Shutdown:
         self._errors: list[ForgeError] = []
 
     def stop_all(self) -> None:
-        """Stop every service. Raises the first ForgeError after trying the rest."""
+        """Stop all the services in *ending*, dependents first. Raises the first ForgeError at the end.
+
+        A service that fails to stop does not keep the others from being stopped.
+        """
         self._stop_each(list(self._dependents))
         if self._errors:
             raise self._errors[0]

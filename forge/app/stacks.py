@@ -170,7 +170,10 @@ def _object_statuses(survey: ClusterSurvey, steps: Sequence[Recorded], look: Loo
 
 
 def _excuse_deleted(lines: list[ObjectStatus], survey: ClusterSurvey) -> list[ObjectStatus]:
-    """Return the status lines without the objects that a later step has deleted on purpose."""
+    """Return the status lines without those of missing objects whose step shows no drift.
+
+    Such an object is missing on purpose, as when a later step has deleted it.
+    """
     if all(line.readiness is not Readiness.GONE for line in lines):
         return lines
     records = {key: record for key, record in survey.records.items() if key.cluster == survey.cluster}

@@ -52,9 +52,11 @@ def runtime_entries(store: StateStore, kept: Collection[str]) -> list[Path]:
 
 
 def delete_state(store: StateStore, kept: Collection[str], *, has_kept_data: bool) -> None:
-    """Delete the state and Forge's other files, except the lock.
+    """Delete the lab's state file and the other files that Forge generated in the state directory.
 
-    With *has_kept_data*, the values of `--set` stay, because one may be the password to that data.
+    The lock file stays, and so do the entries of the `runtime` folder that *kept* lists. With
+    *has_kept_data*, which says that `down` has kept a volume or other data, `--name` and the values of
+    `--set` stay too, because one may be the password to that data.
     """
     for path in runtime_entries(store, kept):
         if path.is_dir() and not path.is_symlink():

@@ -142,7 +142,11 @@ def _lapses(lab: LocatedLab, request: RunOptions) -> tuple[tuple[str, str], ...]
 def _try_load(
     lab: LocatedLab, state: State | None, note: Callable[[str], None], factories: RuntimeFactories
 ) -> tuple[DesiredState | None, Host | None, ForgeError | None]:
-    """Load the desired state. If forge.yaml is invalid, return the recorded runtime's host and the error."""
+    """Return the desired state, the host adapter, and the error that kept forge.yaml from loading, if any.
+
+    After such an error, the desired state is None and the host is that of the recorded runtime. The error is
+    raised instead if the lab has no recorded runtime.
+    """
     attachment = lab.attachment
     if attachment is not None:
         return _attached_state(lab, attachment), factories.host(attachment.runtime), None
@@ -158,7 +162,11 @@ def _try_load(
 def _observe_attached(
     live_state: ObservedState, desired: Mapping[Key, Desired], early: EarlyObservation | None
 ) -> dict[Key, Observed]:
-    """Observe an attachment. Forge applied none of its workloads, so no change to them is drift."""
+    """Return the live state of an attached Compose project's containers, or of an attached cluster.
+
+    The cluster's workloads are reported as present and unchanged. Forge applied none of them, so no change to
+    them is drift.
+    """
     outside = {key: record for key, record in live_state.recorded.items() if key.cluster is None}
     wanted = {key: one for key, one in desired.items() if key in outside}
     observed = observe_lab(replace(live_state, recorded=outside), wanted, {}, early=early)
@@ -196,7 +204,10 @@ def _judge_workloads(
     look: Look,
     note: Callable[[str], None],
 ) -> dict[Key, HealthReport]:
-    """The health of each step with workloads or custom resources, ignoring those stopped by a fault."""
+    """Return a health report for each step that has workloads or custom resources in a running cluster.
+
+    Workloads that a fault has stopped do not count against their step.
+    """
     running = [key for key in live if key.kind == "cluster" and live[key].phase is Phase.RUNNING]
     if not running:
         return {}

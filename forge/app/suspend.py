@@ -43,9 +43,9 @@ def resume(
 ) -> Resumed:
     """Unfreeze a suspended lab, end the faults that have expired meanwhile, and wait until it is healthy.
 
-    Edits of forge.yaml are not applied. If a process has ended meanwhile, the lab is only unfrozen. Active
-    faults skip the wait. Raises UsageError FG0870 for a stopped lab, and Unhealthy if it runs but does not
-    recover.
+    Edits of forge.yaml are not applied. If a process has ended meanwhile, the lab is only unfrozen. The wait
+    is skipped if any fault is still active. Raises UsageError FG0870 for a stopped lab, and Unhealthy if it
+    runs but does not recover.
     """
     environment = lab.state().owner.environment
     with lab.locked(environment, "praxis-forge resume", note, cancel.is_set, if_suspended=True):

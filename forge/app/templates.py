@@ -30,7 +30,10 @@ _GENERATED = re.compile(
 
 
 def template_files(name: str, config: Path) -> dict[Path, bytes]:
-    """Return a template's files by destination. Raises UsageError FG0408 for an unknown name."""
+    """Return the contents of an example environment's files, by the path to which each should be written.
+
+    *config* is the path for its forge.yaml. Raises UsageError FG0408 for an unknown template name.
+    """
     known = sorted(path.parent.name for path in _PROJECT.glob("environments/*/forge.yaml"))
     if name not in known:
         raise UsageError(
@@ -51,7 +54,7 @@ def template_files(name: str, config: Path) -> dict[Path, bytes]:
 
 
 def find_compose_file(folder: Path) -> str | None:
-    """Return the name of the file that `docker compose` would read in *folder*."""
+    """Return the name of the default Compose file in *folder*, such as compose.yaml, or None."""
     return next((name for name in DEFAULT_FILES if is_compose(folder / name)), None)
 
 
@@ -77,9 +80,10 @@ def name_that_fits(name: str, compose_file: Path) -> str:
 
 
 def is_other_input(file: Path) -> bool:
-    """Whether the path holds the user's own file, such as a Procfile, that `config init` must not overwrite.
+    """Whether the path holds a file of the user's, such as a Procfile, that `config init` must not overwrite.
 
-    YAML and JSON files, empty files and Forge's own lab files do not count.
+    YAML and JSON files, empty files and Forge's own lab files do not count. Any other file counts even if it
+    cannot be read.
     """
     try:
         if file.suffix in (".yaml", ".yml", ".json") or not file.is_file():

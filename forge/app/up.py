@@ -49,7 +49,11 @@ def plan(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = DEF
 
 
 def require_applicable(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
-    """Raise the error with which `up` refuses a plan before it changes anything, if there is one."""
+    """Raise ForgeError if `up` must refuse the plan before it changes anything.
+
+    The reasons are a resource that the host cannot run, a missing tool, or a volume or folder that holds
+    other data. Whether the command may delete data is checked separately, by `DeletionPolicy`.
+    """
     refusal = _unsupported(prepared) or _missing_tool(prepared) or _risk_to_data(prepared, note)
     if refusal is not None:
         raise refusal
@@ -79,14 +83,21 @@ def _warn_about_sizes(prepared: PreparedPlan, note: Callable[[str], None]) -> No
 
 
 def _warn_about_ports(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
-    """Warn about every host port conflict now, because `up` stops at the first."""
+    """Warn about every host port that the plan needs and that another program holds.
+
+    `up` itself would stop at the first such conflict.
+    """
     starting = [a.change.key for a in prepared.plan.actions if a.change.verb in _TAKES_PORTS]
     for taken in held_ports(prepared.desired_state, starting, prepared.state, prepared.factories):
         note(f"warning: port {taken.port} is held by {taken.holder}: stop it, or publish another one")
 
 
 def _risk_to_data(prepared: PreparedPlan, note: Callable[[str], None]) -> ForgeError | None:
-    """Return the error for a plan that would give a service a volume or a folder with someone else's data."""
+    """Return the error with which `up` refuses a plan that endangers existing data, or None.
+
+    That is so if the Compose files now give an existing volume another name, or if a service would write a
+    host folder that holds another running program's data.
+    """
     second_name = volume_under_second_name(
         prepared.lab, prepared.desired_state.loaded, prepared.observed, note
     )
@@ -159,9 +170,10 @@ def up(
 def resume_if_suspended(
     lab: LocatedLab, note: Callable[[str], None], cancel: Cancel, request: RunOptions
 ) -> None:
-    """Resume the lab if it is suspended, and wait for it to serve.
+    """Resume the lab if it is suspended, and wait until it is healthy.
 
-    If it stays unhealthy, only warn, because the `up` that follows may fix it.
+    If it stays unhealthy, only warn, because the `up` that follows may fix it. The wait is skipped if a
+    process ended while the lab was suspended, or if a fault is active.
     """
     state = lab.store.read()
     if state is None or state.suspension is None:

@@ -48,10 +48,11 @@ class _Sharing:
 
 
 def user_folders(service: Service, root: Path) -> dict[str, Path]:
-    """Return the host folders and files that a service can write, by their name in forge.yaml.
+    """Return the host folders and files that a service can write, keyed by the path as forge.yaml gives it.
 
-    The paths are resolved. Forge's state directory is left out, and so are sockets and devices, which hold no
-    data. A path that does not exist yet will be created as a folder.
+    The values are resolved paths. Forge's state directory is left out, and so are sockets, character devices
+    and named pipes, which hold no data. A path that does not exist yet is included, since it will be created
+    as a folder.
     """
     found = {}
     for source in writable_sources(service):
@@ -71,10 +72,11 @@ def _is_special(path: Path) -> bool:
 def folder_in_use(
     prepared: PreparedPlan, note: Callable[[str], None], *, restarts_all: bool = False
 ) -> UsageError | None:
-    """Return the error FG0843 if a planned service would write another running program's data.
+    """Return the error FG0843 if a planned service would write a host path that another program is using.
 
-    That program is a service of another lab, or of the user's Compose project. Otherwise return None, with a
-    warning if another lab shares a folder that shows no data.
+    Any path shared with a running container of the user's Compose project is refused. A path shared with
+    another running lab is refused only if it appears to hold data, and otherwise at most causes a warning.
+    Return None if nothing is refused.
 
     Args:
         restarts_all: If True, also check the services that the plan leaves alone, because the caller will
@@ -102,7 +104,7 @@ def folder_in_use(
 
 
 def _is_data(sharing: _Sharing) -> bool:
-    """Whether the shared path holds the other lab's data, as opposed to source code, for example."""
+    """Whether a host path that two labs write appears to hold data, such as a database, rather than code."""
     writer = sharing.writer
     if Path(writer.path).is_relative_to(sharing.path):
         return writer.is_at_volume or holds_data(Path(writer.path), writer.target)

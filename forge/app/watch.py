@@ -60,7 +60,11 @@ class LabWatcher:
         self._named_files: dict[Key, set[str]] = {}
 
     def up(self, listener: RunListener, cancel: Cancel) -> tuple[Plan, RunOutcome]:
-        """Run `up` once. If the outcome is cancelled but *cancel* is not set, a file was saved meanwhile."""
+        """Run `up` once, and return its plan and outcome.
+
+        A file that is saved during a readiness wait cancels the run. The outcome is then cancelled although
+        *cancel* is not set.
+        """
         changed = self._files.take_changes()
         for path in self._procfiles.intersection(changed):
             if path not in self._included:
@@ -128,9 +132,10 @@ class LabWatcher:
             )
 
     def _recall(self, changed: list[Path]) -> State | None:
-        """Return the last run's state if only live-update sources have changed since.
+        """Return the last run's state if it can be reused, because only live-update sources have changed.
 
-        Otherwise return None, and close the adapters that were kept from that run.
+        It cannot be reused if that run had a failure that makes its records unreliable, or if another command
+        has changed the state. In that case, return None and close the adapters that were kept from that run.
         """
         state = self._known_state
         self._known_state = None
@@ -166,7 +171,10 @@ class LabWatcher:
 
 
 def _is_lab_as_recorded(outcome: RunOutcome) -> bool:
-    """Whether the lab's records can be trusted after a run: it had no failure except unhealthy programs."""
+    """Whether the lab's records can be trusted after a run, so that the next run need not observe the lab.
+
+    That is so if every failure was an `Unhealthy` error, and only steps and services failed or were skipped.
+    """
     if not all(isinstance(error, Unhealthy) for error in outcome.failed.values()):
         return False
     return all(key.kind in ("step", "service") for key in (*outcome.failed, *outcome.skipped))

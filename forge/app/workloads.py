@@ -18,7 +18,10 @@ _PROGRAMS = {*(("apps/v1", kind) for kind in (*KINDS, "ReplicaSet")), ("batch/v1
 
 
 def workloads_of(kube: Kube, record: Recorded) -> Iterator[Object]:
-    """The step's Deployments, StatefulSets and DaemonSets that exist now."""
+    """Yield the live objects of the Deployments, StatefulSets and DaemonSets that a step has applied.
+
+    This includes those of its Helm releases. Workloads that have been deleted are skipped.
+    """
     for ref in record.objects:
         if ref.api_version == "apps/v1" and ref.kind in KINDS:
             found = kube.get(ref.api_version, ref.kind, ref.namespace, ref.name)
@@ -47,9 +50,10 @@ def ref_of(live: Object) -> ObjectRef:
 
 
 def unless_refused(read: Callable[[], T]) -> T | None:
-    """Call *read* and return its result, or None if the Kubernetes API rejects the request for good.
+    """Call *read* and return its result, or None if the Kubernetes request fails with a permanent error.
 
-    RBAC may do that in an existing cluster. A transient error is raised.
+    An example is a request that RBAC forbids in a cluster that Forge did not create. A transient error is
+    raised.
     """
     try:
         return read()

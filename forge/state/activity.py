@@ -1,7 +1,8 @@
 """The activity log: runs, their actions and faults, as JSON lines that other processes can follow.
 
-Only the holder of the lab's lock appends. The state outranks the log, so it is not synced, a failed write is
-ignored and an unreadable line is skipped. It holds no progress text, which may quote a tool's output.
+Only the holder of the lab's lock appends. The state file is authoritative, so the log is not synced to disk,
+a failed write is ignored and an unreadable line is skipped. The log holds no progress text, which may quote a
+tool's output.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ _UNRECORDED = (ActionEventType.PROGRESS, ActionEventType.GATE, ActionEventType.A
 
 @dataclass(frozen=True, slots=True)
 class Activity:
-    """One line of the log. at: Unix seconds.
+    """One entry of a lab's activity log. `at` is in Unix seconds, and the other fields depend on `type`:
 
     type      subject        word          text
     begin     the command                                `actions` is the size of its plan
@@ -63,7 +64,7 @@ class ActivityLog:
     def recording(
         self, on_event: Callable[[ActionEvent], None], *, is_masked: bool
     ) -> Callable[[ActionEvent], None]:
-        """Return a listener that logs each action's events, and then passes them to *on_event*.
+        """Return a listener that logs when each action starts and ends, and passes all events to *on_event*.
 
         The cause of a failure is logged only if *is_masked* says that its secrets are masked.
         """
@@ -95,7 +96,7 @@ class ActivityLog:
             self._append(Activity(time.time(), INJECTED, fault.name, "in effect", "fault"))
 
     def read(self) -> Iterator[Activity]:
-        """Yield the entries, oldest first."""
+        """Yield the entries of the activity log, oldest first, skipping any line that cannot be parsed."""
         try:
             lines = self.path.read_bytes().splitlines()
         except OSError:

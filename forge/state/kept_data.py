@@ -39,9 +39,10 @@ class KeptData(BaseModel, defer_build=True):
 
 
 def read(state_dir: Path) -> KeptData | None:
-    """Return the record of a state directory's kept data, or None if it is missing or damaged.
+    """Return the record of the data that `down` has kept for a state directory.
 
-    Without a record, `down -v` deletes nothing.
+    Return None if the record is missing or damaged. A `down -v` of a lab that is already down then deletes
+    nothing.
     """
     return _read(_file(state_dir))
 

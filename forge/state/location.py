@@ -75,10 +75,10 @@ def require_home(state: State, state_dir: Path, *, for_down: bool) -> None:
 
 
 def seen_from(state: State, root: Path) -> State:
-    """Return the state adjusted for a forge.yaml in *root*, if the lab came up from another folder.
+    """Return the state as a command must see it whose forge.yaml is in the folder *root*.
 
-    Files beside forge.yaml that the lab's steps wrote then count as pre-existing, so they are not deleted: no
-    step wrote them in this folder.
+    It is unchanged if the lab came up from that folder. Otherwise, the files that the lab's steps wrote
+    outside `.forge` are marked as pre-existing, so that files of the same name in *root* are not deleted.
     """
     if state.root in ("", str(root)):
         return state
@@ -93,7 +93,7 @@ def seen_from(state: State, root: Path) -> State:
 
 
 def has_lab(state_dir: Path, environment_id: str) -> bool:
-    """Whether the directory has the state of this lab."""
+    """Whether *state_dir* holds a readable state file of the lab with this ID."""
     try:
         return bool(json.loads((state_dir / STATE_FILE).read_bytes())["environmentId"] == environment_id)
     except (OSError, ValueError, KeyError, TypeError, RecursionError):

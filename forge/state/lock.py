@@ -164,7 +164,10 @@ def _holder_text(path: Path) -> str:
 
 
 def _read_holder(path: Path) -> LockHolder | None:
-    """Read the holder from a lock file, or return None if it has not written its details yet."""
+    """Return the process that a lock file names as its holder.
+
+    Return None if the file is missing or unreadable, as when the holder has not written its details yet.
+    """
     try:
         fields = json.loads(path.read_text(encoding="utf-8"))
         return LockHolder(

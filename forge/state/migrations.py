@@ -9,7 +9,7 @@ from forge.errors import ForgeError, OperationFailed
 
 API_VERSION = "forge.praxis.dev/state/v1alpha1"
 VERSION = 3
-"""The format revision within API_VERSION."""
+"""The version of the state file format that this Forge writes, stored in the file's `version` field."""
 
 Migration = Callable[[dict[str, Any]], dict[str, Any]]
 

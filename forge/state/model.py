@@ -21,7 +21,7 @@ from forge.state.faults import fault_json, parse_fault
 from forge.state.migrations import API_VERSION, MIGRATIONS, VERSION, Migration, migrate
 
 STOP = "stop"
-"""The command of the operation that stops a whole lab."""
+"""The value of `Operation.command` that records a `praxis-forge stop` of the whole lab."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +112,10 @@ class State:
 
     @property
     def captures(self) -> dict[str, dict[str, str]]:
-        """Captured values by cluster and key. Of two steps with one key, the last to finish wins."""
+        """The values that steps have captured, by cluster and capture name.
+
+        If two steps in a cluster capture the same name, the one that finished last wins.
+        """
         found: dict[str, dict[str, str]] = {}
         records = [record for record in self.resources.values() if record.captures]
         for record in sorted(records, key=lambda r: (r.phase is RecordPhase.CREATED, r.at)):
@@ -212,7 +215,10 @@ def _keys(values: list[Any]) -> tuple[Key, ...]:
 
 
 def _allocation(network: Mapping[str, Any]) -> Allocation:
-    """Decode and validate the allocation, because its addresses are passed to other programs."""
+    """Decode the subnet, addresses and ports in a state file's `network` section.
+
+    Raises ValueError for an invalid address or range, because these are passed to other programs.
+    """
     subnet = network["subnet"]
     found = Allocation(
         None if subnet is None else str(subnet),

@@ -44,7 +44,11 @@ class Overrides(BaseModel, defer_build=True):
 
 
 def read_overrides(state_dir: Path) -> Overrides:
-    """Return the saved overrides, or empty ones. Raises OperationFailed FG0201 if they are damaged."""
+    """Return the `--name`, `--set` and Compose flags that earlier commands saved for a lab.
+
+    The result is empty if none were saved. Raises OperationFailed FG0201 if the file is damaged or
+    unreadable.
+    """
     path = state_dir / OVERRIDES_FILE
     try:
         return Overrides.model_validate_json(path.read_bytes())

@@ -18,7 +18,7 @@ from forge.state.lock import host_directory
 
 
 def recall(root: Path) -> set[str]:
-    """Return the names of the services that were seen to complete in this folder."""
+    """Return the names of the services that have completed as jobs in earlier labs of the folder *root*."""
     _, was_job = _read(_file(root))
     return {name for name in was_job if was_job[name]}
 

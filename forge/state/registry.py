@@ -15,9 +15,10 @@ from forge import atomic
 from forge.state.lock import host_directory
 
 _WITNESSED = ".gitignore"
-"""The file of a state directory that the registry hard-links, to detect a moved lab.
+"""The name of the file in a lab's state directory to which the registry keeps a hard link.
 
-It is the only file there that is never rewritten and has no secret.
+The link count later shows whether the directory was moved or deleted. This is the only file there that is
+never rewritten and has no secret.
 """
 
 
@@ -42,7 +43,10 @@ def register(entry: RegistryEntry) -> None:
 
 
 def unregister(environment_id: str) -> None:
-    """Delete a lab's entry, if it has one. The folder stays, because another lab may be registering."""
+    """Delete a lab's entry from the user's registry of labs, if it has one.
+
+    The registry's folder stays even if it is empty, because another lab may be registering.
+    """
     with suppress(OSError):
         _witness(environment_id).unlink(missing_ok=True)
         _file(environment_id).unlink()

@@ -62,7 +62,11 @@ class StateStore:
         self._captures: object = None
 
     def read(self) -> State | None:
-        """Return the state, or None if there is none. Raises OperationFailed FG0201 for a damaged file."""
+        """Read the lab's state, including the changes in state.log.
+
+        If the state file is missing, the result is that of the *recover* callback, which is None for a lab
+        that is down. Raises OperationFailed FG0201 for a damaged file, or FG0202 for an unsupported version.
+        """
         log = b""
         try:
             # Readers take no lock, so a command may rewrite the state file between the two reads. If the log
@@ -85,7 +89,10 @@ class StateStore:
         return self._accept(state)
 
     def _add_captures(self, document: Any) -> None:
-        """Put the secret captures into their records. A step whose values are lost must run again."""
+        """Add the secret values that steps have captured, from their separate file, to the parsed state.
+
+        A step whose values are missing there is marked as pending, so that it runs again.
+        """
         for key, record in document.get("resources", {}).items():
             if names := record.get("secretCaptures"):
                 try:
@@ -124,9 +131,9 @@ class StateStore:
         return state
 
     def kept(self) -> tuple[str, ...]:
-        """List the entries of `runtime` in the state directory.
+        """Return the names of the entries in the state directory's `runtime` folder.
 
-        Before the first `up`, these are the user's own files.
+        Before the first `up`, these are the user's own files, which `down` must later keep.
         """
         folder = self.directory / "runtime"
         return tuple(sorted(path.name for path in folder.iterdir())) if folder.is_dir() else ()
@@ -134,8 +141,9 @@ class StateStore:
     def write(self, state: State, only: Key | None = None) -> State:
         """Save the state and return it with the next generation number.
 
-        `only` promises that nothing but this record changed since the last write. Raises OperationFailed
-        FG0203 and leaves the saved state unchanged if the write fails.
+        If *only* is given, the caller promises that just that resource's record has changed since the last
+        write, and the change may then be appended to state.log. Raises OperationFailed FG0203 and leaves the
+        saved state unchanged if the write fails.
         """
         written = replace(state, generation=state.generation + 1)
         # A failed write may leave a partial line in the log, after which no entry would be replayed. So

@@ -105,11 +105,7 @@ class Monitor:
         return self._masker.text(text)
 
     def snapshot(self, wait_s: float = 0.3) -> Snapshot:
-        """Return the current health of the lab and of its clusters, workloads, services and links.
-
-        Background reads that are in progress get at most *wait_s* seconds to finish. Otherwise their previous
-        results are used.
-        """
+        """Return the lab's health. Reads that are in progress get at most *wait_s* to finish."""
         with self._lock:
             return self._snapshot(wait_s)
 

@@ -44,7 +44,10 @@ from forge.threads import IMPORT_LOCK
 
 
 class RestoreFault(Protocol):
-    """Ends a fault whose target kept running or is inside a cluster, such as a delay or a killed workload."""
+    """The type of the callback with which a run ends a fault that needs no service or cluster started.
+
+    Examples are a network delay, a full disk and a killed workload.
+    """
 
     def __call__(
         self, journal: Journal, links: LinkSync, key: Key, context: ApplyContext, *, faults_remain: bool
@@ -149,7 +152,10 @@ def apply_plan(  # noqa: PLR0913 - independent options
 
 
 def _record_code(prepared: PreparedPlan, journal: Journal, began: float) -> None:
-    """Record the source files of the processes that this run started, so that a test can detect edits."""
+    """Snapshot the source files of the services without an image that this run has started.
+
+    A test or a sweep can then detect that the code was edited afterwards.
+    """
     services = prepared.desired_state.spec.spec.services
     if prepared.plan.is_empty or all(service.image for service in services):
         return
@@ -253,7 +259,11 @@ def _clear_restored_faults(journal: Journal, prepared: PreparedPlan, outcome: Ru
 
 
 def _record_outcome(journal: Journal, outcome: RunOutcome) -> None:
-    """Record the outcome. After a failed run a write error is ignored, as it is likely reported already."""
+    """Record in the lab's state whether the run was done, failed or interrupted.
+
+    If the run did not complete, an error in writing the state is ignored, as it has probably been reported
+    already.
+    """
     try:
         journal.end_operation(
             "done" if outcome.is_complete else "interrupted" if outcome.cancelled else "failed"
@@ -264,7 +274,12 @@ def _record_outcome(journal: Journal, outcome: RunOutcome) -> None:
 
 
 def _repair_records(journal: Journal, prepared: PreparedPlan) -> None:
-    """Repair records left stale or missing by a run that was killed between an action and its entry."""
+    """Bring the state's resource records in line with the observed lab before a run begins.
+
+    A run that was killed between an action and its record leaves records stale or missing. This also converts
+    the fingerprints of an earlier release. Unless the run is partial, it drops the records of resources that
+    neither exist nor are wanted.
+    """
     wanted = prepared.desired_state.resources
     kept = {c.key for c in prepared.plan.kept} | {
         a.change.key for a in prepared.plan.actions if a.change.verb is Verb.WAIT

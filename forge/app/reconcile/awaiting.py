@@ -83,9 +83,10 @@ class RunWaits:
             self._earlier_uids.update(ref.uid for ref in record.objects)
 
     def note_ready_operands(self) -> None:
-        """Before any step runs, record which operator-owned workloads are ready.
+        """Before any step runs, record which workloads that operators have created are ready.
 
-        This also forgets the `wait` conditions that a planned step may undo.
+        Those must be ready again after the run. This also stops requiring the conditions of `wait` steps that
+        a planned step may undo. Only running clusters with a planned step are examined.
         """
         for cluster, steps in self._steps_by_cluster(self._desired).items():
             live = self._prepared.observed.get(Key("cluster", cluster))
@@ -107,7 +108,11 @@ class RunWaits:
             self._journal.update_records(after_run(waits, records))
 
     def await_gate(self, key: Key, condition: Condition, progress: Progress) -> None:
-        """Wait until a service meets *condition*, such as healthy, so that its dependents may start."""
+        """Wait until a service meets *condition*, such as healthy, so that its dependents may start.
+
+        Raises Unhealthy if it does not. If the run leaves other faults active, a failing health check only
+        marks the service as pending.
+        """
         target = self.services.target(key, condition)
         try:
             await_service(target, self.waits, self._timeout_s, progress)
@@ -122,7 +127,11 @@ class RunWaits:
             self._journal.mark_ready(key)
 
     def await_rollouts(self, task: Task, step: Key) -> None:
-        """Wait for the rollouts of restarted or edited workloads that the given step depends on."""
+        """Wait for the rollouts of workloads that this run has restarted or edited.
+
+        With `Task.AWAIT_ROLLOUTS`, these are the workloads of the steps that come before *step*. With any
+        other task, they are the step's own.
+        """
         desired = self._desired[step]
         steps = self._earlier_steps(step) if task is Task.AWAIT_ROLLOUTS else [step]
         rolling = {uid for key in steps for uid in self._restarts.cluster_of(key).rolling_out(key)}
@@ -146,9 +155,10 @@ class RunWaits:
         self._restarts.finish_rollouts(is_used_next=True)
 
     def await_lab(self, on_started: Callable[[], None]) -> None:
-        """Wait at the end of a run until all services, workloads and forwards are ready.
+        """Wait at the end of a run for the services, workloads and forwards to become ready.
 
-        A partial run waits only for those that it has changed.
+        If one does not, that fails the run if it is required, and otherwise causes a warning. A partial run
+        waits only for those that it has changed.
 
         Args:
             on_started: Called once the changed programs have started, and only their uptime remains to be
@@ -223,7 +233,11 @@ class RunWaits:
         search: Search = lambda _: (),
         crashes_since: float = math.inf,
     ) -> None:
-        """Wait, and report for each resource why its first unready program is still awaited."""
+        """Run a readiness wait, and emit a progress event for each resource that is not ready yet.
+
+        The event gives the reason of the resource's first unready target, and is repeated only when that
+        changes.
+        """
         reported: dict[Key, str] = {}
 
         def report() -> None:
@@ -300,7 +314,10 @@ class RunWaits:
                 yield Awaited(target, expected, is_changed, is_new=ref.uid not in self._earlier_uids)
 
     def _add_operands(self, keys: Collection[Key], awaited: list[Awaited]) -> Search:
-        """Add the steps' custom resources to *awaited*, and return a callback that finds their workloads."""
+        """Append readiness checks for the steps' custom resources to *awaited*, and return a search callback.
+
+        The wait calls that callback to find the workloads that operators create meanwhile.
+        """
         steps = self._steps_by_cluster(keys)
         if not steps:
             return lambda _: ()
@@ -339,7 +356,7 @@ class RunWaits:
                 yield Awaited(target, self._expectation(is_changed=is_changed), is_changed)
 
     def _earlier_steps(self, step: Key) -> list[Key]:
-        """Return the steps that *step* comes after, in any cluster."""
+        """Return the steps that *step* depends on, directly or through other resources, in any cluster."""
         reached: set[Key] = set()
         queue = [step]
         while queue:

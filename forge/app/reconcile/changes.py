@@ -85,7 +85,10 @@ def plan_changes(
 def _after_running_steps(
     steps: Iterable[Key], running: Collection[Key], desired: Mapping[Key, Desired]
 ) -> list[Key]:
-    """Return those of *steps* that follow, in their own stack, a step that this plan runs."""
+    """Return those of *steps* that come after one of the *running* steps in the same stack.
+
+    *running* are the steps that the plan will execute.
+    """
     position = {key: index for index, key in enumerate(desired)}
     found = []
     for step in position.keys() & set(steps):
@@ -159,9 +162,10 @@ def _steps_that_run(changes: Iterable[Change]) -> dict[Key, None]:
 def _requested_replacements(
     arguments: Collection[str], desired: Mapping[Key, Desired], observed: Mapping[Key, Observed]
 ) -> set[Key]:
-    """Return the resources that the arguments of `--replace` name.
+    """Return the keys of the resources that the arguments of `--replace` name.
 
-    A missing service or cluster is simply created. A step's objects may exist although it never ran.
+    A service or cluster that does not exist is left out, because it is simply created. A step is always
+    included, since its objects may exist although it never ran.
     """
     keys = set()
     for text in arguments:
@@ -173,7 +177,10 @@ def _requested_replacements(
 
 
 def _replaceable(text: str, desired: Mapping[Key, Desired]) -> Key:
-    """Look up an argument of --replace. Raises UsageError FG0408."""
+    """Return the key of the step, service or cluster that an argument of `--replace` names.
+
+    Raises UsageError FG0408 for any other text, and for a cluster that Forge does not create.
+    """
     keys = {
         str(key): key
         for key, one in desired.items()

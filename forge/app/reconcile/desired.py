@@ -75,8 +75,9 @@ def load_desired_state(
 ) -> tuple[DesiredState, Host]:
     """Load forge.yaml, choose the runtime, allocate addresses, and return the desired state and the host.
 
-    The host's networks are surveyed only if new addresses are needed. *pull* is passed on to
-    `choose_runtime`. Raises ConfigErrors, UsageError or OperationFailed.
+    The subnets in use on the host are listed only if new addresses are needed. If *pull* is given, choosing
+    the runtime may pull kind node images, and setting *pull* cancels that. Raises ConfigErrors, UsageError or
+    OperationFailed.
     """
     lab.refuse_attachment("plan or apply a change")
     loaded = lab.load()
@@ -137,7 +138,10 @@ def plan_context(
     state: State | None,
     adapters: resource_kind.LabAdapters,
 ) -> PlanContext:
-    """Build the context for resolving resources from the values known so far."""
+    """Build the `PlanContext` with which forge.yaml's resources and templates are resolved.
+
+    It holds the lab's paths and addresses, and the values known so far, such as captures.
+    """
     made = spec.spec.clusters or spec.spec.certificates or spec.spec.secrets
     facts = runtime_facts(state, adapters) if made and state is not None else RuntimeFacts()
     facts = replace(facts, addresses=allocation.addresses, pools=allocation.pools)
@@ -197,7 +201,10 @@ def _allocation(
 
 
 def _allocation_request(spec: Environment, runtime: str) -> AllocationRequest:
-    """List what needs addresses. KIND clusters share the lab network; embedded ones get a block each."""
+    """Return the request for the subnets and addresses that the lab's services and clusters need.
+
+    kind clusters share the lab network, while each embedded cluster gets an address block of its own.
+    """
     services = services_with_address(spec, runtime)
     network = spec.spec.network
     own = tuple(c.name for c in spec.spec.clusters if c.driver != "existing")

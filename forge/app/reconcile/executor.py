@@ -163,9 +163,10 @@ class Executor:
 
     @contextmanager
     def _turn(self, key: Key) -> Iterator[None]:
-        """Wait until a service's dependents have stopped, and then run the block.
+        """Stop a service's dependents first, and then run the block that stops or replaces the service.
 
-        Raises Interrupted if the run was cancelled, because the dependents may then still be running.
+        For a resource that this run does not stop, the block simply runs. Otherwise, raises Interrupted if
+        the run was cancelled, because the dependents may then still be running.
         """
         with self._shutdown.turn(key):
             if key in self._ending and self._cancel.is_set():
@@ -173,7 +174,10 @@ class Executor:
             yield
 
     def _stop_early(self, key: Key) -> None:
-        """Stop a service ahead of its own action, because one of its dependencies is about to stop."""
+        """Stop a service ahead of its own action, because one of its dependencies is about to stop.
+
+        Nothing is done if the run was cancelled, or if the service's planned update may not need a restart.
+        """
         desired = self.desired.get(key)
         may_stay = self._ending[key] is Verb.UPDATE and not self._tools.is_outdated(self.desired[key])
         if may_stay or self._cancel.is_set():
@@ -233,7 +237,10 @@ class Executor:
         )
 
     def _is_up_to_date(self, desired: Desired) -> bool:
-        """Whether the live resource matches the desired one, now that its late values are resolved."""
+        """Whether a planned update can be skipped, because the live resource already matches the desired one.
+
+        This is checked during the run, when values such as captures are known.
+        """
         found = self._observed.get(desired.key)
         if found is None or self._must_run(desired) or found.phase not in _HEALTHY_PHASES:
             return False

@@ -44,7 +44,10 @@ def _is_borrowed(port: PortBinding) -> bool:
 
 
 def _hides_its_owner(key: Key, port: PortBinding, desired: DesiredState) -> bool:
-    """Whether the lab's own listener on this port would look like another program's."""
+    """Whether Forge would be unable to tell that it is the lab itself that listens on this host port.
+
+    That is so for a UDP port, a cluster's port, and the port of a service on the host network.
+    """
     on_host = [Key("service", one.name) for one in desired.spec.spec.services if one.network == "host"]
     return port.protocol == "udp" or key in desired.clusters or key in on_host
 

@@ -1,4 +1,4 @@
-"""Keep the lab's network in step with the links and network faults of its state."""
+"""Apply the network rules for the links (such as latency) and network faults in a lab's state."""
 
 from __future__ import annotations
 

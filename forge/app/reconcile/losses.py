@@ -141,7 +141,10 @@ class LossFinder:
 
     @cached_property
     def _declared_outputs(self) -> frozenset[StepOutput]:
-        """The outputs that all steps in forge.yaml declare, even steps that a partial run omits."""
+        """The outputs, such as written files and undo commands, that the steps in forge.yaml declare.
+
+        In each cluster that the run touches, this includes the steps that a partial run omits.
+        """
         any_step = {}
         for key, one in self._desired.items():
             if isinstance(one.resource, StepResource):

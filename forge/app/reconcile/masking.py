@@ -97,9 +97,9 @@ class RunMasking:
             error.hint += self._save_log(error.log[0], known.redactor().text(error.log[1]))
 
     def _save_log(self, name: str, text: str) -> str:
-        """Save a tool's output, and return text for the hint that says where.
+        """Save a failed tool's output in the state directory, and return a suffix for the error's hint.
 
-        A failed write does not raise.
+        The suffix gives the file's path, or says why the file could not be written.
         """
         lab = self._prepared.lab
         path = f"logs/{name}.failed.log"

@@ -104,7 +104,8 @@ def prepare(  # noqa: PLR0913 - independent options
 ) -> PreparedPlan:
     """Load forge.yaml, observe the lab, and plan the changes to the resources in *only*, or to all.
 
-    *pull* is passed on to `choose_runtime`.
+    If *pull* is given, choosing the runtime may pull missing kind node images, and setting *pull* cancels
+    that. `RunOptions` describes most of the other options.
     """
     early = None if only or trust_records else begin_observing(state, factories.host)
     desired_state, host = load_desired_state(lab, state, factories, note, pull, is_partial=bool(only))
@@ -183,7 +184,7 @@ def _repeats(
 
 
 def _refuse_port_conflicts(desired_state: DesiredState) -> None:
-    """Raise ConfigErrors FG0120 if the run would start two services that are alternatives for one port."""
+    """Raise ConfigErrors FG0120 if the run would start two services that need the same host port."""
     loaded = desired_state.loaded
     starting = {
         key.name for key, one in desired_state.resources.items() if key.kind == "service" and one.start
@@ -218,7 +219,10 @@ def _explained(
     faults: tuple[Fault, ...],
     live_updates: LiveUpdates,
 ) -> tuple[Change, ...]:
-    """Return the changes with general causes replaced by a specific link, live update or fault."""
+    """Return the changes with more specific reasons, where a link, a live update or a fault causes them.
+
+    The plan shows these reasons to the user.
+    """
     changes = with_link_causes(changes, desired)
     changes = tuple(live_updates.with_causes(changes))
     return with_fault_causes(faults, changes)
@@ -270,7 +274,10 @@ def _with_faults_ended(
 
 
 def _select(desired_state: DesiredState, keys: tuple[Key, ...], reach: Reach) -> DesiredState:
-    """Narrow the desired state to *keys* and their dependencies, ignoring autoStart."""
+    """Narrow the desired state to *keys* and their dependencies, ignoring autoStart.
+
+    If *keys* is empty, the state is returned unchanged. Raises UsageError FG0408 for an unknown key.
+    """
     if not keys:
         return desired_state
     _refuse_unknown(desired_state, keys)
@@ -281,7 +288,11 @@ def _select(desired_state: DesiredState, keys: tuple[Key, ...], reach: Reach) ->
 
 
 def _unscaled(desired_state: DesiredState, named: Collection[Key], reach: Reach) -> set[str]:
-    """Return the named Compose services that have zero replicas, and so get no container."""
+    """Return the *named* Compose services that are scaled to zero replicas, and so get no container.
+
+    A service that another one depends on is left out, because it is started anyway. The result is empty if
+    `reach.with_unscaled` is set.
+    """
     if reach.with_unscaled:
         return set()
     without_replicas = {name for name, names in desired_state.loaded.compose_replicas.items() if not names}

@@ -17,10 +17,11 @@ _WORKERS = 8
 
 
 def state_without_refresh(live: ObservedState, desired: Mapping[Key, Desired]) -> dict[Key, Observed] | None:
-    """Return the lab's observed state as its records imply it, to plan a live update quickly.
+    """Build the lab's observed state from its records, so that a live update can be planned quickly.
 
-    Return None if the lab has a fault or any change besides live updates, and so must be observed in full.
-    Services are always inspected, since an earlier edit may have made them crash.
+    Only the services are really inspected, since an earlier edit may have made them crash. Returns None if
+    the lab must be observed in full: it has a fault, a service is missing, no live update is pending, or
+    something else has changed too.
     """
     if live.faults or not _has_only_live_updates(live, desired):
         return None

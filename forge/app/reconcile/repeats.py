@@ -14,9 +14,10 @@ class RepeatTarget(ServiceTarget):
     """
 
     def observe(self) -> Program:
-        """Return the service's state for the readiness verdict.
+        """Return the service's state for the readiness verdict, but hide a failure.
 
-        If it has failed for good, report it as done.
+        If the service has exited with an error or keeps crashing, the result is an empty `Program`, which
+        counts as ready.
         """
         program = super().observe()
         has_failed = judge(program).cause in (Cause.ENDED, Cause.KEEPS_EXITING)

@@ -21,7 +21,11 @@ def restart_steps(
     desired: Mapping[Key, Desired],
     observed: Mapping[Key, Observed],
 ) -> set[Key]:
-    """Return the steps that the plan updates only because of restarts or unfinished waits."""
+    """Return the planned steps that need no new apply, because their own content is unchanged.
+
+    They are in the plan only because their workloads must restart, or because a `wait` step before them has
+    not finished. Steps that wait or run a command are never included.
+    """
     updated = set()
     for change in changes:
         if change.verb is Verb.UPDATE and change.key.kind == "step":

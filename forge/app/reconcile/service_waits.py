@@ -71,10 +71,11 @@ class ServiceWaits:
         return not any(Need(key, Condition.HEALTHY) in one.needs for one in self._desired.values())
 
     def awaited(self, keys: Collection[Key], min_uptime_s: float, *, require_all: bool) -> Iterator[Awaited]:
-        """Yield a wait for each service and its ports, for the run's final wait.
+        """Yield the readiness checks for the run's final wait: one for each service, and one for its ports.
 
-        The target of a fault is left out. Its restore has already waited, and other faults may keep it
-        unhealthy.
+        Services that the run does not want started are left out. A partial run also leaves out pending
+        services and the targets of faults. A fault's restore has already waited, and other faults may keep
+        the target unhealthy.
         """
         records = self._journal.state.resources
         for key in keys:
@@ -112,9 +113,9 @@ class ServiceWaits:
         return self._planned.get(key) in _MAKES_ANEW or (self._planned.get(key) is Verb.START and was_down)
 
     def _builds(self, service: Desired) -> Collection[str]:
-        """Return the IDs of the image builds that a service may run. An empty result allows any image.
+        """Return the IDs of the lab's image builds that a service may run. An empty result allows any image.
 
-        That is always the result in a partial run, which may start the image that ran before.
+        The result is always empty in a partial run, which may start the service with its previous image.
         """
         lab = self._prepared.factories.adapters(self._prepared.plan.runtime)
         for image in (need.key for need in service.needs if need.key.kind == "image"):
@@ -197,9 +198,9 @@ class ServiceWaits:
         return key in self._planned and record is not None and (earlier is None or record.at != earlier.at)
 
     def _record_phases(self, note: Callable[[str], None]) -> None:
-        """Record the phase in which this run has left each service that is not declared a job or a server.
+        """Record whether each service that is not declared a job or a server is running or has completed.
 
-        The next run decides from that whether to start the service again (see lifetimes.py).
+        The next run decides from that whether to start the service again (see forge/plan/lifetimes.py).
         """
         state = self._journal.state
         names = {}
@@ -213,7 +214,12 @@ class ServiceWaits:
         self._journal.update_records(records)
 
     def _as_left(self, live: Observed, note: Callable[[str], None]) -> Recorded:
-        """Return a service's record, updated with what this run has shown about whether it is a job."""
+        """Return a service's record, updated with the evidence that tells a run-once job from a server.
+
+        That evidence is whether the service has listened on a port, and whether this run leaves it running or
+        completed. The user is told if a repeated job has failed, or if the service turns out to be a set-up
+        job.
+        """
         key = live.key
         record = self._journal.state.resources[key]
         earlier = self._prepared.state.resources.get(key, record) if self._prepared.state else record

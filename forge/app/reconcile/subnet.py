@@ -16,7 +16,8 @@ def with_reserved_subnet(prepared: PreparedPlan, plan_again: Callable[[State], P
     """Claim an embedded lab's loopback subnet, and return the plan to apply.
 
     If another lab has taken the subnet, a new lab plans again with another one. A lab that already used that
-    subnet raises OperationFailed FG0509 instead.
+    subnet raises OperationFailed FG0509 instead. An empty plan, or one for another runtime, is returned
+    unchanged.
     """
     runtime = prepared.plan.runtime
     subnet = prepared.desired_state.allocation.subnet

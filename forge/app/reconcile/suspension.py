@@ -128,9 +128,10 @@ def await_serving(
     cancel: Cancel,
     timeout_s: float,
 ) -> None:
-    """Wait until thawed clusters have recovered, and then for the services' health checks.
+    """After a suspended lab is resumed, wait for its clusters to recover and its services to be healthy.
 
-    The wait is skipped if the lab has active faults. Raises Unhealthy FG0402 or FG0703, or Interrupted.
+    Only the services with a health gate are awaited. The wait is skipped if the lab has active faults. Raises
+    Unhealthy FG0402 or FG0703, or Interrupted.
     """
     state = journal.state
     if state.faults:

@@ -36,7 +36,7 @@ _SNIFFED_BYTES = 8000
 
 @dataclass(slots=True)
 class EditedCode:
-    """What is known about the code of a lab's running processes.
+    """Which running services have had their source code edited, and which could not be checked.
 
     Attributes:
         files: The edited files by service, as paths relative to the lab's folder.
@@ -50,7 +50,10 @@ class EditedCode:
 def record_code(
     lab: LocatedLab, state: State, host: Host, services: Sequence[Service], run_began: float
 ) -> None:
-    """Snapshot the git-tracked files of the processes that this run has started, to detect later edits."""
+    """Snapshot the git-tracked files of the services that this run has started, to detect later edits.
+
+    Only services without an image and without `restartOnChange` that may run the user's code are covered.
+    """
     by_repository: dict[Path, dict[str, float]] = {}
     folders = {service.name: _folder_of(service, lab) for service in services if _needs_a_guess(service)}
     repositories = {folder: git_files.repository_of(folder) for folder in set(folders.values())}
@@ -108,7 +111,8 @@ def find_edited_code(lab: LocatedLab, live: Mapping[str, Observed], started_befo
 def _edited_sources(lab: LocatedLab, service: Service, started_at: float) -> Iterator[Path]:
     """Yield the files under a service's `restartOnChange` paths that were edited since it started.
 
-    `up` would restart the service, so such edits exist only if it was not run, as on a lab with a fault.
+    An `up` restarts such a service, so there are edits only if `up` was skipped, as it is for a lab with an
+    active fault.
     """
     folders = SourceFolders(lab.state_dir)
     for source in service.restart_on_change or ():
@@ -173,7 +177,8 @@ class _TrackedCode:
 def _needs_a_guess(service: Service) -> bool:
     """Return True if Forge must guess a service's source files from git.
 
-    That is so for a service without an image that may run the user's code and has no `restartOnChange`.
+    That is so for a service without an image that may run the user's code, is not a job, and has no
+    `restartOnChange`.
     """
     if service.image or service.job or service.restart_on_change is not None:
         return False

@@ -96,7 +96,8 @@ class LiveUpdates:
     def may_restart(self, user: str, reference: str) -> bool:
         """Whether a change of the image in this run may restart *user*, a service or workload.
 
-        Also records that it uses the image.
+        The result is False only if the change is a live update whose `restart` rules do not match *user*.
+        This also records that *user* runs the image, for the warnings of `unmatched`.
         """
         name = short_reference(reference)
         self._users.setdefault(name, set()).add(user)
@@ -120,7 +121,7 @@ class LiveUpdates:
         return reload_signals(self._pending[name].changed, self._rules[name], user)
 
     def refresh(self, reference: str) -> None:
-        """Read an image's history again, after it was built or loaded."""
+        """Reload an image's history of builds and live updates, after the image was built or loaded."""
         if short_reference(reference) in self._histories:
             self._histories[short_reference(reference)] = self._lab.images.history(reference)
 
@@ -135,9 +136,9 @@ class LiveUpdates:
                 yield replace(change, cause=self._full_builds.get(name) or change.cause)
 
     def skipped_runs(self) -> Iterator[str]:
-        """Yield a warning for the Dockerfile's RUN instructions that a pending live update skips.
+        """Yield a warning for each image whose pending live update skips RUN instructions of its Dockerfile.
 
-        They may read the edited files.
+        Those instructions may read the edited files, so their output may be outdated.
         """
         for name, lines in self._skipped_runs.items():
             if lines:
@@ -151,7 +152,7 @@ class LiveUpdates:
     def unmatched(self) -> Iterator[str]:
         """Yield a warning for each `restart` or `reload` pattern that matches no program running its image.
 
-        Every plan warns, even without an edit, because a program that the pattern misses keeps running old
+        The warning does not depend on an edit, because a program that the pattern misses keeps running old
         code.
         """
         for name, patterns in self._patterns.items():

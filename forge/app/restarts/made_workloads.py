@@ -27,7 +27,11 @@ class MadeWorkloads:
         self._store = store
 
     def note(self, kube: Kube, step: Key, records: Mapping[Key, Recorded], *, since: float) -> None:
-        """Attribute each new workload that no step or controller owns to the step that has just run."""
+        """Record which workloads a step's command has just created, as with `kubectl apply`.
+
+        These are taken to be the workloads created since the Unix time *since* that no step applied, no
+        controller owns, and no earlier command was credited with. System namespaces are left out.
+        """
         applied = {ref.uid for record in records.values() for ref in record.objects}
         known = self._store.get(_ENTRY)
         made = {}

@@ -93,7 +93,10 @@ class PodUpdates:
         return True
 
     def restart_in_place(self, kube: Kube, workload: ObservedWorkload) -> bool:
-        """Restart a workload's containers without replacing its pods. Return False if that fails."""
+        """Restart a workload's containers with the new image by patching its pods, instead of replacing them.
+
+        Return False if the pods cannot be patched in this way, or if the API server refuses a patch.
+        """
         image_ids = {one.name: self._image_ids[one.name] for one in workload.changed}
         patches = in_place.pod_patches(workload.live, pods_of(kube, workload.live), image_ids)
         if patches is None:

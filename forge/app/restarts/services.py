@@ -66,7 +66,10 @@ class ServiceInputs:
             yield RestartTrigger(desired.key, f"source {path}", changed)
 
     def record_mounts(self, service: Observed | None) -> None:
-        """Record which files a service's watched mounts and sources have, so that a deletion is noticed."""
+        """Record the list of files in a service's watched mounts and `restartOnChange` paths.
+
+        A later check can then notice that one of these files was deleted.
+        """
         if service is not None and service.started_at is not None and service.key in self._desired:
             for path in self._desired[service.key].watched:
                 self._mounts.record(service.key.name, Path(path), service.started_at)

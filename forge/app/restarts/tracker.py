@@ -160,7 +160,11 @@ class RestartTracker:
         return found
 
     def note_applied(self, key: Key, record: Recorded | None) -> None:
-        """Record the images and files that an action has just written, to decide on later restarts."""
+        """Note the result of a finished action, so that later decisions on restarts take it into account.
+
+        For an image that was built or loaded, that is its new ID. For a service, it is the files in its
+        watched mounts.
+        """
         self._pending.discard(key)
         if record is None:
             return
@@ -199,11 +203,11 @@ class RestartTracker:
             cluster.made.note(lab.kube(str(key.cluster)), key, records, since=self._began)
 
     def finish_rollouts(self, *, is_used_next: bool) -> None:
-        """Kill the replaced pods' containers that ignore SIGTERM, so that only the new pods answer.
+        """After rollouts on kind, kill the old pods' containers that ignore SIGTERM, so only new pods answer.
 
-        With *is_used_next*, also give kube-proxy time to update its rules.
-
-        A replaced pod that ignores SIGTERM would serve its open connections for its whole grace period.
+        Such a container would otherwise serve its open connections for its whole grace period. With
+        *is_used_next*, which says that a following step may call the workloads, also give kube-proxy time to
+        update its rules.
         """
         lab = self._live_state.lab
         changed = {uid for cluster in self._clusters.values() for uid in cluster.changed_at}

@@ -35,7 +35,11 @@ class UnrestartedObjects:
         """By an object's UID, the digest of each image that it was created with."""
 
     def observe(self, kube: Kube, records: Iterable[Recorded]) -> None:
-        """Record the images of each Job, bare pod or hook not seen before, assuming they are current."""
+        """Note which image versions each Job, bare pod or Helm hook in *records* was started with.
+
+        The stored versions are used if there are any. An object seen for the first time is assumed to run the
+        current images.
+        """
         for _, ref in _objects(records):
             if ref.uid not in self._started:
                 self._started[ref.uid] = self._store.get(ref.uid) or self._digests(kube, ref)
@@ -45,7 +49,9 @@ class UnrestartedObjects:
             self._store.put(uid, digests)
 
     def warnings(self, records: Iterable[Recorded], changing: Collection[str]) -> Iterator[str]:
-        """Yield a warning for each Job, bare pod or Helm hook that ran an outdated image, or will have.
+        """Yield a warning for each Job, bare pod or Helm hook that was started with an outdated image.
+
+        A Job or pod also gets a warning if its image is about to change, since it will not run again.
 
         Args:
             changing: The images that the plan may rebuild.
@@ -89,7 +95,11 @@ class UnrestartedObjects:
 
 
 def _objects(records: Iterable[Recorded]) -> Iterator[tuple[Recorded, ObjectRef]]:
-    """Yield the records' Jobs and bare pods, and each Helm release's Secret, which holds its hooks."""
+    """Yield (record, reference) for the objects that run an image but are not restarted for a new build.
+
+    These are Jobs, bare pods, ReplicaSets and ReplicationControllers, and each Helm release's Secret, which
+    holds its hooks.
+    """
     for record in records:
         for ref in record.objects:
             if ref.uid and (ref.api_version, ref.kind) in _KINDS:

@@ -56,11 +56,11 @@ class WorkloadRestarts:
         self._live_updates = live_updates
         self._image_ids: dict[str, str] = {}
         self._pushed: dict[str, str] = {}
-        """Maps each name of a pushed image to its name in the engine."""
+        """The local name of each image that is pushed to a registry, by its local and its pushed name."""
         self._observed: dict[tuple[str, ...], ObservedWorkload] = {}
-        """The workloads as they were before the run, by address."""
+        """The workloads as they were before the run, keyed by (apiVersion, kind, namespace, name)."""
         self._readers: dict[tuple[str, str], dict[Key, None]] = {}
-        """By kind and name of an input, the steps whose workloads were seen to read it."""
+        """The steps whose workloads use each image, ConfigMap or Secret, keyed by its (kind, name)."""
         self._rolling: dict[Key, set[str]] = {}
         """By step, the UIDs of the workloads that must become ready again."""
         self._unprobed_builds: set[str] = set()
@@ -149,7 +149,11 @@ class WorkloadRestarts:
         return self._unrestarted.has_outdated_hook(record, names | pushed)
 
     def readers_of(self, record: Recorded, *, writes_anything: bool) -> list[Key]:
-        """Return the steps whose workloads use an image or config that *record* may have changed."""
+        """Return the steps whose workloads use an image, ConfigMap or Secret that *record* may have changed.
+
+        *record* is that of a finished action. If it loaded an image or installed a Helm release, or if
+        *writes_anything* is set, it may have changed any of them.
+        """
         with self._lock:
             anything = writes_anything or record.releases or record.key.kind == "load"
             written = self._readers if anything else [(ref.kind, ref.name) for ref in record.objects]
@@ -164,9 +168,10 @@ class WorkloadRestarts:
         *,
         only_broken: bool = False,
     ) -> None:
-        """Restart or reload each of the records' workloads whose inputs have changed.
+        """Restart or reload each of the records' workloads whose image, ConfigMap or Secret has changed.
 
-        Digests are saved after the restart, so an interrupted run may repeat a restart but never skips one.
+        With *only_broken*, workloads that are ready are skipped. Digests are saved after the restart, so an
+        interrupted run may repeat a restart but never skips one.
         """
         with self._lock:
             if self._image_ids:
@@ -206,7 +211,11 @@ class WorkloadRestarts:
         return _start_rollout(kube, workload)
 
     def rolling_out(self, step: Key) -> Collection[str]:
-        """Return the UIDs of the step's workloads that ran before, and that have been edited or restarted."""
+        """Return the UIDs of a step's workloads that are rolling out, and so must become ready again.
+
+        These were restarted by this run, were edited by it after having been ready, or have an unfinished
+        rollout from an earlier run.
+        """
         return self._rolling.get(step, ())
 
     def must_become_ready(self, ref: ObjectRef, *, is_whole: bool) -> bool:
@@ -225,7 +234,7 @@ class WorkloadRestarts:
             save_digests(self._store, uid, self._store.get(uid), rolling=False)
 
     def outdated_containers(self, kube: Callable[[], Kube]) -> list[Container]:
-        """Return the terminating containers on KIND nodes that still run the image from before a rollout."""
+        """Return the containers of terminating pods in the workloads that got a new image by a rollout."""
         found = []
         for workload in self._with_new_image:
             found += in_place.terminating_containers(_all_pods(kube(), workload))
@@ -235,9 +244,10 @@ class WorkloadRestarts:
         return self.pod_updates.reload_targets(kube, self._observed.values(), reference)
 
     def _refuse_stale(self, workload: ObservedWorkload) -> None:
-        """Refuse a restart for an image that the nodes would not pull again.
+        """Raise OperationFailed FG0855 if a restart would not give the workload its changed image.
 
-        Raises OperationFailed FG0855, because the restarted pods would run the old image.
+        That is so for an image that was pushed to a registry under the same tag, if the pull policy is not
+        `Always`. The nodes would then keep using their cached copy.
         """
         for one in workload.changed:
             if one.kind == IMAGE and one.name in self._pushed and one.name in _cached_images(workload.live):
@@ -322,7 +332,10 @@ def _unblock(kube: Kube, workload: ObservedWorkload, progress: Progress, cancel:
 
 
 def _cached_images(workload: Object) -> frozenset[str]:
-    """Return the images that a node does not pull again if it has them."""
+    """Return the images of a workload's containers whose `imagePullPolicy` is not `Always`.
+
+    A node does not pull these again if it already has them.
+    """
     pod = (workload["spec"].get("template") or {}).get("spec") or {}
     containers = (*(pod.get("initContainers") or ()), *(pod.get("containers") or ()))
     return frozenset(
