@@ -1,4 +1,4 @@
-"""Remember the tracked files with which each process started, to find later edits.
+"""Remember the git-tracked files with which each service process started, to find later edits.
 
 A file's time alone gives false alarms: `git stash` and `git stash pop` change it, and so does a start-up
 script that generates a file. So a file counts as edited only if it is newer than the process, its content
@@ -19,7 +19,10 @@ from forge.plan.fingerprint import keyed_hash
 
 
 class _Snapshot(BaseModel):
-    """The digests of a repository's files, and the start times of the services that one run started."""
+    """The digests of a git repository's files at the end of one `up` or restore, by path.
+
+    `started_at` has the services that this command started, with the Unix times of their starts.
+    """
 
     started_at: dict[str, float]
     digests: dict[str, str]
@@ -33,7 +36,7 @@ class _Record(BaseModel):
 
 
 class CodeSnapshots:
-    """Stores the digests of a git repository's files at each service start, to find later edits.
+    """Stores the digests of a git repository's files when Forge starts services, to find later edits.
 
     The snapshots are kept in the lab's cache.
 
@@ -56,12 +59,15 @@ class CodeSnapshots:
         return any(Path(name).is_relative_to(folder) for name in self._digests)
 
     def record(self, started_at: Mapping[str, float], run_began: float, *, is_restore: bool) -> None:
-        """Save the digests of the repository's files at the end of a run, to detect later edits.
+        """Save the digests of the repository's files after an `up` or a restore, to detect later edits.
+
+        A file that changed during an `up` is recorded as generated, so its present content never counts as an
+        edit.
 
         Args:
-            started_at: The services that the run has started, with the Unix times of their starts.
-            run_began: The Unix time at which the run began to change the lab.
-            is_restore: True if the run restored the lab after a fault, and was not an `up`.
+            started_at: The services that the command has started, with the Unix times of their starts.
+            run_began: The Unix time at which the command began to change the lab.
+            is_restore: True if the command restored the lab after a fault, and was not an `up`.
         """
         known = self._record.generated
         generated = {name: digest for name, digest in known.items() if self._digests.get(name) == digest}
@@ -82,7 +88,10 @@ class CodeSnapshots:
         cache_files.update(self._file, {str(self.repository): self._record.model_dump()})
 
     def edits(self, service: str, started_at: float) -> list[Path]:
-        """Return the tracked files that were changed, added or deleted after a service started."""
+        """Return the git-tracked files that were changed, added or deleted after a service started.
+
+        A file is left out if its content is what the service started with, or what `up` itself wrote.
+        """
         before: Mapping[str, str] = {}
         is_of_this_start = False
         for snapshot in self._record.snapshots:

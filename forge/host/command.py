@@ -68,7 +68,11 @@ class CommandOutput:
 
 
 class RunningCommand:
-    """A started subprocess. code: its exit code (128 + N for signal N), once `lines` has seen it exit."""
+    """A started subprocess, whose output can be read and which can be signalled.
+
+    `code` is None until a method that reads the output has seen the process exit. It is then the exit code,
+    or 128 + N if signal N killed the process.
+    """
 
     def __init__(self, popen: subprocess.Popen[bytes], group: int | None = None) -> None:
         self._popen = popen
@@ -76,7 +80,7 @@ class RunningCommand:
         self.code: int | None = None
 
     def signal(self, number: int) -> None:
-        """Signal the command and its children."""
+        """Send a signal to the command's process group, which includes the children that stayed in it."""
         # A command such as `timeout` moves into a process group of its own.
         for leader in (self._group, self._popen.pid) if self._popen.returncode is None else (self._group,):
             with suppress(ProcessLookupError, PermissionError):

@@ -91,7 +91,11 @@ def read_ahead(request: ComposeRequest, folder: Path, environ: Mapping[str, str]
 def _prepare(
     request: ComposeRequest, folder: Path, environ: Mapping[str, str], on_read: Callable[[Path], None]
 ) -> tuple[Callable[[], tuple[str, str]], _Inputs, Path]:
-    """Return a function that runs `docker compose config`, its inputs, and the project's folder."""
+    """Prepare a run of `docker compose config` for a Compose project, without starting it.
+
+    Returns a function that runs the command, the files and variables that it will read, and the project's
+    folder.
+    """
     files = [Path(os.path.normpath(folder / name)) for name in request.files]
     env_files = [folder / name for name in request.env_files]
     inputs = _Inputs(on_read)
@@ -124,8 +128,7 @@ class _Inputs:
 
     Attributes:
         is_complete: True if every input file is known, because all were parsed and no path depends on a
-            variable.
-            Only then may Compose's output be cached.
+            variable. Only then may Compose's output be cached.
     """
 
     on_read: Callable[[Path], None]

@@ -48,7 +48,7 @@ class DigestCache:
         return digest
 
     def save(self) -> None:
-        """Write the digests that this command has used to the cache file, dropping all others.
+        """Replace the cache file's content with the digests that this command has used, if it used any.
 
         A failure to write is ignored, because it only makes the next command slower.
         """

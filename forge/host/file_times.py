@@ -24,7 +24,10 @@ class MountedFiles:
         self._file = state_dir / "cache/mount-listings.json"
 
     def changed_since(self, service: str, path: Path, instant: float) -> bool:
-        """Whether the file, or anything in the folder, was written, added or removed after a Unix time."""
+        """Whether the file, or anything in the folder, was written, added or removed after a Unix time.
+
+        Editors' temporary files are ignored. A *path* that does not exist gives False.
+        """
         entries = _entries(path)
         # The ctime is compared, because `cp -p` and `mv` give a new file an old mtime.
         newer = [entry for entry, status in entries.items() if status.st_ctime > instant]
@@ -35,7 +38,11 @@ class MountedFiles:
         return self._listing_since(service, path, instant) != _listing(entries)
 
     def record(self, service: str, path: Path, instant: float) -> None:
-        """Record a folder's listing, unless the folder has changed since the Unix time *instant*."""
+        """Record which files a service's mounted folder holds, so that a later deletion can be recognized.
+
+        Nothing is recorded if the folder has changed since the Unix time *instant*, or was already recorded
+        since then.
+        """
         if not path.is_dir() or self._listing_since(service, path, instant):
             return
         listing = _listing(_entries(path))

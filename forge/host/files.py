@@ -67,7 +67,10 @@ class LabFiles:
         return full_path
 
     def _locate(self, path: str) -> tuple[Path, Path]:
-        """Return the full, unresolved path and the directory that it must stay in."""
+        """Return the full path for a *path* from forge.yaml, and the directory that it must stay inside.
+
+        Symbolic links are not resolved. A path that starts with `.forge` lies in the state directory.
+        """
         parts = PurePosixPath(path).parts
         if parts[:1] == (".forge",):
             return self._state_dir.joinpath(*parts[1:]), self._state_dir
@@ -192,7 +195,10 @@ class LabFiles:
         self._try_write(path, lambda: full_path.parent.mkdir(parents=True, exist_ok=True))
 
     def remove(self, path: str) -> None:
-        """Delete a file if it exists, and any state subdirectories that become empty."""
+        """Delete a file if it exists.
+
+        In the state directory, also remove the folders that this leaves empty.
+        """
         full_path, boundary = self._locate(path)
         self._require_inside(path, full_path, boundary, full_path.parent)
         self._try_write(path, lambda: atomic.remove(full_path))

@@ -67,8 +67,7 @@ def run_to_end(
 
     Args:
         is_interactive: True if the command may be a shell or a REPL, in which Ctrl-C only cancels the current
-            line.
-            Signals from the keyboard then do not count as an interruption.
+            line. Signals from the keyboard then do not count as an interruption.
         deliver: Called, from a signal handler, with each signal that would otherwise be passed on to the
             command. Signals from the keyboard reach the command directly.
     """
@@ -121,7 +120,10 @@ def _is_in_foreground() -> bool:
 
 
 def _signal_in_own_group(pid: int, number: int) -> None:
-    """Signal a command and its descendants, but not Forge's parents, which are in the same group."""
+    """Signal the process *pid*, and those of its descendants that share Forge's process group.
+
+    Signalling the whole group would also hit Forge and its parents.
+    """
     with suppress(psutil.Error):
         command = psutil.Process(pid)
         for process in (command, *command.children(recursive=True)):

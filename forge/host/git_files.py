@@ -13,9 +13,9 @@ _TIMEOUT_S = 30.0
 _SUBMODULE = "160000"
 _SHA1_DIGITS = 40
 _OF_A_HOOK = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")
-"""The variables that git sets for a hook, which are removed before Forge runs git.
+"""The environment variables that git sets for a hook, which Forge removes before it runs git.
 
-In tests that a hook runs, they would select that hook's repository.
+If a git hook runs Forge, they would make git use the hook's repository instead of the given folder's.
 """
 
 
@@ -53,7 +53,10 @@ def ignored_paths(folder: Path) -> set[Path]:
 
 
 def _blob_id(path: Path, algorithm: str) -> str:
-    """Hash a file as git does, so that `git add` does not change its digest."""
+    """Return a file's git blob id, or "" if the file is unreadable.
+
+    It is the digest that git's index would hold, so `git add` does not make the file look changed.
+    """
     try:
         with path.open("rb") as file:
             header = b"blob %d\0" % os.fstat(file.fileno()).st_size

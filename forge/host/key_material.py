@@ -48,7 +48,8 @@ def follow_move(state_dir: Path, old_root: Path, new_root: Path) -> None:
 class DiskMaterial:
     """Stores a lab's certificate authorities, certificates and secrets as files.
 
-    It observes them through index records and file hashes. Only the `read_` methods return secret bytes.
+    It detects missing or modified files by comparing them with the hashes that it recorded. Only the `read_`
+    methods return secret bytes.
     """
 
     def __init__(self, state_dir: Path, now: Callable[[], float] = time.time) -> None:

@@ -31,7 +31,10 @@ def count_by_owner(engine: Engine) -> Mapping[Owner, int]:
 
 
 def names(engine: Engine, owner: Owner) -> tuple[str, ...]:
-    """List the containers, volumes, clusters and networks that an environment has left on the engine."""
+    """Describe the containers, volumes, clusters and networks that a lab has left on the engine.
+
+    Each entry looks like `container NAME`. Named volumes are not listed.
+    """
     found = [f"container {container.name}" for container in _containers(engine, owner)]
     found += [f"volume {name}" for name, one in _image_volumes(engine).items() if one == owner]
     found += [f"cluster {cluster[0].cluster}" for cluster, one in _clusters(engine) if one == owner]

@@ -8,9 +8,9 @@ from pathlib import Path
 
 _NO_DATA = (".forge", ".git", "__pycache__")
 _MAX_ENTRIES = 50_000
-"""The most entries that are listed in a folder.
+"""The most files and folders that Forge lists below one mount when it looks for writes.
 
-A larger folder counts as written, because it would be listed again for each round of a sweep.
+A larger tree is assumed to have been written, because listing it for each fault of a sweep would be slow.
 """
 
 
@@ -60,7 +60,10 @@ class _Listing:
             self.is_whole = False
 
     def _read(self, path: Path) -> list[Path]:
-        """Note a file or the entries of a folder, and return the folders among them."""
+        """Record the ctime of the file *path*, or of each file in the folder *path*, in `changed_at`.
+
+        Returns the subfolders that remain to be read.
+        """
         if path.is_file():
             self.changed_at[path] = path.stat().st_ctime
             return []

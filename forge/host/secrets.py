@@ -1,4 +1,7 @@
-"""Generate random secrets once. A value that the user supplied is kept."""
+"""Generate a lab's random secrets, and keep each one until its size or encoding changes.
+
+A value that the user has written into a secret's file is never replaced.
+"""
 
 from __future__ import annotations
 

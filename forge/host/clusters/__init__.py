@@ -3,6 +3,6 @@
 Forge owns a cluster only if the state records it and the cluster confirms it: by the ConfigMap
 kube-system/forge-owner or, while its API is down, by the labels of its nodes' network. A name proves nothing.
 
-A fully created cluster that is unreachable counts as STOPPED and is restarted without data loss. Only a
-partly created one is BROKEN and gets replaced.
+A fully created cluster that is unreachable counts as STOPPED and is restarted without data loss. A partly
+created one is BROKEN and gets replaced.
 """

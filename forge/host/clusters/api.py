@@ -13,7 +13,11 @@ from forge.host.kube.kubeconfig import InvalidKubeconfig, KubeContext
 
 
 class ApiUnreachable(Exception):
-    """The API server did not respond. `timed_out` is true if it hangs, and false if it is not listening."""
+    """A request to a cluster's API server got no response, or an unexpected HTTP status such as 503.
+
+    `timed_out` is true only if the request timed out, as with a hung or overloaded server. It is false for
+    every other cause, such as a refused connection or an error status.
+    """
 
     def __init__(self, why: str, *, timed_out: bool = False) -> None:
         super().__init__(why)
@@ -21,7 +25,10 @@ class ApiUnreachable(Exception):
 
 
 class WrongCluster(Exception):
-    """Another cluster responded: its CA differs, or it rejects our client certificate."""
+    """The API server seems to belong to another cluster than Forge's stored kubeconfig does.
+
+    Its certificate fails verification against the stored CA, or it answers Forge's credentials with 401.
+    """
 
 
 class ClusterApi:

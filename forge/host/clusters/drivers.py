@@ -1,7 +1,7 @@
 """Dispatch each cluster operation to the KIND, embedded or existing driver.
 
-The driver is read from the cluster's stored metadata, so `down` works without forge.yaml and after the driver
-was changed there.
+Once a cluster has stored metadata, its driver is read from there, so `down` works without forge.yaml and
+after the driver was changed in that file.
 """
 
 from __future__ import annotations

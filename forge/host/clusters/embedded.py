@@ -1,7 +1,8 @@
 """Run each embedded cluster as a daemon under the environment's supervisor.
 
-The daemon is restarted if it crashes, and runs until `down`. It listens on the first address of the cluster's
-block and allocates pod and Service addresses from that block. Its data/ directory survives restarts.
+The daemon is restarted if it crashes, and runs until `down`. Each cluster has a block of loopback addresses.
+The daemon listens on the first of them, and allocates pod and Service addresses from the block. Its data/
+directory survives restarts.
 """
 
 from __future__ import annotations
@@ -45,7 +46,10 @@ PORT = 6443
 _GRACE_S = 10.0
 _PROBE_TIMEOUT_S = 2.0
 _RECENT_START_S = 15.0
-"""The age in seconds up to which a daemon counts as starting, and gets _GRACE_S to open its API port."""
+"""For how many seconds after its launch an embedded cluster's daemon counts as still starting.
+
+If such a daemon refuses a connection, Forge retries for _GRACE_S before it reports the cluster as stopped.
+"""
 
 _HUNG_GRACE_S = 2.0
 """Seconds that an unresponsive daemon gets to exit before it is killed.
@@ -64,8 +68,7 @@ class EmbeddedClusters:
     Args:
         state_dir: The lab's state directory, as an absolute path.
         owns_supervisor: If true, removing a cluster also stops the process supervisor if that is idle. On the
-            embedded runtime, the host adapter
-            does that instead.
+            embedded runtime, the host adapter does that instead.
     """
 
     def __init__(self, state_dir: Path, *, owns_supervisor: bool) -> None:
@@ -237,9 +240,9 @@ class EmbeddedClusters:
 
 
 def _wait_for_pods(api: ClusterApi, name: str, since: float, progress: Progress, cancel: Cancel) -> None:
-    """Wait for a restarted cluster's pods to come back, after releasing their stale leases.
+    """Release a restarted cluster's stale Leases, and wait for its pods to become ready again.
 
-    A pod that stays broken only causes a warning, because a later step may fix it.
+    A pod that stays broken only causes a warning, because a later stack step may fix it.
     """
     started: dict[str, float] = {}
     with suppress(ApiUnreachable, WrongCluster):
@@ -287,7 +290,10 @@ def _addresses(wanted: ClusterResource) -> BlockLayout:
 
 
 def _free_port(address: str) -> int:
-    """Return 6443, or a random free port if another program has bound 6443 on all addresses."""
+    """Return the port for an embedded API server: 6443, or a random one if that is taken on *address*.
+
+    If *address* cannot be bound at all, the result is 6443 too.
+    """
     for port in (PORT, 0):
         with socket.socket() as trial:
             trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -379,7 +385,11 @@ def _answers_after_silence(target: ClusterTarget, progress: Progress, cancel: Ca
 
 
 def _read_marker(api: ClusterApi, status: ProcessStatus) -> owner_marker.OwnerMarker | None:
-    """Read the owner marker, waiting briefly for a starting daemon. Raises ApiUnreachable, WrongCluster."""
+    """Read the ConfigMap that names the cluster's owner, or return None if the cluster has none.
+
+    The request is retried for a few seconds if the daemon has just started. Raises ApiUnreachable or
+    WrongCluster.
+    """
     just_started = status.started_at is None or time.time() - status.started_at < _RECENT_START_S
     deadline = time.monotonic() + (_GRACE_S if just_started or status.phase is ProcessPhase.STARTING else 0.0)
     while True:

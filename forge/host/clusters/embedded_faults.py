@@ -51,9 +51,10 @@ def partition_has_met_traffic(state_dir: Path, since: float) -> bool:
 
 
 def publish(state_dir: Path, texts: Mapping[str, str], file: str, receipt: str) -> None:
-    """Write a settings *file* for each cluster, and wait until its running daemon has applied it.
+    """Write each embedded cluster's text from *texts* to *file*, and wait until its daemon has applied it.
 
-    A daemon confirms by copying the text to the file *receipt*. Raises OperationFailed FG0789 on timeout.
+    *file* is a settings file in the cluster's data folder. A daemon confirms by copying the text to the file
+    *receipt*. A stopped daemon is not waited for. Raises OperationFailed FG0789 on timeout.
     """
     for name, text in texts.items():
         ClusterDirectory(state_dir, name).write_file(f"data/{file}", text.encode())

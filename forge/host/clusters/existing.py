@@ -1,8 +1,9 @@
 """Use an existing cluster through a context of the user's kubeconfig, or of a file in the lab.
 
 This driver changes nothing in the cluster. It stores a copy of the context and the cluster's ID, and rejects
-a context that later points to another cluster, where Forge would prune the wrong objects. Only a
-cluster whose kubeconfig a step writes may change, because the lab itself recreates that cluster.
+a context that later points to another cluster, where Forge would prune the wrong objects. The exception is a
+kubeconfig file that a stack step writes. It may point to a new cluster, because the lab itself recreates that
+cluster.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ Identify = Callable[[ClusterAccess], str]
 
 
 class ExistingClusters:
-    """The driver for `driver: existing`."""
+    """The driver for clusters with `driver: existing`, which Forge uses but never creates or deletes."""
 
     def __init__(self, state_dir: Path, identify: Identify) -> None:
         self._state_dir = state_dir
@@ -60,9 +61,10 @@ class ExistingClusters:
         return _as_external(target.observation(metadata.owner, Phase.RUNNING, identity=identity))
 
     def create(self, key: Key, wanted: ClusterResource, owner: Owner, fingerprint: str) -> str:
-        """Store a copy of the cluster's kubeconfig context, and return the cluster's ID.
+        """Start using an existing cluster: store a copy of its kubeconfig context, and return its ID.
 
-        Raises FG0708 for an unusable context, and FG0709 if the context now points to another cluster.
+        Raises FG0708 for an unusable context. Raises FG0709 if the same context pointed to another cluster
+        before, unless a stack step writes the kubeconfig.
         """
         folder = ClusterDirectory(self._state_dir, wanted.name)
         before = folder.read_metadata()

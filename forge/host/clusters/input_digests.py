@@ -1,7 +1,7 @@
-"""Persist digests of the inputs that each workload of a cluster was last started with.
+"""Store digests of the inputs, such as Secrets, that each workload of a cluster last started with.
 
-They are HMACs under a random key, so they cannot be used to guess a Secret. The key is stored beside the
-cluster's kubeconfig, which can read the Secrets themselves, and is removed with it.
+The digests are HMACs under a random key, so they cannot be used to guess a Secret. The key is stored beside
+the cluster's kubeconfig, which can read the Secrets themselves, and is removed with it.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ _DIGEST_FILE = "inputs.json"
 
 
 class InputDigests:
-    """The stored digests of each workload's inputs, by workload uid and input id.
+    """The stored digests of the inputs, such as ConfigMaps and Secrets, of one cluster's workloads.
 
-    Missing or damaged files count as empty. Not thread-safe.
+    They are kept by workload uid and input id. Missing or damaged files count as empty. Not thread-safe.
     """
 
     def __init__(self, state_dir: Path, cluster: str) -> None:
@@ -44,7 +44,7 @@ class InputDigests:
         return self._digests.get(uid, {})
 
     def put(self, uid: str, digests: Mapping[str, str]) -> None:
-        """Save a workload's digests. Raises OperationFailed FG0756."""
+        """Save the digests of a workload's inputs, such as its Secrets. Raises OperationFailed FG0756."""
         if digests == self.get(uid):
             return
         self._digests[uid] = dict(digests)

@@ -20,7 +20,10 @@ _METADATA = ("name", "namespace", "uid", "creationTimestamp", "labels", "ownerRe
 
 
 class StoredJobHistory:
-    """Records the last seen status of one cluster's self-deleting Jobs, and saves it in jobs.json."""
+    """Records the last seen status of a cluster's Jobs that have `ttlSecondsAfterFinished`.
+
+    Kubernetes deletes such Jobs, so their status is saved in jobs.json. The Jobs of a CronJob are left out.
+    """
 
     def __init__(self, state_dir: Path, cluster: str) -> None:
         self._folder = ClusterDirectory(state_dir, cluster)

@@ -1,6 +1,6 @@
-"""Read and write the ConfigMap kube-system/forge-owner, which names a cluster's environment.
+"""Read and write the ConfigMap kube-system/forge-owner, which names the lab that owns a cluster.
 
-It also holds the cluster's ID, so one request returns both.
+The ConfigMap also holds the cluster's ID, so one request returns both the owner and the ID.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ class OwnerMarker:
 
 
 def read(api: ClusterApi, timeout_s: float = 5.0) -> OwnerMarker | None:
-    """Return the cluster's owner marker, or None if it has none. Raises ApiUnreachable, WrongCluster."""
+    """Return the content of the ConfigMap kube-system/forge-owner, which names the cluster's owner.
+
+    The result is None if the ConfigMap is missing or names no owner. Raises ApiUnreachable or WrongCluster.
+    """
     data = (_get(api, f"{_CONFIGMAPS}/{NAME}", timeout_s) or {}).get("data") or {}
     if not data.get("environment-id"):
         return None
@@ -80,10 +83,11 @@ def uid(api: ClusterApi) -> str:
 
 
 def _get(api: ClusterApi, path: str, timeout_s: float = 5.0) -> Any:
-    """GET an object, or return None for a 404. Raises ApiUnreachable for any other error status.
+    """GET an object, or return None for a 404.
 
-    A booting API server answers 403, 429 or 5xx. That must not count as absent, because a cluster that seems
-    to have no marker is replaced.
+    Raises WrongCluster for a 401, and ApiUnreachable for any other error status. A booting API server answers
+    403, 429 or 5xx. That must not count as absent, because a cluster that seems to have no owner ConfigMap is
+    replaced.
     """
     status, found = api.get(path, timeout_s)
     if status not in (200, 404):

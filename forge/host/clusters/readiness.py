@@ -19,7 +19,10 @@ _NO_RESPONSE = "its API to answer"
 _FIRST_INTERVAL_S = 0.01
 _MAX_INTERVAL_S = 0.25
 SILENCE_S = 60.0
-"""How long the API of a running cluster may be silent, as on an overloaded machine, before a restart."""
+"""How many seconds Forge waits for a running cluster's API to answer before it restarts the cluster.
+
+On an overloaded machine, a healthy API server may be silent for a while.
+"""
 TIMEOUT_S = 300.0
 """How long to wait for a cluster to become ready, in seconds.
 
@@ -29,7 +32,10 @@ A KIND cluster of several nodes takes one to two minutes on a small machine.
 
 @dataclass(frozen=True, slots=True)
 class ReadinessGoal:
-    """What a cluster needs to count as ready: `nodes` Ready nodes, or 0 if it has no CNI yet."""
+    """The name of a cluster to wait for, and the number of its nodes that must become Ready.
+
+    `nodes` is 0 if the nodes are not to be checked, as in a cluster that has no CNI plugin yet.
+    """
 
     name: str
     nodes: int
@@ -89,7 +95,10 @@ def await_cluster(
 
 
 def pending(api: ClusterApi, wanted: ReadinessGoal) -> str:
-    """Describe what is not ready yet; empty if the cluster is ready."""
+    """Describe the first part of a cluster that is not ready, or return "" if the cluster is ready.
+
+    It checks the API server, the nodes and the default ServiceAccount, in that order.
+    """
     try:
         if api.get("/readyz")[0] != 200:
             return "its API to become ready"

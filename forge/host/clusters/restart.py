@@ -35,7 +35,11 @@ def release_stale_leases(api: ClusterApi, started: Mapping[str, float]) -> bool:
 
 
 def pending_pods(api: ClusterApi, started: Mapping[str, float]) -> str:
-    """Describe a pod that is not back yet or not in its Service, or return "" if there is none."""
+    """Describe what a restarted cluster's pods are still waiting for, or return "" if they are all back.
+
+    That is a pod that is not ready again, a pod that its Service does not list as ready, or an API server
+    that does not answer. *started* maps each node's name to the Unix time of its start.
+    """
     try:
         pods = list_items(api, "/api/v1/pods")
         slices = list_items(api, "/apis/discovery.k8s.io/v1/endpointslices")

@@ -32,7 +32,7 @@ class ClusterMetadata:
 
     Attributes:
         made: True once the cluster's creation has finished.
-        id: The cluster's ID, which is the uid of its kube-system namespace, or "" until it is known.
+        id: The cluster's ID, which is normally the uid of its kube-system namespace, or "" until it is known.
         context: An existing cluster's context in the kubeconfig.
         port: An embedded API server's port.
         source: The kubeconfig file of an existing cluster, or "" for the user's own.
@@ -58,7 +58,10 @@ class ClusterMetadata:
 
 
 class ClusterDirectory:
-    """One cluster's state directory, created on the first write."""
+    """The folder `<state_dir>/clusters/<name>`, which holds a cluster's kubeconfig and metadata.
+
+    It is created on the first write.
+    """
 
     def __init__(self, state_dir: Path, name: str) -> None:
         self.path = state_dir / "clusters" / name
@@ -100,6 +103,6 @@ class ClusterDirectory:
 
 
 def cluster_names(state_dir: Path) -> Iterator[str]:
-    """Yield the names of the clusters that have a directory."""
+    """Yield the names of the clusters that have a folder in `<state_dir>/clusters`, sorted."""
     with contextlib.suppress(OSError):
         yield from sorted(p.name for p in (state_dir / "clusters").iterdir() if p.is_dir())

@@ -1,4 +1,7 @@
-"""Combine forge.yaml, the state and the cluster directories into the clusters that drivers act on."""
+"""List the clusters that the drivers must observe or change.
+
+They come from forge.yaml, the lab's state file, and the clusters' folders in the state directory.
+"""
 
 from __future__ import annotations
 
@@ -97,7 +100,7 @@ def _name_and_driver(
 
 
 def initial_metadata(wanted: ClusterResource, owner: Owner, fingerprint: str) -> ClusterMetadata:
-    """Build the metadata that is stored before creation starts."""
+    """Return the metadata (about.json) to store before a cluster is created, which marks it unfinished."""
     return ClusterMetadata(
         wanted.driver,
         wanted.full_name,

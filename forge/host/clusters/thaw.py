@@ -1,8 +1,9 @@
-"""Wait for a cluster that was frozen in memory to notice the time that has passed, and to recover from it.
+"""Wait for a cluster to recover after a fault has frozen all of its processes and then resumed them.
 
-Its API serves what it stored before the break, so everything looks fine at first. But after a long break the
-leases have lapsed, and the controller manager may mark the nodes and their pods unready until the kubelets
-report again. So a cluster has recovered only once those leases are fresh and everything is still ready.
+Its API serves what it stored before the freeze, so everything looks fine at first. But after a long freeze
+the leases have expired, and the controller manager may mark the nodes and their pods unready until the
+kubelets report again. So a cluster has recovered only once those leases are fresh and everything is still
+ready.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ disk holds nothing for them, and zeroing them discards no synced byte. Overwritt
 no mark, and survive. Files keep their length, because the kernel does not tell an append from a write into
 the end of a sparse file whose length was synced.
 
-Nothing may write to the files meanwhile. Every function raises OSError.
+Nothing may write to the files meanwhile. The functions report a failure with OSError.
 """
 
 from __future__ import annotations
@@ -91,7 +91,10 @@ def discard_unsynced(folder: Path) -> bool:
 
 
 def _regular_files(entry: int, mount_id: str) -> Iterator[int]:
-    """Yield an O_PATH descriptor for each file, without following symbolic links or entering mounts."""
+    """Yield an O_PATH descriptor for each regular file at or below the descriptor *entry*.
+
+    Symbolic links are not followed, and mounts other than *mount_id* are not entered.
+    """
     if _mount_id(entry) != mount_id:
         return
     mode = os.fstat(entry).st_mode

@@ -116,7 +116,7 @@ def create(image: Path, size: int, folder: Path, mode: int) -> None:
 
 
 def mount(folder: Path, image: Path) -> None:
-    """Mount the image afresh, which replays its journal."""
+    """Mount a disk image at *folder*, after unmounting it if needed. Mounting replays the ext4 journal."""
     unmount(folder, image)
     folder.mkdir(mode=0o700)
     _run("mount", "-t", "ext4", "-o", f"loop,{MOUNT_OPTIONS}", str(image), str(folder))
@@ -154,9 +154,10 @@ def attach(image: Path, link: Path) -> None:
 
 
 def require_mountable(folder: Path, device: Path) -> None:
-    """Raise OSError if *device* still has a shut-down file system, which a new mount would reuse.
+    """Raise OSError if a loop *device* cannot be mounted again after a simulated power loss.
 
-    If the device is in use, this is tested with a temporary mount at *folder*.
+    While another process holds the old mount, a new mount would reuse the file system that was shut down, and
+    fail all I/O. If the device is in use, this is tested with a temporary mount at *folder*.
     """
     if not _is_in_use(str(device)):
         return
@@ -255,9 +256,10 @@ def _keeping_times(folder: int) -> Iterator[None]:
 
 
 def was_written(folder: Path, since: float) -> bool:
-    """Whether anything below *folder* was written, created or deleted since a Unix time.
+    """Return whether anything below *folder* was written, created or deleted since a Unix time.
 
-    It works on any folder and needs no root.
+    It compares modification times, and skips unreadable folders and the file that fills the disk in a
+    disk-full fault. It works on any folder and needs no root.
     """
     unvisited = [folder]
     while unvisited:
@@ -288,9 +290,9 @@ def _run(*argv: str) -> str:
 
 
 def _shut_down_on_request(folder: Path, image: Path) -> None:
-    """Shut the file system down when the request arrives on stdin.
+    """Simulate a power loss on the disk mounted at *folder*, once Forge sends `shut down` on stdin.
 
-    If Forge dies before it sends the request, the disk stays as it is.
+    It prints `ready` before it waits. If Forge dies before it sends the request, the disk stays as it is.
     """
     verify(folder, image)
     sys.stdout.write(f"{READY}\n")
@@ -300,7 +302,10 @@ def _shut_down_on_request(folder: Path, image: Path) -> None:
 
 
 def main(arguments: list[str]) -> None:
-    """Run one operation in a container that has the image's volume at /image, and the disk at /disk."""
+    """Run the disk operation that *arguments* name, such as `create` or `fill`, in the helper container.
+
+    The disk image file is /image/disk.img there, and its mount point is /disk.
+    """
     image = Path("/image/disk.img")
     folder = Path("/disk")
     # Services that share a volume start at the same time.

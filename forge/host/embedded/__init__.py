@@ -1,4 +1,4 @@
-"""The Host interface on the embedded runtime."""
+"""Run a lab's services, networks and volumes on the embedded runtime, which needs no container engine."""
 
 from forge import moved
 

@@ -1,4 +1,4 @@
-"""Run the commands of `exec` and `run`, and exec health checks for embedded services."""
+"""Run commands in embedded services: those of `praxis-forge exec` and `run`, and exec health checks."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Run services as processes under one supervisor daemon per environment, without isolation.
+"""Run a lab's services as processes under one supervisor daemon per lab, without isolation.
 
-A network is a claimed block of loopback addresses. An image is present once its process mapping is recorded.
-A named volume is a directory in the state directory.
+The lab's network is a block of loopback addresses that it has claimed. An image counts as present once Forge
+has recorded that spec.images maps it to a local program. A named volume is a directory in the state
+directory.
 
 Each service listens on its own address, passed as POD_IP; on the host network that is 127.0.0.1. A published
 port is a relay to that address, unless the program binds the host address itself. A wildcard bind is expanded
@@ -98,7 +99,10 @@ class EmbeddedHost:
         return "embedded"
 
     def describe(self) -> str:
-        """Describe the runtime. Raises ToolMissing if services cannot get separate loopback addresses."""
+        """Return a one-line description of the embedded runtime, with this machine's kernel version.
+
+        Raises ToolMissing if services cannot get separate loopback addresses on this machine.
+        """
         linux.require()
         try:
             with socket.socket() as trial:
@@ -343,9 +347,11 @@ class EmbeddedHost:
                     return ProbeResult(ok=False, detail=error.why)
 
     def _port_probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
-        """Run a TCP or HTTP health check against the service's actual socket for the port.
+        """Run a TCP or HTTP health check of an embedded service.
 
-        That socket may be on localhost instead of the service's own address.
+        It connects to the socket that the service really has for the port, which may be on localhost. If no
+        such socket is known, it connects to the service's own address, and fails if another program answers
+        there.
         """
         listeners = self.listeners(observed.key) or ()
         own = [listener.address for listener in listeners if listener.port == check.port]
@@ -440,7 +446,10 @@ class EmbeddedHost:
         return {str(self._state_dir), *(c.state_dir for c in subnet_claims.list_claims(self._registry))}
 
     def _networks(self, owner: Owner, names: Collection[str]) -> Iterator[Observed]:
-        """Yield the owner's networks, and any other network with one of the *names*."""
+        """Yield each of this user's embedded networks that *owner* owns or that has one of the *names*.
+
+        An embedded network is a claim to a loopback subnet.
+        """
         for claim in subnet_claims.list_claims(self._registry):
             claim_owner = Owner(claim.environment, claim.environment_id)
             if claim.environment_id == owner.environment_id or claim.name in names:
@@ -449,7 +458,7 @@ class EmbeddedHost:
                 )
 
     def _images(self) -> set[str]:
-        """Return the image references whose process mapping is recorded."""
+        """Return the references of the images that Forge has recorded as replaced by a local program."""
         try:
             return set(json.loads((self._supervisor_dir / "images").read_text(encoding="utf-8")))
         except (OSError, ValueError):

@@ -18,7 +18,8 @@ def prepare(supervisor: SupervisorClient, service: Key, *, is_cut: bool) -> list
     """Check that a network fault can affect this machine's traffic to a service, and return warnings.
 
     The warnings describe traffic that the fault will miss. Raises ToolMissing FG0991 if the fault would miss
-    the service altogether, or UsageError FG0992 if an open connection cannot be slowed.
+    the service altogether. Raises UsageError FG0992 if the fault is to slow traffic, and a connection that
+    bypasses the published ports stays open, because such a connection can only be cut.
     """
     survey = _survey(supervisor, service, is_cut=is_cut)
     lasting = _direct_connections(survey)

@@ -141,7 +141,11 @@ class EmbeddedLinks:
 
 
 def refusal(link: str, paths: Paths, spec: Environment) -> ToolMissing | None:
-    """Return an error if this runtime cannot apply a declared link between services, or None."""
+    """Return an error if the embedded runtime cannot impair a *link* between two services, or else None.
+
+    It cannot if this machine lacks the means to intercept a service's connections, or if one of the services
+    has opted out of that.
+    """
     direct = {service.name for service in spec.spec.services if str(service.env.get(OPT_OUT)) == "1"}
     for pair in _between_services(paths):
         opted_out = [f"service {end.name} sets {OPT_OUT}" for end in pair if end.name in direct]
@@ -158,7 +162,10 @@ def _hint() -> str:
 
 
 def _bypasses(report: Mapping[str, Any], paths: Paths) -> dict[frozenset[Key], str]:
-    """Return a message for each pair of services in *paths* that bypass their link through localhost."""
+    """Return a warning for each pair of services in *paths* whose traffic escapes its impairment.
+
+    That happens if one service connects to the other at localhost instead of by its name.
+    """
     wanted = set(map(frozenset, paths))
     found = {}
     for sender, receiver, port in report.get("localhost", ()):
@@ -169,7 +176,7 @@ def _bypasses(report: Mapping[str, Any], paths: Paths) -> dict[frozenset[Key], s
 
 
 def why_services_cannot_link() -> str:
-    """Return what this machine lacks for links and faults between two services, or ""."""
+    """Return why this machine cannot impair the traffic between two embedded services, or "" if it can."""
     return why_unsupported()
 
 

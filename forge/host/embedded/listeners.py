@@ -42,10 +42,10 @@ def find_listeners(supervisor: SupervisorClient, name: str) -> list[Listener] | 
 
 
 def expected_listeners(supervisor: SupervisorClient, name: str, port: int) -> list[Listener]:
-    """Return the listener that a service would have on *port* if it listened, as a list of one.
+    """Return a list with the one Listener that a service would have if it listened on *port*.
 
-    The listener records any program outside the lab that holds the port on localhost. The list is empty if
-    the supervisor does not know the service's address or sockets.
+    The Listener names any program outside the lab that holds that port on localhost. The list is empty if the
+    supervisor does not know the service's address or sockets.
     """
     listening = listening_addresses()
     report = supervisor.bindings(name)
@@ -57,10 +57,10 @@ def expected_listeners(supervisor: SupervisorClient, name: str, port: int) -> li
 
 
 def displaced_listeners(supervisor: SupervisorClient, name: str) -> list[Listener]:
-    """Return a listener for each port that a service found taken, and that another program still holds.
+    """Return a Listener for each port that a service could not bind because another program holds it.
 
-    Development servers such as Vite then move to the next port. The listener has the port that the service
-    wanted, and the address at which it listens instead.
+    Development servers such as Vite then move to the next port. Each Listener has the port that the service
+    wanted, and the address at which it listens instead. A service that listens nowhere gives an empty list.
     """
     listeners = find_listeners(supervisor, name)
     listening = listening_addresses()
@@ -77,9 +77,10 @@ def displaced_listeners(supervisor: SupervisorClient, name: str) -> list[Listene
 
 
 def last_listeners(supervisor: SupervisorClient, name: str) -> list[Listener] | None:
-    """Return a service's current listeners, or the last known ones if it has none now.
+    """Return a service's listening sockets, or the last known ones if it has none now.
 
-    They are saved beside the service's logs, so they are forgotten when the service is replaced.
+    Each call saves the current sockets beside the service's logs, so they are forgotten when the service is
+    replaced. The result is None if the supervisor cannot see the sockets and none were saved.
     """
     found = find_listeners(supervisor, name)
     status = supervisor.status(name)
@@ -101,7 +102,7 @@ def last_listeners(supervisor: SupervisorClient, name: str) -> list[Listener] | 
 def _with_outsider(
     listener: Listener, listening: Mapping[int, Address], report: Mapping[str, Any]
 ) -> Listener:
-    """Add to a listener the program outside the lab that holds its port on localhost, if there is one."""
+    """Return *listener* with `outsider` set if a program outside the lab holds its port on localhost."""
     of_lab = {*report["inodes"], *report.get("fronts", ())}  # an earlier release's supervisor has no fronts
     for inode, address in listening.items():
         loopback = loopback_of(address)

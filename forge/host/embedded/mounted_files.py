@@ -12,9 +12,11 @@ from forge.errors import OperationFailed
 
 
 def save_mounted_files(service: Path) -> None:
-    """Copy the files that a service wrote beside a nested mount back to the mount's source.
+    """Copy back to a mount's source the files that an embedded service wrote into that mount.
 
-    The supervisor cannot do this once the lab's folder has moved. Raises OperationFailed FG0507.
+    This is needed only for a mount that contains another mount, whose new files land in the service's own
+    directory *service*. The supervisor usually copies them, but cannot once the lab's folder has moved.
+    Raises OperationFailed FG0507.
     """
     try:
         nested_mounts.write_back(str(service / "root"))

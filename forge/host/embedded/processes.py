@@ -166,9 +166,11 @@ def no_process_mapping(reference: str) -> OperationFailed:
 def _publish(
     port: PortBinding, service_address: str, expand: Callable[[str], tuple[str, ...]]
 ) -> PortForward:
-    """Build the relay for a published port, on each bind address except where the program itself listens.
+    """Return the settings of the relay that forwards a published host port to an embedded service.
 
-    Of a wildcard's addresses only loopback is required, since an interface may disappear before a restart.
+    The relay listens on each address that the port's bind address expands to, except one on which the program
+    itself listens at that port. For a wildcard, only loopback is required and the other addresses are
+    optional, since an interface may disappear before a restart.
     """
     addresses = expand(port.bind)
     relayed = tuple(a for a in addresses if not (a == service_address and port.host == port.container))

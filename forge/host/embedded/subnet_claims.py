@@ -4,8 +4,9 @@
     <state dir>/runtime/.networks/<id>                    its marker, which holds the registry's path
 
 A claim is valid while both files exist. Deleting an environment's directory therefore frees its subnet,
-and a new environment there inherits nothing. Labs of other registries see its notice (subnet_notices.py),
-and while the lab runs, its supervisor's reservation (forge/embedded/process/reservation.py).
+and a new environment there inherits nothing. Labs that use another registry, such as another user's, learn of
+the subnet from a link in a shared folder (subnet_notices.py). While the lab runs, they also see its
+supervisor's reservation (forge/embedded/process/reservation.py).
 """
 
 from __future__ import annotations
@@ -70,7 +71,10 @@ def registry_dir(environ: Mapping[str, str], state_dir: Path | None = None) -> P
 
 
 def list_claims(folder: Path) -> list[SubnetClaim]:
-    """Return the valid claims, sorted by name. Unreadable files are skipped."""
+    """Return the claims to loopback subnets in the registry *folder*, sorted by network name.
+
+    Unreadable files are skipped, and so is a claim whose marker file in the lab's state directory is gone.
+    """
     found = []
     with contextlib.suppress(FileNotFoundError):
         for file in sorted(folder.glob("*.json")):
@@ -104,7 +108,7 @@ def acquire(folder: Path, claim: SubnetClaim) -> None:
 
 
 def release(folder: Path, claim_id: str) -> None:
-    """Release a claim by id. Succeeds if it is already gone."""
+    """Delete a lab's claim to a loopback subnet from the registry *folder*, if it is still there."""
     if not folder.is_dir():
         return
     with _lock_registry(folder):

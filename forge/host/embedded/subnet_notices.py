@@ -1,7 +1,8 @@
-"""Tell other users of a claimed subnet, so that their new labs avoid it while its lab is stopped.
+"""Tell other Unix users which loopback subnets embedded labs have claimed, even while those labs are stopped.
 
-A notice is a symbolic link to the claim's marker, in a folder that all users share. It is only advice: it
-never keeps a lab from starting, and Forge works without the folder.
+A notice is a symbolic link to the claim's marker file, in a folder that all users share. New labs avoid the
+subnets that have a notice. It is only advice: it never keeps a lab from starting, and Forge works without the
+folder.
 """
 
 from __future__ import annotations
@@ -21,7 +22,10 @@ cannot be shown to be stale, so without a limit such notices could block every s
 
 
 def post(subnet: str, marker: Path, folder: Path = _SHARED) -> None:
-    """Announce to other users that *subnet* is claimed, and remove this user's stale notices."""
+    """Tell other Unix users that a lab has claimed *subnet*, with a symlink to *marker* in a shared folder.
+
+    It also removes the stale links that this user may delete. Errors are ignored.
+    """
     with suppress(OSError):
         (folder / f"praxis-forge-{subnet.partition('/')[0]}-{marker.name}").symlink_to(marker)
     remove_stale(folder)

@@ -1,7 +1,7 @@
-"""The Host interface for the containers of an attached Compose project.
+"""Observe, stop, pause and start the containers of a Compose project that the user runs.
 
-It can look at them, and stop, pause and start them. Every method that would create or remove something
-refuses, so no command can do that by mistake.
+Forge attaches to such a project only to inject faults. Every method of the Host interface that would create
+or remove something raises an error, so no command can do that by mistake.
 """
 
 from __future__ import annotations
@@ -44,7 +44,10 @@ class AttachedHost(ContainerHost):
     create_service = start_service = remove_service = run_once = remove_one_off = close = _refuse
 
     def containers(self) -> dict[Key, ContainerInfo]:
-        """Return the project's current containers, by the service keys of the attachment's record."""
+        """Return the attached Compose project's current containers, by Forge's resource key for each service.
+
+        Only containers that Forge's record of the project lists are included. An attached cluster has none.
+        """
         attachment = self._attachment()
         if attachment.is_cluster:
             return {}
@@ -87,7 +90,8 @@ class AttachedHost(ContainerHost):
     def probe(self, observed: Observed, wanted: ServiceResource, check: HealthCheck) -> ProbeResult:
         """Run a health check, or pass at once if the engine already reports the container as healthy.
 
-        After a pause or a start, the engine reports no success until its next check, 30 s later by default.
+        Forge cannot rely on the engine alone: after a pause or a start, the engine reports no success until
+        its next check, 30 s later by default.
         """
         _, container = self._inspected.get(observed.id, (0.0, None))
         if container is not None and is_healthy(container):

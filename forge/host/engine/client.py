@@ -1,7 +1,8 @@
-"""Run the engine's command-line client with timeouts, retries across engine restarts, and batched inspection.
+"""Run the docker or podman command with timeouts, retries across engine restarts, and batched inspection.
 
-python-on-whales supplies the argv and the models. It cannot cancel a command, so the commands run here, and
-those that stream (logs, exec, build, pull, save) under forge.host.command.
+The python-on-whales library supplies the command line and the classes that parse `inspect` output. It cannot
+cancel a command, so the commands are run here. Those that stream (logs, exec, build, pull, save) are run by
+forge.host.command.
 """
 
 from __future__ import annotations
@@ -82,7 +83,10 @@ class Engine:
 
     @cached_property
     def endpoint(self) -> str:
-        """The address that the client connects to."""
+        """The container engine's address, such as `unix:///var/run/docker.sock`.
+
+        For Podman without CONTAINER_HOST, it is the text "podman's default connection".
+        """
         if self.is_podman:
             return os.environ.get("CONTAINER_HOST") or "podman's default connection"
         if address := self._host or os.environ.get("DOCKER_HOST"):
@@ -133,7 +137,10 @@ class Engine:
         return [*map(str, self.client.docker_cmd), *args]
 
     def environ(self) -> dict[str, str]:
-        """Return the environment variables that point another program, such as kind, at this engine."""
+        """Return the variables that another program, such as kind, needs in order to use this engine.
+
+        That is DOCKER_HOST if the engine was given an explicit socket, and otherwise nothing.
+        """
         return {"DOCKER_HOST": self._host} if self._host else {}
 
     def client_environ(self) -> dict[str, str]:
@@ -202,7 +209,10 @@ class Engine:
         return CommandOutput(client.returncode, text, err.decode(errors="replace"))
 
     def classify(self, error: EngineError) -> Exception:
-        """Convert a connection failure to a Forge error; return any other error unchanged."""
+        """Return a Forge error if *error* means that the engine is unreachable or dropped the connection.
+
+        Any other error is returned unchanged.
+        """
         if error.unreachable or (error.connection_lost and not self._has_responded):
             return errors.unreachable(self.runtime, self.endpoint, error.reason)
         return errors.connection_lost(self.endpoint, error.reason) if error.connection_lost else error
@@ -227,7 +237,10 @@ class Engine:
             raise errors.operation_failed(f"cannot {what}", error) from None
 
     def describe(self) -> str:
-        """Return the engine's name and version. Raises ToolMissing if it does not respond."""
+        """Return the engine's name, version and endpoint as one line.
+
+        Raises ToolMissing if it is unreachable.
+        """
         self._require_supported_endpoint()
         if self.is_podman:
             argv = self.argv("info", "--format=Podman {{.Version.Version}}")
@@ -251,7 +264,7 @@ class Engine:
         return True
 
     def info(self, template: str) -> str:
-        """Render a Go template over the engine's `info`."""
+        """Return the output of `docker info --format` for a Go *template* such as `{{.SystemTime}}`."""
         return self.query("read the engine's settings", "info", "--format", template)
 
     def measure_clock(self) -> float:
@@ -357,9 +370,10 @@ class Engine:
         return json.loads(text.strip() or "[]") or []
 
     def exits(self, container_id: str) -> list[ContainerExit]:
-        """Return a container's past exits, oldest first.
+        """Return a container's past exits with their times and exit codes, oldest first.
 
-        Only events keep these across restarts. Docker remembers its last 256 events in all.
+        They are read from the engine's event log, because `inspect` forgets an exit once the container
+        restarts. Docker keeps only its last 256 events, so older exits may be missing.
         """
         exits = []
         started_ns = 0
@@ -438,7 +452,10 @@ def _kill_with_children(pid: int) -> None:
 
 @contextmanager
 def _pipe_from(file: IO[bytes] | None) -> Iterator[int]:
-    """Yield a pipe that delivers *file* without moving its position."""
+    """Yield the reading end of a pipe that delivers all of *file*, or DEVNULL if *file* is None.
+
+    The file's position is not moved, so several commands can read it at the same time.
+    """
     if file is None:
         yield subprocess.DEVNULL
         return

@@ -23,9 +23,11 @@ _measured: dict[str, tuple[float, float]] = {}
 
 
 def lead_s(endpoint: str, ask_time: Callable[[], str]) -> float:
-    """Return how many seconds an engine's clock is ahead of this machine's.
+    """Return how many seconds a container engine's clock is ahead of this machine's.
 
-    The value changes only when a measurement contradicts it, so that converted start times stay the same.
+    *ask_time* returns the engine's time in ISO format, and is called about once a minute. The result starts
+    at 0, and changes only when a measurement contradicts it by over half a second, so that the containers'
+    converted start times stay the same.
     """
     with _lock:
         measured_at, lead = _measured.get(endpoint, (-math.inf, 0.0))

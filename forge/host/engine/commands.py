@@ -52,10 +52,11 @@ def execute(
 
 
 class _SignalSender:
-    """Sends the first signal that Forge receives to a one-off, and kills the one-off after its grace period.
+    """Passes the first signal that Forge receives to the container of a `praxis-forge run`.
 
-    The signal bypasses the engine's client. The client would pass it on but exit at once, which hides what
-    the program prints while it shuts down.
+    It kills the container after its grace period. The signal is sent with `docker kill`, and not to the
+    attached docker client. That client would pass it on but exit at once, which hides what the program prints
+    while it shuts down.
     """
 
     def __init__(self, engine: Engine, container_id: str) -> None:

@@ -31,7 +31,7 @@ class FoundProject:
 
 
 def list_projects(engine: Engine) -> list[FoundProject]:
-    """Return the projects that have a container, by name."""
+    """List the Compose projects that have a service container on the engine, sorted by name."""
     by_name: dict[str, list[ContainerInfo]] = {}
     for container in filter(_is_service, engine.containers(("label", PROJECT))):
         by_name.setdefault(container.labels[PROJECT], []).append(container)
@@ -100,7 +100,10 @@ def _has_exited_like_a_job(container: ContainerInfo) -> bool:
 
 
 def _ports(container: ContainerInfo) -> tuple[PortBinding, ...]:
-    """Return the published ports. Docker lists each for IPv4 and for IPv6, and the first is enough."""
+    """Return a container's published ports, or the configured ones if it is not running.
+
+    Docker lists a port for both IPv4 and IPv6, so the `::` entry of such a port is left out.
+    """
     published = container.ports if container.is_up else container.declared_ports
     with_ipv4 = {port.container for port in published if ":" not in port.bind}
     ports = [port for port in published if port.bind != "::" or port.container not in with_ipv4]
@@ -109,7 +112,11 @@ def _ports(container: ContainerInfo) -> tuple[PortBinding, ...]:
 
 
 def _depends_on(label: str) -> dict[str, str]:
-    """Parse a label such as `db:service_healthy:false,seed:service_completed_successfully:false`."""
+    """Parse Compose's `depends_on` label, and return the condition to wait for, by service.
+
+    The label looks like `db:service_healthy:false,seed:service_completed_successfully:false`. A condition is
+    `healthy`, `completed` or `started`.
+    """
     conditions = {}
     for entry in filter(None, label.split(",")):
         service, _, rest = entry.partition(":")
@@ -136,7 +143,10 @@ class Variable:
 
 
 def read_settings(engine: Engine, container_ids: Collection[str]) -> tuple[list[Variable], list[str]]:
-    """Return the containers' variables and the words of their commands, which may hold secrets."""
+    """Return the containers' environment variables, and the words of their commands and health checks.
+
+    Both may hold secrets.
+    """
     containers = engine.inspect("container", sorted(container_ids))
     images = engine.inspect("image", sorted({container["Image"] for container in containers}))
     image_lines = {image["Id"]: (image.get("Config") or {}).get("Env") or () for image in images}

@@ -45,7 +45,11 @@ def create(
     host_user: HostUser,
     cancel: Cancel,
 ) -> str:
-    """Create and start a container, replacing a leftover of this environment; return its id."""
+    """Create and start a service's container, and return its id.
+
+    An existing container of that name is removed first if it belongs to the same service of this lab, and its
+    volumes are kept. Any other container of that name raises NotOurs.
+    """
     service = with_exemptions(engine, service)
     # This raises for an invalid variable, and must do so before the old container is removed.
     split_env(service)
@@ -86,7 +90,10 @@ def create(
 
 
 def create_one_off(engine: Engine, service: ServiceResource, labels: Labels, host_user: HostUser) -> str:
-    """Create a container with new anonymous volumes, without starting it; return its id."""
+    """Create the container for a `praxis-forge run`, without starting it, and return its id.
+
+    It gets new anonymous volumes, instead of those of the running service.
+    """
     service = with_exemptions(engine, service)
     for mount in service.mounts:
         _prepare_mount(mount, service, host_user)
@@ -276,11 +283,11 @@ def _retry(engine: Engine, args: Sequence[str], within_s: float) -> None:
 
 
 def _prepare_mount(mount: Mount, service: ServiceResource, host_user: HostUser) -> None:
-    """Create a mount's missing source directory, writable by this user and the state directory's group.
+    """Create a bind mount's missing source directory, writable by this user and the state directory's group.
 
-    If the engine created it, root would own it. Named volumes, foreign paths and mounts marked
-    `engine_creates` are left to the engine. Raises OperationFailed FG0311 if the source cannot or may not be
-    created.
+    If the engine created it, root would own it. Named volumes, mounts marked `engine_creates`, and paths
+    marked `is_foreign`, which may exist only in the engine's VM, are left to the engine. Raises
+    OperationFailed FG0311 if the directory cannot be created, or if the mount's `create` is false.
     """
     source = Path(mount.source)
     if mount.volume or mount.is_foreign or source.exists():  # a foreign path may be in the engine's VM

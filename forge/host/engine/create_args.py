@@ -33,7 +33,7 @@ _CLIENT_SETTING = re.compile(r"PATH|HOME|DOCKER_(HOST|CONTEXT|CONFIG)|CONTAINER_
 
 @dataclass(frozen=True, slots=True)
 class HostUser:
-    """The user who runs Forge, as a container must be configured to run as that user.
+    """The settings with which a container runs as the same Unix user as Forge.
 
     Attributes:
         user: The user's `uid:gid` as containers see it, or None if Forge runs as root.
@@ -49,10 +49,12 @@ class HostUser:
 
     @classmethod
     def of(cls, uid: int, gid: int, group: int, rootless: str | None) -> HostUser:
-        """Return the container user that corresponds to this user of the machine.
+        """Return the settings with which a container runs as the user *uid* and group *gid* of this machine.
 
         Args:
-            rootless: The engine's name if it runs as this user. Docker then maps the user to root.
+            group: The gid of the lab's state directory.
+            rootless: `docker` or `podman` if the engine is rootless, or else None. Rootless Docker maps the
+                user to root inside containers.
         """
         if uid and rootless == "docker":
             return cls("0:0", group, gids={gid: 0})
@@ -60,7 +62,10 @@ class HostUser:
 
     @property
     def container_group(self) -> int | None:
-        """The state directory's group as containers see it; None if they cannot have it."""
+        """The gid that the group of the lab's state directory has inside containers.
+
+        It is None if rootless Docker does not map that group.
+        """
         return self.group if self.gids is None else self.gids.get(self.group)
 
 
@@ -128,9 +133,11 @@ def restart_policy(service: ServiceResource) -> str:
 
 
 def split_env(service: ServiceResource) -> tuple[bytes, Mapping[str, str]]:
-    """Split a service's variables into an env file for stdin and the client's own environment.
+    """Return a service's variables as an env file, and a mapping of those that an env file cannot hold.
 
-    The environment carries only what an env file cannot: multi-line and very long values.
+    The file is passed to `docker create` on stdin. The mapping has the multi-line and very long values, which
+    are passed in the docker command's own environment. POD_IP is added if the service has a fixed address.
+    Raises OperationFailed FG0313 for a value that cannot be passed either way.
     """
     values = {} if service.address is None else {"POD_IP": service.address}
     values |= {name: secret.reveal() for name, secret in service.env.items()}
@@ -172,10 +179,10 @@ def _invalid_env(service: ServiceResource, name: str, problem: str) -> Operation
 
 
 def _user(service: ServiceResource, host_user: HostUser) -> str | None:
-    """Return the `--user` of a service that sets none, or None to keep the image's user.
+    """Return the `--user` for a service that sets none, or None to keep the image's user.
 
-    When Forge runs as root, the image's user is kept unless the service mounts state files that only root can
-    read.
+    It is `host_user.user` if that is set. Otherwise it is root if the service mounts files from the lab's
+    state directory, which only root can read when Forge runs as root.
     """
     return host_user.user or ("0:0" if mounts_state(service) else None)
 

@@ -1,4 +1,7 @@
-"""Provide the image in which forge/host/disks/loop.py runs. Its entry point is Python."""
+"""Make the helper image that creates and mounts the disks of volumes with a size.
+
+Its entry point is Python, which runs forge/host/disks/loop.py.
+"""
 
 from __future__ import annotations
 

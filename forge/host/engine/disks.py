@@ -1,8 +1,11 @@
-"""Volumes with a size on a container engine. A privileged helper container does what needs root.
+"""Manage a container engine's volumes that have a size, and their disk-full and power-loss faults.
 
-The image file lies in a second volume, `NAME.disk`. The engine mounts its loop device while any container
-uses the volume. A volume's options cannot change and a loop device's number can, so they name a symbolic
-link in /dev, which a reboot removes together with the device.
+Such a volume is an ext4 disk image on a loop device. A privileged helper container does the steps that need
+root. The image file lies in a second volume, `NAME.disk`. The engine mounts the loop device while any
+container uses the volume.
+
+A volume's options cannot change and a loop device's number can, so the options name a symbolic link in /dev,
+which a reboot removes together with the device.
 """
 
 from __future__ import annotations

@@ -60,12 +60,12 @@ class EngineError(Exception):
 
     @property
     def reason(self) -> str:
-        """The innermost cause, without the prefix that each layer of the engine adds."""
+        """The error's message without the prefixes that the engine adds, such as `runc create failed:`."""
         return _WRAPPERS.sub("", self.message.removesuffix(": unknown")).strip() or self.message
 
 
 def operation_failed(what: str, error: EngineError) -> OperationFailed:
-    """Wrap an engine error that has no more specific code."""
+    """Convert a failed docker or podman command to the general error FG0310, with *what* as its message."""
     hint = "this message comes from the container engine; check its log for details"
     failed = OperationFailed("FG0310", what, why=error.reason, hint=hint, changed=False)
     failed.is_transient = bool(_TRANSIENT.search(error.message))

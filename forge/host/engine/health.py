@@ -106,11 +106,11 @@ def probe(
 
 
 def with_image_check(engine: Engine, observed: Observed, check: HealthCheck) -> HealthCheck:
-    """Return a check of type IMAGE as an exec check that runs the image's HEALTHCHECK command.
+    """Convert a health check of type IMAGE to an exec check that runs the image's HEALTHCHECK command.
 
-    Any other check, or one whose image has no HEALTHCHECK, is returned unchanged. Forge runs the HEALTHCHECK
-    command at the check's interval, because Docker's first result may take 30 s, and Podman needs systemd to
-    run it. The service gets as long to start as the engine would give it.
+    Any other check, or one whose image has no HEALTHCHECK, is returned unchanged. Forge runs the command
+    itself, because Docker's first result may take 30 s, and Podman needs systemd to run it. The service gets
+    at least as long to start as the engine would give it.
     """
     container = engine.container(observed.id) if check.type is ProbeType.IMAGE else None
     if container is None:
@@ -134,9 +134,10 @@ def with_image_check(engine: Engine, observed: Observed, check: HealthCheck) -> 
 
 
 def port_to_publish(engine: Engine, service: ServiceResource) -> int | None:
-    """Return the container port that must be published for a service's health check, or None.
+    """Return the container port that Forge must publish to run a service's TCP or HTTP health check, or None.
 
-    That is needed if this machine cannot reach the container's address, as with Docker Desktop.
+    That is needed if the engine is local but this machine cannot reach the container's address, as with
+    Docker Desktop, and the service does not publish the port already.
     """
     check = service.health
     if (

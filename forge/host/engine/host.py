@@ -1,4 +1,4 @@
-"""The Host interface on Docker or Podman."""
+"""Create, observe and remove a lab's services, networks and volumes on Docker or Podman."""
 
 from __future__ import annotations
 
@@ -60,11 +60,14 @@ if TYPE_CHECKING:
     from forge.spec.compose.project import ProjectIdentity
 
 _FRESH_S = 1.0
-"""How many seconds health checks reuse a container's inspection to find where it listens."""
+"""For how many seconds a health check may reuse a container's last `docker inspect` result."""
 
 
 class ContainerHost:
-    """Runs services as containers. The group of *state_dir* is the one that `inheritHostGroup` adds."""
+    """Runs a lab's services as Docker or Podman containers, and manages their networks and volumes.
+
+    A service with `inheritHostGroup` joins the Unix group that owns *state_dir*.
+    """
 
     def __init__(self, state_dir: Path, engine: Engine) -> None:
         self._inspected: dict[str, tuple[float, ContainerInfo]] = {}
@@ -259,7 +262,7 @@ class ContainerHost:
         return listening_ports(self._engine, observed)
 
     def offer_ports(self, service: Key) -> None:
-        """Do nothing: an engine serves only published ports."""
+        """Do nothing, because only a container's published ports can be reached on localhost."""
 
     def folder_writers(self, projects: Collection[ProjectIdentity]) -> list[FolderWriter]:
         with IMPORT_LOCK:
@@ -327,7 +330,7 @@ class ContainerHost:
         return ServiceCommand(tuple(self._engine.argv("exec", observed.id, *command)), dict(os.environ), ".")
 
     def release(self) -> None:
-        """Do nothing: Forge does not own the engine."""
+        """Do nothing, because a stopped lab on a container engine has no helper process to end."""
 
     def close(self, owner: Owner) -> None:
         self.disks.detach_kept(owner)

@@ -1,4 +1,7 @@
-"""Find out whether a container has a network fault with this machine, which health checks must bypass."""
+"""Find out whether a network fault is active between this machine and a container.
+
+Forge's health checks must bypass such a fault.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ from forge.plan.faults import HOST
 
 
 def applied_rules_file(state_dir: Path) -> Path:
-    """Return the file in which forge/host/links records the traffic classes of each container."""
+    """Return the path of the JSON file that records the `tc` rules that Forge applied to each container."""
     return state_dir / "runtime" / ".links.json"
 
 

@@ -1,4 +1,7 @@
-"""Find out which traffic-control modules the engine's kernel lacks. It may be that of a virtual machine."""
+"""Find out which traffic-control (`tc`) modules are missing from the kernel that runs the containers.
+
+With Docker Desktop, that is a virtual machine's kernel and not this machine's.
+"""
 
 from __future__ import annotations
 
@@ -54,6 +57,9 @@ def missing_from_files(root: Path, release: str) -> frozenset[str] | None:
 
 
 def run_as_admin(engine: Engine, image: str, network: str, script: str) -> str:
-    """Run a script in a temporary container that may configure *network*. Raises EngineError."""
+    """Run a shell script as root with NET_ADMIN in a temporary container, and return its output.
+
+    *network* is the value of `--network`, such as `none` or `container:ID`. Raises EngineError.
+    """
     options = ("--rm", f"--network={network}", "--cap-add=NET_ADMIN", "--user=0", "--entrypoint=sh")
     return engine.run("container", "run", *options, "--", image, "-c", script)

@@ -1,4 +1,7 @@
-"""Ownership labels on containers, networks and volumes. The environment id proves ownership, not a name."""
+"""Build and read the labels that mark containers, networks and volumes as belonging to a lab.
+
+Only the environment id in the labels proves ownership. A matching name does not.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +45,10 @@ def owner_of(labels: Labels | None) -> Owner | None:
 
 
 def key_of(labels: Labels | None) -> Key | None:
-    """Return the resource key, or None if its label is missing or malformed."""
+    """Return the Forge resource key, such as `service/db`, from a Docker object's labels.
+
+    The result is None if that label is missing or malformed.
+    """
     try:
         return Key.parse((labels or {}).get(RESOURCE, ""))
     except ValueError:

@@ -1,8 +1,8 @@
 """Parse and order the output of `docker logs --timestamps`. No I/O.
 
-The engine stores a long line in chunks, and prints a timestamp before each. It also prints the first line of
-a run right behind a last line that had no newline. Both put its timestamps inside a line, among which the
-program may have printed its own.
+The engine's timestamps may appear in the middle of a line, for two reasons. It stores a long line in chunks,
+and prints a timestamp before each. And after a restart, it appends the first new line to a last line that had
+no newline. The parser must tell these timestamps from any that the program printed.
 """
 
 from __future__ import annotations

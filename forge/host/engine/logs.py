@@ -32,9 +32,9 @@ A smaller gap between timestamps cannot be a skipped file.
 _POLL_S = 0.3
 _FEW_LINES = 100
 _GATHER_S = 0.002
-"""A pause after a small batch, so that more lines gather before the next read.
+"""Seconds to pause after reading only a few log lines, so that more gather before the next read.
 
-The client writes line by line, and waking for each line would cost more CPU than parsing it.
+`docker logs` writes line by line, and waking for each line would cost more CPU than parsing it.
 """
 
 
@@ -51,15 +51,21 @@ class LogCursor:
 
     @property
     def resume_ns(self) -> int:
-        """The time from which to read the log again, early enough for the last line to come again.
+        """The Unix time in nanoseconds to pass as `--since` when the log is followed again.
 
-        It may lie before the floor. After `--tail=1` the floor is the time of the last line itself, and
-        Podman, which rounds `--since`, would often leave that line out.
+        It is a second before the last delivered line, so that this line comes again and shows that none were
+        lost. Before any line was delivered, it is `floor_ns`.
+
+        The result may be earlier than `floor_ns`. After `--tail=1`, `floor_ns` is the time of the last line
+        itself, and Podman, which rounds `--since`, would often leave that line out.
         """
         return self.last_ns - _OVERLAP_NS if self._last else self.floor_ns
 
     def advance(self, entries: Iterable[LogEntry]) -> Iterator[LogEntry]:
-        """Yield the entries that no earlier call has delivered."""
+        """Yield the log entries that are newer than those delivered by earlier calls, and move the cursor.
+
+        Entries before `floor_ns` are dropped too.
+        """
         delivered = dict(self._last)
         for entry in entries:
             time_ns, stream, _ = entry
@@ -99,9 +105,10 @@ class _ContainerLog:
         self._is_behind = False
 
     def stored(self, backlog: Iterable[list[LogEntry]]) -> Iterator[list[LogLine]]:
-        """Yield the container's existing log lines in batches, each line tagged with its run.
+        """Convert a container's existing log entries to batches of LogLines.
 
-        Batches are cheaper, because each generator that a single line passes through adds to its cost.
+        Each line is tagged with the run that printed it, which lasts from one start of the container to its
+        exit. Batches are used because they cost less CPU than single lines.
         """
         batches = filter(None, backlog)
         if first := next(batches, None):
@@ -147,10 +154,11 @@ class _ContainerLog:
         yield from cursor.advance(chain([first], entries))
 
     def _until_gap(self, batches: Iterable[list[LogEntry]]) -> Iterator[LogEntry]:
-        """Yield the entries, but stop at a gap in the timestamps, which log rotation may have caused.
+        """Yield log entries, but stop at a gap in their timestamps that log rotation may have caused.
 
-        The engine silently skips the files that it rotated while a follower lagged. A new command gets those
-        that still exist.
+        Only a gap that arose while the follower lagged behind counts, because the engine silently skips the
+        files that it rotated meanwhile. The caller then runs `docker logs` again, which reads the files that
+        still exist.
         """
         began_ns = self._engine_time_ns()
         last_ns = 0

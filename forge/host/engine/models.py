@@ -156,7 +156,10 @@ class ContainerExit:
 
 @dataclass(frozen=True, slots=True)
 class NetworkInfo:
-    """One `network inspect` result. From Docker only: endpoints (container id -> name) and options."""
+    """The result of `network inspect` for one container network.
+
+    `endpoints`, which maps container ids to names, and `options` are empty on Podman.
+    """
 
     id: str
     name: str

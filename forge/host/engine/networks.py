@@ -98,7 +98,10 @@ def missing_ipv6_error(engine: Engine, resource: object) -> UsageError | None:
 
 
 def used_subnets(engine: Engine) -> dict[str, str]:
-    """Map each CIDR that a host route or an engine network uses to a description of that user."""
+    """Return the CIDRs that this machine's routes and the engine's networks use, each with a description.
+
+    The description names the interface or the network, for use in a conflict message.
+    """
     return _subnets_with(engine.networks())
 
 

@@ -1,10 +1,13 @@
-"""Map containers and networks to observed resources. No I/O.
+"""Convert inspected containers and networks to the observed state of a lab's resources. No I/O.
+
+A container's status gives its service's phase:
 
 created            BROKEN: an interrupted run never started it
 running            RUNNING
 paused             STOPPED
 restarting         STARTING
-exited             STOPPED if Forge stopped it, else COMPLETED or FAILED by exit code
+exited             STOPPED if Forge stopped it, else COMPLETED or FAILED by exit code; BROKEN if its
+                   network is gone
 dead, removing     BROKEN
 """
 
@@ -86,20 +89,21 @@ def infer_podman_status(container: ContainerInfo, now: float) -> ContainerInfo:
 
 
 def is_marked_stopped(container: ContainerInfo) -> bool:
-    """Return whether the container was stopped on purpose, as opposed to having exited by itself.
+    """Return whether a container is known to have been stopped on purpose, and not to have exited by itself.
 
-    Podman reports that. On Docker, Forge marks it by changing the restart policy
-    (`containers.stopped_policy`).
+    Podman reports that. Docker does not, so there only a stop by Forge is recognized, which changes the
+    container's restart policy as a mark (`containers.stopped_policy`).
     """
     policy = container.restart_policy
     return container.stopped_by_user or container.labels.get(RESTART_POLICY, policy) != policy
 
 
 def match_keys(kind: str, objects: Iterable[T], owner: Owner, names: Mapping[Key, str]) -> dict[Key, T]:
-    """Match containers or networks to resource keys: by the owner's labels first, then by name.
+    """Return the container or network that stands for each of a lab's resources of one *kind*, by key.
 
-    The last choice is an object of another environment that has this environment's name but another id. Such
-    an object reveals a second checkout of the lab.
+    The best match carries *owner*'s id and the resource's key in its labels. The next has the name that
+    *names* gives for the key, whoever owns it. The last belongs to a lab with the same name but another id,
+    which reveals a second checkout of the lab.
     """
     keys = {name: key for key, name in names.items() if key.kind == kind}
     best: dict[Key, tuple[int, T]] = {}

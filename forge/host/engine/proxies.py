@@ -1,4 +1,7 @@
-"""Exempt the lab from the proxy that Docker's client, or a service's own variables, give a container."""
+"""Add the lab's own hosts to a container's `no_proxy`, so that their traffic bypasses any HTTP proxy.
+
+The proxy may come from Docker's config.json, or from the service's own variables.
+"""
 
 from __future__ import annotations
 
@@ -20,9 +23,10 @@ _VARIABLES = {
 
 
 def with_exemptions(engine: Engine, service: ServiceResource) -> ServiceResource:
-    """Return the service with `no_proxy` flags that exempt the lab's own hosts from any proxy.
+    """Return the service with `--env` flags that add the lab's own hosts to `no_proxy`, if it has a proxy.
 
-    The flags are not part of the fingerprint, so a new proxy or peer replaces no service.
+    The flags are not part of the service's fingerprint, so a new proxy or a new host in the lab does not make
+    `up` replace the container.
     """
     own = {name: value.reveal() for name, value in service.env.items()}
     # The client's variables win over the service's env file, and only --env wins over both.

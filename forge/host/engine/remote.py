@@ -1,6 +1,6 @@
 """Find the parts of a lab that cannot work when the container engine is on another machine.
 
-For Forge in a container that has the engine's socket, the host is such a machine.
+The same limits apply when Forge itself runs in a container and uses the host's Docker socket.
 """
 
 from __future__ import annotations

@@ -30,11 +30,11 @@ def mounts_state(service: ServiceResource) -> bool:
 
 
 def needs_host_user(service: ServiceResource) -> bool:
-    """Whether the service must run as Forge's user instead of its image's, because of its mounts.
+    """Whether a service's container must run as Forge's user instead of its image's, because of its mounts.
 
-    That is so if the image's user could not read the mounted files or could write files there, or if the
-    service sets `inheritHostGroup`. A service with Compose's defaults keeps the image's user, as in Compose,
-    unless it mounts files from the lab's state directory.
+    That is so if a bind mount is writable, is not readable by every user, or lies in the lab's state
+    directory. It is also so if the service sets `inheritHostGroup`. A service with Compose's defaults keeps
+    the image's user, as in Compose, unless `mounts_state` is true for it.
     """
     if service.compose_defaults:
         return mounts_state(service)

@@ -1,15 +1,16 @@
 """Create, observe and remove a lab's volumes: named ones, and one for each VOLUME of a service's image.
 
-They are labelled and outlive containers, so a run that is killed between removing and creating a container
-loses nothing. Containers of earlier releases have anonymous volumes, which cannot be labelled afterwards.
-Before such a container is removed, an empty labelled volume is created that points to the anonymous one.
+They are labelled and outlive containers, so no data is lost if Forge is killed between removing a container
+and creating its successor. Containers of earlier releases have anonymous volumes, which cannot be labelled
+afterwards. Before such a container is removed, an empty labelled volume is created whose label names the
+anonymous one.
 
-A volume that an image declares below one of the service's mounts would hide that part of the mount. Below a
-directory, the subdirectory is mounted instead. Below a named volume, it becomes a "part" of that volume,
-which is kept, reused and deleted with it.
+A VOLUME that lies below one of the service's writable mounts would hide that part of the mount. Below a host
+directory, Forge mounts the matching subdirectory instead. Below a named volume, Forge creates a "part": an
+extra volume that is kept, reused and deleted with the named one.
 
-A Compose service may rely on the hiding, as with node_modules, so it gets a volume below a directory too.
-That volume is a part of the user's directory: Forge reuses it, and never deletes it.
+A Compose service may rely on the hiding, as with node_modules, so it gets an extra volume below a host
+directory too. Forge reuses that volume, and never deletes it.
 """
 
 from __future__ import annotations
@@ -45,10 +46,11 @@ _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 def observe(
     found: Mapping[str, Labels], containers: Iterable[ContainerInfo], owner: Owner, wanted: Mapping[Key, str]
 ) -> Iterator[Observed]:
-    """Yield the lab's volumes as observed resources, and any foreign volume with a wanted name.
+    """Yield the lab's volumes as observed resources, and any other volume that has a name in *wanted*.
 
-    The lab's volumes are those in *found* with its labels, and the anonymous volumes of its containers.
-    Volumes that are only a part of a named volume are left out.
+    *found* has the labels of the engine's volumes, by name. The lab's volumes are those with its labels, and
+    the anonymous volumes of its containers. The extra volumes that are kept and deleted together with a named
+    volume are left out.
     """
     keys = {name: key for key, name in wanted.items() if key.kind == "volume"}
     containers = [container for container in containers if owner_of(container.labels) == owner]
@@ -77,9 +79,10 @@ def observe(
 
 
 def inside_named(found: Mapping[str, Labels], containers: Iterable[ContainerInfo]) -> set[str]:
-    """Return the names of the volumes that are a part of a named volume or of a mounted folder.
+    """Return the names of the extra volumes that belong to a named volume or to a mounted host folder.
 
-    Such a volume is mounted below the other mount, or accompanies it, and is not a lab resource of its own.
+    Such a volume holds an image's VOLUME path below that mount, or the disk image of a volume with a size. It
+    is not a lab resource of its own.
     """
     names = {labels.get(DATA_IN, name) for name, labels in found.items() if PART_OF in labels}
     for container in containers:
@@ -97,10 +100,11 @@ def ensure(
     tmpfs: str | None = None,
     compose_name: str = "",
 ) -> str:
-    """Create a labelled volume unless it exists, and return the name of the volume that has its data.
+    """Create the lab's volume *name* unless it exists, and return the name of the volume to mount.
 
-    That is *name* itself, unless the volume only points to an anonymous one. *data_in* names that anonymous
-    volume when the pointer is created.
+    That is usually *name*. But an anonymous volume cannot be labelled, so Forge keeps track of one through an
+    empty labelled volume whose label names it. For such a volume, the anonymous volume's name is returned.
+    Passing *data_in*, an anonymous volume's name, creates one.
     """
     flags = ("--opt=type=tmpfs", "--opt=device=tmpfs", f"--opt=o={tmpfs}") if tmpfs else ()
     labels = resource_labels(key, owner, "")
@@ -122,9 +126,11 @@ def _ensure(engine: Engine, name: str, labels: Labels, data_in: str | None, what
 
 
 def _ensure_part(engine: Engine, whole: str, path: str, owner: Owner, data_in: str | None = None) -> str:
-    """Create the volume that is mounted at *path* inside the named volume *whole*, unless it exists.
+    """Create the extra volume for an image's VOLUME at *path* below another mount, unless it exists.
 
-    Returns the name of the volume that has the data. A part has no resource key, so plans do not list it.
+    *whole* is the name of the named volume that is mounted above it, or `_folder_name` for a host folder.
+    Returns the name of the volume that has the data. The extra volume has no resource key, so plans do not
+    list it.
     """
     name = _part_name(whole, path)
     return _ensure(engine, name, _part_labels(whole, owner), data_in, f"the part {path} of volume {whole}")
@@ -144,9 +150,10 @@ def _part_name(whole: str, path: str) -> str:
 
 
 def for_image(engine: Engine, service: ServiceResource, owner: Owner) -> Iterator[Mount]:
-    """Yield mounts for a service's anonymous volumes, and for its image's volumes that it does not mount.
+    """Yield the mounts that a service needs for its anonymous volumes and its image's VOLUME paths.
 
-    The engine's volumes are created as needed.
+    Paths at which the service already mounts something are skipped. Most mounts are labelled volumes, which
+    are created as needed. A VOLUME below a writable host folder may get that folder's subdirectory instead.
     """
     anonymous = set(map(_normal, service.anonymous_volumes))
     in_memory = {_normal(entry.partition(":")[0]) for entry in service.tmpfs}
@@ -176,9 +183,10 @@ def for_image(engine: Engine, service: ServiceResource, owner: Owner) -> Iterato
 
 
 def keep_data(engine: Engine, container: ContainerInfo) -> None:
-    """Create labelled volumes that point to a container's anonymous volumes, before it is removed.
+    """Record a container's anonymous volumes before it is removed, so that its successor gets their data.
 
-    Only the container's mounts identify an anonymous volume, so its data could not be found afterwards.
+    Only the container's mounts identify an anonymous volume, so its data could not be found afterwards. Each
+    record is an empty labelled volume whose label names the anonymous one.
     """
     owner = owner_of(container.labels)
     if owner is None:

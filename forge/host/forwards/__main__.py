@@ -1,6 +1,7 @@
-"""The process behind a forward: `python -m forge.host.forwards DIRECTORY LISTENER_FD LOCK_FD`.
+"""The background process that forwards one local port to a Kubernetes Service.
 
-It runs until its lock file is deleted, so deleting the state directory ends it too.
+It is run as `python -m forge.host.forwards DIRECTORY LISTENER_FD LOCK_FD`, and runs until its lock file is
+deleted, so deleting the state directory ends it too.
 """
 
 from __future__ import annotations

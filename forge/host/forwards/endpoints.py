@@ -47,7 +47,11 @@ def find_endpoints(session: ApiSession, target: ServiceTarget) -> list[Endpoint]
 
 
 def port_name(service: Object, target: ServiceTarget) -> str:
-    """Return the name by which EndpointSlices know the target's port. Raises OperationFailed FG0872."""
+    """Return the name of the Service's TCP port that *target* selects, or "" if that port has no name.
+
+    EndpointSlices identify ports by this name. Raises OperationFailed FG0872 unless exactly one port matches,
+    and for an ExternalName Service.
+    """
     if service["spec"].get("type") == "ExternalName":
         raise _unusable(target, "an ExternalName Service has no pods")
     ports = [port for port in service["spec"].get("ports") or () if port.get("protocol", "TCP") == "TCP"]
@@ -60,7 +64,10 @@ def port_name(service: Object, target: ServiceTarget) -> str:
 
 
 def ready_endpoints(slices: Sequence[Object], name: str) -> list[Endpoint]:
-    """Return the ready pods for the port of that name. Addresses that are not a pod's are left out."""
+    """Return the ready pods that a Service's EndpointSlices list for the port called *name*.
+
+    Endpoints that are not pods are left out.
+    """
     found = []
     for endpoint_slice in slices:
         for number in _port_numbers(endpoint_slice, name):

@@ -1,4 +1,4 @@
-"""Run each forward as a detached process, with its files in <state_dir>/runtime/.forwards/<name>/.
+"""Run each port forward as a detached process, with its files in <state_dir>/runtime/.forwards/<name>/.
 
     forward.json  its owner, fingerprint, address and target
     lock          its PID; locked for as long as it lives, so neither a reboot nor a reused PID misleads
@@ -47,7 +47,10 @@ _EXIT_S: Final = 30.0
 
 
 class ForwardProcesses:
-    """Starts, observes and stops the forward processes of one state directory. Thread-safe."""
+    """Starts, observes and stops the background processes that forward local ports to a lab's Services.
+
+    Thread-safe.
+    """
 
     def __init__(self, state_dir: Path) -> None:
         self._folder = state_dir.absolute() / "runtime" / ".forwards"

@@ -29,9 +29,9 @@ _ATTEMPTS = 3
 """How many pods are tried for one connection. An EndpointSlice lists a deleted pod for a moment longer."""
 _ACCEPT_AGAIN_S = 1.0
 _SHARE_LOOKUP_S = 1.0
-"""How many seconds a running lookup of pods is shared with new connections.
+"""For how many seconds new connections share an unfinished API request for the Service's ready pods.
 
-An older lookup may hang on a dead connection, so it must not hold up new clients.
+An older request may hang on a dead connection, so it must not hold up new clients.
 """
 
 
@@ -146,7 +146,10 @@ class ServiceRelay:
         raise failure
 
     def _is_embedded(self, endpoint: Endpoint) -> bool:
-        """Whether the pod runs in another lab's embedded cluster, which this lab uses as `existing`."""
+        """Whether a pod is a process of an embedded cluster on this machine, and so can be dialed directly.
+
+        This recognizes another lab's embedded cluster, which this lab uses with `driver: existing`.
+        """
         return is_embedded(endpoint, self._session.client().client.configuration.host)
 
     async def _serve_clients(self, listener: socket.socket) -> None:

@@ -1,4 +1,4 @@
-"""Leave out of a saved image the layers that a node already has.
+"""Rewrite an archive from `docker save` without the layers that a KIND node already has.
 
 containerd accepts an OCI archive without the blobs that are in its content store, but needs every layer of an
 archive in Docker's older format. That format, which Podman and Docker before 25 write, is converted.
@@ -33,9 +33,9 @@ class Descriptor(TypedDict):
 
 
 class SavedImage:
-    """The archive from `docker save`, which can be rewritten without the layers that a node has.
+    """The archive from `docker save`, which can be rewritten without the layers that a KIND node has.
 
-    *new_file* opens a temporary file. It is not thread-safe.
+    *new_file* opens a temporary file for each rewritten archive. The class is not thread-safe.
     """
 
     def __init__(self, whole: IO[bytes], new_file: Callable[[], IO[bytes]]) -> None:
@@ -60,7 +60,11 @@ class SavedImage:
         return self._parts.get(omitted, self.whole)
 
     def layers(self) -> dict[str, Descriptor]:
-        """Map the digest of each layer's content to its blob. Empty if the archive is not understood."""
+        """Return the OCI descriptor of each layer in the archive, by the layer's diff id.
+
+        A diff id is the digest of a layer's uncompressed content. The result is empty if the archive's format
+        is not understood.
+        """
         self.whole.seek(0)
         try:
             with tarfile.open(fileobj=self.whole, mode="r:") as saved:
@@ -107,7 +111,10 @@ def _oci_files(saved: tarfile.TarFile) -> _Files:
 
 
 def _layers(saved: tarfile.TarFile, files: _Files, path: str) -> dict[str, Descriptor]:
-    """Collect the layers of a manifest, or of those manifests of an index that the archive has."""
+    """Return the OCI descriptors, by diff id, of the layers of the manifest or index at *path*.
+
+    For an index, the manifests that the archive lacks are skipped.
+    """
     document = _document(saved, files[path])
     found: dict[str, Descriptor] = {}
     if "config" in document:

@@ -70,7 +70,10 @@ def build_image(engine: Engine, image: ImageResource, progress: Progress, cancel
 
 
 def containerfile(reference: str, recipe: BuildRecipe) -> Path:
-    """Find the build's Containerfile. Raises OperationFailed FG0711 if the context has none."""
+    """Return the path of a build's Dockerfile: `build.file`, or else the one in the build context.
+
+    In the context, Containerfile is preferred to Dockerfile. Raises OperationFailed FG0711 if it has neither.
+    """
     if recipe.file is not None:
         return Path(recipe.file)
     for name in _FILE_NAMES:

@@ -1,4 +1,4 @@
-"""Pass a build's additional contexts, secrets and SSH keys to the builder."""
+"""Build the `docker build` flags for a build's additional contexts, secrets and SSH keys."""
 
 from __future__ import annotations
 

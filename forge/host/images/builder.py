@@ -1,4 +1,4 @@
-"""Bring a built image up to date, by a live update where that is safe and otherwise by a full build."""
+"""Build a lab's images, in full or by a live update, which appends the changed files as one layer."""
 
 from __future__ import annotations
 
@@ -91,9 +91,11 @@ class ImageBuilder:
         return entries
 
     def has_new_parent(self, wanted: ImageResource) -> bool:
-        """Return whether a parent image has changed since the image's last full build.
+        """Return whether one of an image's parent images has changed since its last full build.
 
-        A parent that was pruned does not count, because a build would only pull it again.
+        The parents are the images of FROM, `COPY --from` and `RUN --mount=from`. The result is False if no
+        earlier build is recorded. A parent that was pruned does not count, because a build would only pull it
+        again.
         """
         recorded = self._records.parent_ids(wanted.reference)
         if not recorded:

@@ -80,10 +80,11 @@ def stored_caches(engine: Engine, hosts: Collection[str] = ()) -> list[StoredCac
 def clear(
     engine: Engine, hosts: Collection[str], *, dry_run: bool
 ) -> tuple[list[StoredCache], list[StoredNodeImage]]:
-    """Remove the caches of *hosts*, or without *hosts* all caches and cached node images.
+    """Remove the pull-through caches of the registries *hosts*.
 
-    Returns what was removed, or with *dry_run* what would be. Raises FG0854, removing nothing, if a container
-    uses one of them.
+    If *hosts* is empty, all registry caches and all cached KIND node images are removed. Returns what was
+    removed, or with *dry_run* what would be. Raises FG0854, removing nothing, if a container uses one of
+    them.
     """
     caches = stored_caches(engine, hosts)
     images = [] if hosts else stored_node_images(engine)

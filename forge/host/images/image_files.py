@@ -41,7 +41,11 @@ def read(engine: Engine, image_id: str, trees: Collection[str], owner: Owner) ->
 
 
 def _copy(engine: Engine, container: str, path: str, *, whole: bool) -> dict[str, ImageFile]:
-    """Read the archive that `docker cp` makes of a path, or only its first entry. Empty if it is missing."""
+    """Return the mode, owner and digest of the files at *path* in a container, by path, using `docker cp`.
+
+    If *whole* is false, only *path* itself is described, and nothing below it. A missing path gives an empty
+    dict.
+    """
     found: dict[str, ImageFile] = {}
     argv = engine.argv("container", "cp", f"{container}:{path}", "-")
     reader, writer = os.pipe()

@@ -32,10 +32,11 @@ def settled(
     after: dict[str, str],
     cancel: Cancel,
 ) -> dict[str, str]:
-    """Wait until a node lists an image that was just imported, and return its image ids by reference.
+    """Wait until crictl on a KIND node lists an image that was just imported.
 
-    *before* and *after* are the node's lists from just before and just after the import. Raises
-    OperationFailed FG0713 on timeout.
+    Returns the ids of all of the node's images, by reference. *before* and *after* are that same list from
+    just before and just after the import. A cancellation ends the wait early. Raises OperationFailed FG0713
+    on timeout.
     """
     name = qualify(reference)
     previous = before.get(name)

@@ -23,7 +23,7 @@ from forge.spec.images import qualify
 
 _DEFAULT_SNAPSHOTTER = "overlayfs"
 _SNAPSHOTTER_TABLES = (("io.containerd.grpc.v1.cri", "containerd"), ("io.containerd.cri.v1.images", None))
-"""The tables that name the snapshotter in versions 2 and 3 of containerd's configuration."""
+"""The TOML tables that hold the `snapshotter` setting, in versions 2 and 3 of containerd's config.toml."""
 
 _THEN_LIST = '"$@" >&2 && crictl images -o json'
 _PULL = """
@@ -55,7 +55,7 @@ def list_images(engine: Engine, node: Node) -> dict[str, str]:
 
 
 def inspect(engine: Engine, node: Node) -> NodeStore:
-    """Read a node's image store in one exec."""
+    """Return the images, the snapshotter and the blobs that containerd has on a KIND node."""
     images, rest = _query(engine, node, ("sh", "-c", _INSPECT))
     blobs = frozenset(_BLOB.findall(rest))
     return NodeStore(images, parse_snapshotter(_BLOB.sub("", rest)), blobs)
@@ -143,7 +143,11 @@ def _query(engine: Engine, node: Node, argv: Sequence[str]) -> tuple[dict[str, s
 
 
 def _parse_images(text: str) -> tuple[dict[str, str], str] | None:
-    """Parse crictl's JSON at the start of *text*; return the images and the remaining text."""
+    """Parse the output of `crictl images -o json` at the start of *text*.
+
+    Returns the image ids by reference, and the text after the JSON. The result is None if *text* does not
+    start with a JSON object.
+    """
     text = text.lstrip()
     try:
         listing, end = json.JSONDecoder().raw_decode(text)

@@ -1,4 +1,4 @@
-"""Apply a live update to an image in the engine: append the changed files as a layer."""
+"""Update an image without a rebuild (a live update), by appending the changed files as a layer."""
 
 from __future__ import annotations
 
@@ -25,15 +25,19 @@ MOST_BYTES = 256 * 2**20
 """The most changed bytes in one live update, because its layer is put together in memory."""
 
 LayerBlobs = Callable[[Sequence[str]], list[Descriptor]]
-"""Returns the blobs of an image's layers, given the digests of their content."""
+"""A function that returns the OCI descriptors of an image's layers, given their diff ids.
+
+A diff id is the digest of a layer's uncompressed content.
+"""
 
 
 def read_changes(
     context: Path, rules: Sequence[LiveRule], changed: Mapping[str, str | None]
 ) -> dict[LiveRule, list[FileChange]]:
-    """Read the changed files of a build context, and group them by live-update rule.
+    """Read the changed files of a build context, and group them by the live-update rules that match them.
 
-    *changed* maps each path to its earlier digest, or to None for a new file. Raises NeedsBuild.
+    *changed* maps each path to its earlier digest, or to None for a new file. Raises NeedsBuild if a file is
+    unreadable, is not a regular file or has changed its executable bit, or if too many bytes have changed.
     """
     found: dict[LiveRule, list[FileChange]] = {}
     room = MOST_BYTES
@@ -57,7 +61,10 @@ def _lost_folders(context: Path, path: str) -> int:
 
 
 def _read(context: Path, path: str, room: int) -> tuple[bytes | None, bool]:
-    """Return a file's content, or None if it is gone, and whether it is executable."""
+    """Return a changed file's content, or None if it was deleted, and whether it is executable.
+
+    Raises NeedsBuild if it is unreadable, is not a regular file, or is larger than *room* bytes.
+    """
     try:
         status = os.lstat(context / path)
         if not stat.S_ISREG(status.st_mode):

@@ -1,11 +1,12 @@
-"""The Images interface: build images and load them into KIND nodes.
+"""Build a lab's images, push them to registries, and load them into KIND nodes.
 
 An image is saved once per command, to an unnamed file that all clusters share and no crash leaves behind.
 Each node then imports the layers that it lacks, all in parallel, and the result is verified. With a local
 registry, the image is pushed once instead and the nodes pull it.
 
-After a live update nothing is saved: the nodes get the same small archive as the engine. An image is not
-saved either for nodes whose cached node image already has the engine's version of it.
+After a live update, the nodes get the same one-layer archive as the engine, provided that they have the
+image's other layers. An image is not saved for nodes that already have the engine's version of it, as from a
+cached node image.
 """
 
 from __future__ import annotations
@@ -48,7 +49,10 @@ T = TypeVar("T")
 
 
 def open_images(runtime: str, state_dir: Path, socket: str | None = None) -> Images:
-    """Return the runtime's image adapter. socket: a unix socket path that overrides DOCKER_HOST."""
+    """Return the object that builds images and loads them into clusters on the given *runtime*.
+
+    *socket* is the path of a unix socket that overrides DOCKER_HOST.
+    """
     if runtime == "embedded":
         return EmbeddedImages()
     return EngineImages(state_dir.absolute(), Engine(runtime, socket))
@@ -314,9 +318,9 @@ class EngineImages:
         return _on_each(tuple(targets), locked)
 
     def _is_current(self, node_id: str, image_id: str | None) -> bool:
-        """Whether the image that nodes list as *node_id* is the engine's *image_id*.
+        """Whether the image that KIND nodes list as *node_id* is the same as the engine's image *image_id*.
 
-        The result is also True if the engine does not have the image, which *image_id* None stands for.
+        *image_id* is None if the engine does not have the image. The nodes' copy then counts as current.
         """
         return image_id is None or node_id in (image_id, self._records.node_id(image_id))
 
@@ -325,7 +329,10 @@ class EngineImages:
 
     @contextmanager
     def _exclusive(self, reference: str, cancel: Cancel) -> Iterator[None]:
-        """Hold the lock that lets only one thread at a time save or push an image. Raises Interrupted."""
+        """Hold the lock that lets only one thread at a time save or push any image.
+
+        *reference* is used only in the Interrupted error, which is raised if the wait is cancelled.
+        """
         while not self._lock.acquire(timeout=0.1):
             if cancel.is_set():
                 raise _interrupted(reference)
@@ -387,7 +394,7 @@ class EngineImages:
 
 
 def _with_images(by_cluster: Mapping[str, Sequence[Node]], clusters: Sequence[ClusterResource]) -> list[Node]:
-    """Return those nodes of the clusters that run pods."""
+    """Return the node containers of the given KIND clusters, without kind's load balancers."""
     found = []
     for cluster in clusters:
         for node in by_cluster.get(cluster.full_name, ()):

@@ -42,9 +42,11 @@ done
 
 
 def configure(engine: Engine, node: Node, hosts: Mapping[str, str], progress: Progress) -> None:
-    """Write a hosts.toml on the node for each registry in *hosts*, and remove Forge's other ones.
+    """Point a KIND node's containerd at registry mirrors, by writing a hosts.toml for each of *hosts*.
 
-    Raises OperationFailed FG0853.
+    *hosts* maps each registry to its file's content. Other such files that Forge wrote are removed.
+    containerd is restarted if its configuration must first be edited to read these files. Raises
+    OperationFailed FG0853.
     """
     config = _run(engine, node, f"cat {_CONFIG}")
     try:

@@ -1,8 +1,9 @@
-"""Make and find cached node images: a node image with a lab's images already unpacked.
+"""Make and find cached node images: KIND node images in which a lab's images are already unpacked.
 
-The node image's own containerd imports them once. Its stopped store goes into the new image as one archive,
-which a node extracts before its first boot. An archive keeps the deleted files, owners and capabilities of
-unpacked layers, which an image layer would lose, and Forge needs to know nothing about the store's layout.
+To make one, containerd is started in a container of the node image and imports the lab's images. It is then
+stopped, and its data directory goes into the new image as one tar archive, which a node extracts before its
+first boot. An archive keeps the deleted files, owners and capabilities of unpacked layers, which an image
+layer would lose, and Forge needs to know nothing about the directory's layout.
 """
 
 from __future__ import annotations
@@ -23,9 +24,10 @@ from forge.plan.node_images import STORE, tag_for, why_not_cached
 from forge.plan.resources import ClusterResource
 
 COMMENT: Final = "cached node image with "
-"""The start of a cached node image's comment, which is followed by its images' references.
+"""The text with which a cached node image's `Comment` field starts, and by which Forge recognizes one.
 
-A comment is used because, unlike a label, images built on top do not inherit it.
+The references of the preloaded images follow it. A comment is used because, unlike a label, images built on
+top do not inherit it.
 """
 
 _PROXY_VARIABLES: Final = ("HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "ALL_PROXY", "NO_PROXY")
@@ -65,7 +67,10 @@ printf %s "$1" >{_FOLDER}/boot
 
 
 def find(engine: Engine, cluster: ClusterResource) -> str | None:
-    """Return the cached node image that the cluster may start from, if the engine has one."""
+    """Return the tag of the cached node image that has a cluster's images preloaded, or None.
+
+    The result is None if the engine has no such image, on Podman, and for a cluster that cannot use one.
+    """
     if engine.is_podman or why_not_cached(cluster):
         return None
     base_id = base_of(engine, cluster)
@@ -76,7 +81,10 @@ def find(engine: Engine, cluster: ClusterResource) -> str | None:
 
 
 def base_of(engine: Engine, cluster: ClusterResource) -> str | None:
-    """Return the id of the cluster's own node image, or None if it is unknown or not in the engine."""
+    """Return the id of the plain node image that a cluster uses: its `nodeImage`, or kind's default.
+
+    The result is None if that image is unknown or not in the engine.
+    """
     reference = cluster.node_image or preflight.default_node_image(kind_cli.program(os.environ))
     return engine.image_id(reference) if reference else None
 
@@ -140,10 +148,10 @@ def _builder(engine: Engine, base_id: str, config: Mapping[str, Any]) -> Iterato
 
 
 def _own_proxy_settings(config: Mapping[str, Any]) -> dict[str, str]:
-    """Return the image's own proxy variables, with "" for each one that it does not set.
+    """Return the proxy variables, such as HTTP_PROXY, that an image sets, with "" for each of the others.
 
-    Passing these keeps out the client's proxies and their passwords, which Docker would add and the image
-    would keep.
+    They are passed to the container that builds a cached node image. Docker would otherwise add the user's
+    proxies and their passwords from config.json, and the committed image would keep them.
     """
     own = dict(entry.partition("=")[::2] for entry in config.get("Env") or ())
     names = [*_PROXY_VARIABLES, *map(str.lower, _PROXY_VARIABLES)]

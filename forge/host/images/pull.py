@@ -1,8 +1,9 @@
 """Pull images, with progress and cancellation.
 
 The docker client prints byte counts only to a terminal, so python-on-whales cannot report them. A pull
-from a local Docker therefore uses httpx on its socket. That request has no login, so after any failure the
-client pulls, and its result counts. The client also handles other engines.
+from a local Docker therefore uses httpx on its socket. That request carries no registry login, so if the
+engine reports a failure, the pull is repeated with `docker pull`. Podman and remote engines are always asked
+through their command.
 """
 
 from __future__ import annotations
@@ -78,7 +79,10 @@ def image_missing(engine: Engine, reference: str, why: str) -> OperationFailed:
 
 
 def split_reference(reference: str) -> tuple[str, str]:
-    """Return the name and the tag or digest. The default is `latest`; without it the API pulls all tags."""
+    """Split an image reference into its name and its tag or digest.
+
+    A missing tag becomes `latest`, because Docker's API would otherwise pull all tags.
+    """
     if "@" in reference:
         name, _, digest = reference.partition("@")
         return name, digest

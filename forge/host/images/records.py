@@ -1,8 +1,8 @@
 """Store the ids, layers, build inputs and live-update history of a lab's images in its cache folder.
 
-A missing or damaged file counts as empty. That costs a load, or a full build and a restart, but never leaves
-old code running. The exception is an image's parents, which count as unchanged without a record, because
-earlier releases recorded none.
+A missing or damaged file counts as empty. The image is then loaded into the nodes again, or rebuilt in full
+and its containers restarted, so old code is not left running. The exception is the record of an image's
+parent images. Without it they count as unchanged, because earlier releases recorded none.
 """
 
 from __future__ import annotations
@@ -33,32 +33,39 @@ class ImageRecords:
         self._cache = cache
 
     def node_id(self, image_id: str) -> str:
-        """Return the id under which KIND nodes list the image that has *image_id* in the container engine."""
+        """Return the id under which KIND nodes list the image that has *image_id* in the container engine.
+
+        That is *image_id* itself unless another id was recorded.
+        """
         return str(self._read(_NODE_IDS).get(image_id, image_id))
 
     def set_node_id(self, image_id: str, node_id: str) -> None:
         self._update(_NODE_IDS, {image_id: node_id})
 
     def layers(self) -> dict[str, Descriptor]:
-        """Map the digest of a layer's content to the blob that the engine exports it as."""
+        """Return the recorded OCI descriptors of image layers, as `docker save` writes them, by diff id.
+
+        A diff id is the digest of a layer's uncompressed content.
+        """
         return self._read(_LAYERS)
 
     def add_layers(self, layers: Mapping[str, Descriptor]) -> None:
         self._update(_LAYERS, layers)
 
     def as_label(self, image_ids: Collection[str], layers: Mapping[str, Descriptor]) -> str:
-        """Encode the images' node ids and layers as a label for a cached node image.
+        """Return the JSON value of the label that describes the images preloaded in a cached node image.
 
-        A later lab reads the label, so that it can use the images without saving them again.
+        It holds *layers*, and the recorded ids under which KIND nodes list the images *image_ids*. A later
+        lab reads the label, so that it can use the images without running `docker save` again.
         """
         known = self._read(_NODE_IDS)
         node_ids = {image_id: known[image_id] for image_id in image_ids if image_id in known}
         return json.dumps({"nodeIds": node_ids, "layers": layers}, separators=(",", ":"))
 
     def add_label(self, label: str) -> None:
-        """Add the records from a label that `as_label` wrote, and ignore an invalid label.
+        """Record the image ids and layers from a cached node image's label, which `as_label` wrote.
 
-        They are valid for any lab, since the ids are digests of content.
+        An invalid label is ignored. The entries are valid for any lab, since the ids are digests of content.
         """
         try:
             stored = json.loads(label)

@@ -1,7 +1,8 @@
-"""Copy the files of a live update into running containers.
+"""Copy the changed source files of a live update into running containers, without replacing them.
 
 A pod's files are written from its node, so the image needs no shell or tar, and the container may run as any
-user with a read-only root. As with a layer, whatever is mounted over the files stays untouched.
+user with a read-only root. Whatever is mounted over a pod's files stays untouched, as with an image layer. A
+service's container gets the files through `docker exec` or `docker cp`.
 """
 
 from __future__ import annotations
@@ -27,7 +28,10 @@ _UNTAR = ("tar", "-x", "--overwrite", "--numeric-owner")
 `docker cp` would replace the files, and `node --watch` loses sight of a file that is replaced.
 """
 _MAX_SCRIPT = 100_000
-"""The longest copy script, in bytes. Linux limits one argument to 128 KiB."""
+"""The size limit, in bytes, of the shell script that copies a live update into pods.
+
+The script is passed as one argument, which Linux limits to 128 KiB.
+"""
 
 # Bit 14 of SigCgt is SIGTERM. Node.js drops its handler at the first signal, hence the repeated look.
 # An init such as tini has no handler, but waits for signals.

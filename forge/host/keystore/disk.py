@@ -37,13 +37,16 @@ def cannot_write(path: Path, error: OSError) -> OperationFailed:
 
 
 def missing_folders(path: Path) -> tuple[Path, ...]:
-    """Return the directories on *path* that do not exist, outermost first."""
+    """Return those of *path* and its parent directories that do not exist, outermost first."""
     missing = [folder for folder in (path, *path.parents) if not folder.exists()]
     return tuple(reversed(missing))
 
 
 def make_folder(path: Path, mode: int = 0o755) -> None:
-    """Create a directory and its parents, each with exactly this mode. Raises OSError."""
+    """Create a directory and its missing parents, each with exactly *mode*. Raises OSError.
+
+    Directories that already exist keep their mode.
+    """
     for folder in missing_folders(path):
         folder.mkdir(exist_ok=True)
         folder.chmod(mode)

@@ -1,4 +1,7 @@
-"""Paths and indexes of one environment's key material."""
+"""Locate the folders that hold a lab's certificate authorities, certificates and secrets.
+
+It also opens the JSON index records that describe them.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,10 @@ from forge.plan.values import Key, Observed, Owner, Phase
 
 SECRETS = "secrets"
 INDEX_DIR = "_forge"
-"""The folder of index records. Its name cannot collide with a secret's, which is a DNS label."""
+"""The folder inside `.forge/secrets` that holds the CAs' keys and the JSON index records.
+
+The underscore keeps it from colliding with a secret's folder, whose name is a DNS label.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,8 @@
-"""Index records: one JSON file per authority, certificate or secret. Field names are the file format.
+"""Read and write index records: a JSON file that describes each CA, certificate or secret on disk.
 
-Records hold hashes, times and directories, never keys or values. Every written file has a record, so that
-removal finds it. If a killed run leaves the two inconsistent, the resource is broken until the next `up`.
+The dataclasses' field names are the file format. Records hold hashes, times and directories, never keys or
+values. Every file that Forge writes has a record, so that removal finds it. If Forge is killed and leaves a
+file and its record inconsistent, the resource counts as broken until the next `up`.
 """
 
 from __future__ import annotations
@@ -116,7 +117,7 @@ R = TypeVar("R", bound=AuthorityRecord | LeafRecord | SecretRecord)
 
 
 class RecordIndex(Generic[R]):
-    """A directory of records of one kind."""
+    """A directory of JSON files, each of which describes one CA, certificate or secret of a single kind."""
 
     def __init__(self, folder: Path, parse: Callable[[Mapping[str, Any]], R]) -> None:
         self._folder = folder

@@ -26,7 +26,10 @@ from forge.host.kube.transport import CONNECT_TIMEOUT_S, KubectlTransport, proxy
 __all__ = ["CONNECT_TIMEOUT_S", "ContextApiClient", "connection_failure"]
 
 _LOADER_LOCK = threading.Lock()
-"""Serialises the kubeconfig loader, which shares temporary key files between a process's clients."""
+"""A lock that lets only one thread at a time run the `kubernetes` library's KubeConfigLoader.
+
+The loader shares its temporary key files between all clients of a process.
+"""
 
 
 class ContextApiClient(ApiClient):

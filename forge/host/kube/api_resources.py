@@ -36,7 +36,10 @@ class ApiResource:
         return f"{self.group}/{self.version}" if self.group else self.version
 
     def path(self, namespace: str = "", name: str | None = "", sub: str = "") -> str:
-        """Return the URL path of the collection, an object or a subresource. No namespace means all."""
+        """Return the URL path of this resource's collection, of one object, or of its subresource *sub*.
+
+        With an empty *namespace*, a collection's path covers all namespaces.
+        """
         parts = [f"/apis/{self.group}" if self.group else "/api", self.version]
         if self.namespaced and namespace:
             parts += ["namespaces", quote(namespace, safe="")]
@@ -49,7 +52,10 @@ class ApiResource:
 
 
 class ResourceIndex:
-    """API resources in discovery order, preferred versions first."""
+    """A list of Kubernetes resource types, which can be searched by kind or by kubectl-style name.
+
+    The first match wins, so the list must be in the API's discovery order, preferred versions first.
+    """
 
     def __init__(self, resources: Iterable[ApiResource]) -> None:
         self.resources = tuple(resources)

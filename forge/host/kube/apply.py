@@ -1,8 +1,7 @@
-"""Apply objects server-side in groups (ranks), dependencies first.
+"""Apply Kubernetes objects with server-side apply, in groups that put dependencies first.
 
-All failures of one group are reported together.
-
-Nothing is sent unless every kind is served or defined by a CRD among the objects. Custom resources are sent
+All failures within one group are reported together, and later groups are then not applied. Nothing is applied
+unless every kind is served by the cluster or defined by a CRD among the objects. Custom resources are applied
 once their CRD is established.
 """
 
@@ -37,7 +36,10 @@ _WORKERS = 8
 _APPLY_TIMEOUT_S = 60.0
 _CRD_TIMEOUT_S = 60.0
 _CRD_PROPAGATION_S = 10.0
-"""How long other API server replicas may need to serve a CRD that one has established."""
+"""For how many seconds an apply is retried if the API server does not serve a just-applied CRD yet.
+
+With several API servers, one may lag behind another that has established the CRD.
+"""
 _NOT_SERVED = ("could not find the requested resource", "page not found")
 _SERVER_METADATA = ("managedFields", "uid", "resourceVersion", "creationTimestamp", "generation", "selfLink")
 

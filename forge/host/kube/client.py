@@ -1,4 +1,4 @@
-"""Implement Forge's Kubernetes interface for one cluster."""
+"""The Kubernetes client with which Forge applies, reads, watches and deletes objects in one cluster."""
 
 from __future__ import annotations
 
@@ -59,10 +59,11 @@ class KubernetesClient:
         return self._session.namespace
 
     def identity(self) -> str:
-        """Return the cluster's id: the uid of kube-system, or else a hash of the API endpoint.
+        """Return the cluster's id: the uid of its kube-system namespace, or a hash of its API endpoint.
 
-        The hash is for users who may not read that namespace. A lab keeps the kind of id that it began with,
-        so a change of permissions does not look like another cluster.
+        The hash is used if the user may not read that namespace. A lab that has stored one of the two forms
+        keeps using it, so that a change of permissions does not look like another cluster. If it stored the
+        uid and may no longer read it, the request raises an error.
         """
         path, budget = "/api/v1/namespaces/kube-system", RetryBudget(_IDENTITY_BUDGET_S)
         by_endpoint = self._known_identity.startswith(_ENDPOINT_ID)

@@ -36,7 +36,7 @@ class ResourceDiscovery:
         self._by_name.clear()
 
     def kind(self, api_version: str, kind: str) -> ApiResource | None:
-        """Return the resource that serves a kind, or None."""
+        """Return the API resource for a manifest's apiVersion and kind, or None if the cluster lacks it."""
         if builtin := BUILTIN.kind(api_version, kind):
             return builtin
         if not _API_VERSION.fullmatch(api_version):  # it becomes part of a path
@@ -62,7 +62,10 @@ class ResourceDiscovery:
         return resource
 
     def fetch(self, include: Callable[[str], bool] = lambda _: True) -> ResourceIndex:
-        """Fetch the resources of the included API versions. Like kubectl, skip groups that are down."""
+        """Ask the cluster for its resource types, in those API versions for which *include* returns True.
+
+        Like kubectl, it skips API groups whose server is down.
+        """
         versions = ["v1"]
         for group in (self._session.request("GET", "/apis", _ACTION) or {}).get("groups") or ():
             preferred_first = (group.get("preferredVersion"), *(group.get("versions") or ()))

@@ -67,8 +67,8 @@ def rejected(
 def request_failed(cluster: str, action: str, failure: ApiFailure, source: str = "") -> OperationFailed:
     """Return the Forge error for a failed Kubernetes API request that will not be retried.
 
-    It is FG0730 without a response, FG0755 for a 401 or a 403 that means a missing permission, and otherwise
-    FG0735.
+    The code is FG0730 if there was no response, and FG0755 for a 401 or for a missing permission. Any other
+    rejection gives FG0735, including a 403 from an admission controller.
     """
     if failure.status == 0:
         return unreachable(cluster, failure.message)

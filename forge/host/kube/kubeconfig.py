@@ -1,7 +1,7 @@
 """Extract one self-contained context from kubeconfig files, like `kubectl config view --minify --flatten`.
 
-Forge keeps such a copy for each cluster. The library's merger cannot produce one, rejects empty files and
-quotes credentials in its errors.
+Forge keeps such a copy for each cluster. The `kubernetes` library's KubeConfigMerger is not used, because it
+cannot produce one, rejects empty files and quotes credentials in its errors.
 """
 
 from __future__ import annotations
@@ -170,7 +170,10 @@ def _lookup(document: Mapping[str, Any], kind: str, name: str) -> dict[str, Any]
 
 
 def _embed_files(fields: dict[str, Any]) -> dict[str, Any]:
-    """Replace PEM paths by their data. A tokenFile stays a path, because it is renewed in place."""
+    """Replace the certificate and key paths in a kubeconfig's cluster or user with their `-data` fields.
+
+    A tokenFile stays a path, because the token in it is renewed. Raises InvalidKubeconfig.
+    """
     for name in _PEM_FILES:
         if (path := fields.pop(name, None)) and not fields.get(f"{name}-data"):
             fields[f"{name}-data"] = base64.b64encode(_read_bytes(Path(path))).decode()

@@ -33,7 +33,11 @@ Kubernetes before 1.24 created such Secrets automatically.
 def list_user_objects(
     session: ApiSession, discovery: ResourceDiscovery, namespace: str, selector: str
 ) -> tuple[ObjectRef, ...]:
-    """List a namespace's objects of every served kind, except default, terminating and telemetry ones."""
+    """List the objects of every kind in a namespace, optionally only those that match a label *selector*.
+
+    Left out are Events, PodMetrics, objects that are being deleted, and those that Kubernetes creates in
+    every namespace, such as the default ServiceAccount.
+    """
     kinds: dict[tuple[str, str], ApiResource] = {}
     for resource in discovery.fetch().resources:
         if resource.namespaced and resource.listable:

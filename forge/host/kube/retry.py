@@ -31,7 +31,8 @@ _MAX_DELAY_S = 5.0
 MIN_ATTEMPTS = 4
 """The minimum number of attempts for a request to an API server that is up but overloaded.
 
-They are made even if the retry budget is spent, because a single timeout can use up all of it.
+They are made even if the time for retries is over, because a single timeout can use up all of it. A
+RetryBudget of zero seconds still allows no retry.
 """
 
 
@@ -87,7 +88,9 @@ class RetryBudget:
     def back_off(self, attempt: int, failure: ApiFailure | None = None) -> bool:
         """Sleep before a retry, and return whether the retry may go ahead.
 
-        It may not if the budget is spent or cancelled. *attempt* is the number of the failed attempt, from 1.
+        The result is False on cancellation, or if the budget's time is up. But while the server accepts
+        connections, a budget above zero allows at least MIN_ATTEMPTS attempts. *attempt* is the number of the
+        failed attempt, from 1.
         """
         remaining = self._deadline - time.monotonic()
         if self._seconds and failure and failure.connected and attempt < MIN_ATTEMPTS:

@@ -34,7 +34,10 @@ _READ_BUDGET_S = 3.0
 
 
 class _UncachedDiscoverer(LazyDiscoverer):
-    """Skip the library's start-up requests and its cache file, which would outlive a recreated cluster."""
+    """An API discoverer for DynamicClient that sends no requests when created, and keeps no cache file.
+
+    The library's cache file would still describe the old cluster after a cluster was recreated.
+    """
 
     def __init__(self, client: DynamicClient, _cache_file: object) -> None:
         self.client = client
@@ -69,7 +72,10 @@ class ApiSession:
         self._is_renewable = bool(credential or context.user.get("tokenFile"))
 
     def client(self) -> DynamicClient:
-        """Return the current client, replacing it if the credential expired or the kubeconfig changed."""
+        """Return the DynamicClient, after rebuilding it if its credential expired or the kubeconfig changed.
+
+        If the changed kubeconfig cannot be loaded, the old client is returned.
+        """
         with self._lock:
             if self._credential is not None and self._credential.is_expired:
                 self._connect()
@@ -170,7 +176,10 @@ class ApiSession:
         raise errors.unreachable(self.cluster, f"the HTTP {response.status} response is not a JSON object")
 
     def poll(self, action: str, timeout_s: float, cancel: Cancel) -> Iterator[None]:
-        """Yield at growing intervals until the timeout. Raises Interrupted when cancelled."""
+        """Yield once for each attempt of a polling loop, with growing pauses, until *timeout_s* has passed.
+
+        Raises Interrupted when cancelled, with *action* in its message.
+        """
         deadline, delay = time.monotonic() + timeout_s, 0.02
         while time.monotonic() <= deadline:
             yield

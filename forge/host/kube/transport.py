@@ -1,6 +1,7 @@
-"""The connections beneath a `kubernetes` ApiClient, which send each request as kubectl would.
+"""The HTTP transport under the `kubernetes` library's ApiClient, which sends requests as kubectl would.
 
-Versions 36 and 37 of the library build requests differently, but both pass them to a urllib3 pool manager.
+Versions 36 and 37 of the library build requests differently, but both pass them to a urllib3 pool manager,
+which this module replaces.
 """
 
 from __future__ import annotations
@@ -51,7 +52,10 @@ class KubectlTransport:
         )
 
     def clear(self) -> None:
-        """Close the idle connections now. urllib3 would wait until the last response has been collected."""
+        """Close the idle connections now.
+
+        urllib3 would wait until their last response is garbage-collected.
+        """
         pools = [self._pools.pools.get(key) for key in self._pools.pools.keys()]  # noqa: SIM118 - it cannot be iterated
         self._pools.clear()
         for pool in filter(None, pools):
@@ -86,6 +90,10 @@ def _pool_manager(settings: Configuration, tls: ssl.SSLContext) -> urllib3.PoolM
 
 
 def _yaml_compatible_json(document: Any) -> bytes:
-    """Encode an apply patch. The server parses it as YAML, which rejects JSON's surrogate pairs."""
+    """Encode the body of a server-side apply as JSON that is also valid YAML.
+
+    The server parses the body as YAML, which rejects the escaped surrogate pairs that JSON uses for
+    characters such as emoji.
+    """
     text = json.dumps(document, ensure_ascii=False)
     return _NOT_PRINTABLE_IN_YAML.sub(lambda match: f"\\u{ord(match[0]):04x}", text).encode()

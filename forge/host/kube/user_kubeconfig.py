@@ -1,7 +1,8 @@
-"""Update the user's own kubeconfig atomically, under kubectl's lock.
+"""Read the user's own kubeconfig, and update it atomically while holding kubectl's lock.
 
-kubectl and kind lock `config` by creating `config.lock`, which names no owner and survives a kill. Forge
-waits for that lock and then reports it, but never removes it.
+kubectl and kind lock `config` by creating `config.lock`, which names no owner and survives a kill. If that
+file exists, Forge waits a few seconds and then reports an error. It never removes a lock that it did not
+create.
 """
 
 from __future__ import annotations
@@ -27,7 +28,11 @@ LOCK_S = 10.0
 
 
 def users_file(environ: Mapping[str, str], home: Path) -> Path:
-    """Return the file that kubectl writes: KUBECONFIG's first existing or last entry, or ~/.kube/config."""
+    """Return the kubeconfig file to which kubectl would add a context.
+
+    That is the first existing file in KUBECONFIG, or its last entry if none exists. Without KUBECONFIG, it is
+    ~/.kube/config.
+    """
     named = [Path(part) for part in environ.get("KUBECONFIG", "").split(os.pathsep) if part]
     if not named:
         return home / ".kube" / "config"
@@ -88,7 +93,11 @@ def _text(document: KubeconfigDocument) -> bytes:
 
 
 class _KubectlDumper(yaml.SafeDumper):
-    """Also quote the strings that only kubectl reads as booleans or numbers, such as `y` and `1e3`."""
+    """A YAML dumper that also quotes strings which kubectl might read as booleans or numbers.
+
+    Those are `y` and `n` in either case, and single words that start with a digit, a sign or a dot, such as
+    `1e3`.
+    """
 
 
 _KubectlDumper.add_implicit_resolver(
@@ -103,9 +112,10 @@ def _write(path: Path, data: bytes, mode: int | None = None) -> None:
 
 
 def _lock_of_link(file: Path, wait_s: float) -> AbstractContextManager[None]:
-    """Return the lock beside a symlink to the kubeconfig, because kubectl locks the path that it was given.
+    """Return a context manager that takes kubectl's lock on *file* only if that is a symlink.
 
-    If the link's folder is read-only, kubectl cannot lock or write through the link, so no lock is needed.
+    kubectl locks the path that it was given, and not the link's target. If the link's folder is read-only,
+    kubectl cannot lock or write through the link, so no lock is taken.
     """
     if file.is_symlink() and os.access(file.parent, os.W_OK):
         return _lock(file, wait_s)

@@ -35,7 +35,10 @@ Configuration.set_default(_WITHOUT_PROXY)
 
 
 class ObjectWatch:
-    """Watches one object. `run` yields each of its versions once, and None while it does not exist."""
+    """Watches one Kubernetes object until a timeout or cancellation.
+
+    `run` yields the object at first and whenever it changes, and None when it is missing or is deleted.
+    """
 
     def __init__(
         self,

@@ -15,9 +15,9 @@ from forge.plan.links import Paths, Topology
 from forge.plan.values import Key
 
 _OTHERS = Key("service", "*")
-"""The peer that stands for the containers a fault does not list, such as those of `compose run`.
+"""A placeholder peer for a network fault's `tc` rules, which stands for every unlisted container.
 
-It also covers the containers of other projects.
+Examples are the containers of `compose run`, and those of other projects on the same network.
 """
 
 

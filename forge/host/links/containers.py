@@ -1,7 +1,8 @@
-"""Apply network links and faults to KIND nodes and service containers, with `tc`.
+"""Apply the latency and loss of links and network faults to KIND nodes and service containers, with `tc`.
 
-`runtime/.links.json` remembers each container's classes, and what `tc` printed after they were applied. Drift
-is any other output, so nothing parses it, and it may differ between versions of iproute2.
+`runtime/.links.json` remembers each container's traffic classes, and a hash of the rules that `tc` printed
+after they were applied. A node has drifted if `tc` later prints anything else. The output is therefore never
+parsed into rules, and may differ between versions of iproute2.
 """
 
 from __future__ import annotations
@@ -60,9 +61,9 @@ _FILE = TypeAdapter(dict[str, Applied])
 
 
 class ContainerLinks:
-    """Applies one lab's links to its containers.
+    """Applies a lab's network links and faults to its containers as `tc` rules, and checks them for drift.
 
-    *images* returns images that contain tc, which a service's own image may lack.
+    *images* returns images that contain `tc`, which a service's own image may lack.
     """
 
     def __init__(self, state_dir: Path, engine: Engine, images: Callable[[], Sequence[str]]) -> None:
@@ -125,9 +126,10 @@ class ContainerLinks:
         return False
 
     def _members(self, wanted: Topology) -> list[Member]:
-        """Return the lab's running nodes and services, with their applied and wanted classes.
+        """Return the lab's running node and service containers, with their applied and wanted `tc` rules.
 
-        Only containers on the lab's network count, because another lab's cluster may have the same name.
+        Paused services are included. Only containers on the lab's network count, because another lab's
+        cluster may have the same name.
         """
         network = wanted.names.get(Key("network", "lab"))
         ends = {(key.kind, name): key for key, name in wanted.names.items()}

@@ -67,7 +67,11 @@ def require_local_bridge(engine: Engine, service: Key, container: ContainerInfo 
 
 
 def _is_on_bridges(container: ContainerInfo) -> bool:
-    """Whether packets to each IPv4 address of the container would leave from its gateway. Sends nothing."""
+    """Whether this machine is directly attached to each of a container's IPv4 networks.
+
+    It is if packets to the container would have the network's gateway as their source address. No packet is
+    sent. A container without an IPv4 address gives False.
+    """
     pairs = [pair for pair in _gateways(container) if ip_address(pair[0]).version == 4]
     for address, gateway in pairs:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:

@@ -32,7 +32,10 @@ IN: Final = "forge-in"
 _ROOT: Final = "70:"
 _REDIRECT: Final = f"dev {OUT} ingress prio 7000"
 _LAST_NUMBER: Final = 30_000
-"""The number of the catch-all class. Filters are tried in the order of their classes' numbers."""
+"""The number of the catch-all `tc` class, which is high so that its filters are tried last.
+
+A filter's priority follows from the number of its class.
+"""
 _ETHERNET: Final = 1
 _UNLIMITED: Final = "100gbit"
 _CLASS: Final = f"htb rate {_UNLIMITED} burst 16m cburst 16m quantum 65536"
@@ -99,9 +102,10 @@ def last_class(peer: Key, ranges: Sequence[str], how: Impairment) -> TrafficClas
 
 
 def on_every_interface(script: str) -> str:
-    """Repeat each line of a script that is about eth0 on every Ethernet interface of a container.
+    """Rewrite a `tc` shell script for eth0, so that it runs on each Ethernet interface of a container.
 
-    The other lines run once, because all interfaces share the one device for incoming packets.
+    Each line that mentions `dev eth0` is put in a loop. The other lines run once, because all interfaces
+    share one ifb device for incoming packets.
     """
     lines = [
         "devices=; for path in /sys/class/net/*; do",
@@ -173,10 +177,10 @@ def _remove_device(device: str) -> list[str]:
 
 
 def _add_device(device: str) -> list[str]:
-    """Return the commands that set up a device for traffic classes.
+    """Return the commands that install the root HTB qdisc on a network device, for traffic classes to use.
 
-    IPv6 neighbour discovery bypasses the classes, as ARP does. Otherwise a one-way cut would stop both
-    directions.
+    For incoming traffic, they also create the ifb device and redirect eth0's packets to it. IPv6 neighbour
+    discovery bypasses the classes, as ARP does. Otherwise a one-way cut would stop both directions.
     """
     lines = [f"tc qdisc replace dev {device} root handle {_ROOT} htb direct_qlen 1000"]
     lines += [
@@ -219,7 +223,11 @@ def _change_class(old: TrafficClass | None, new: TrafficClass | None) -> Iterato
 
 
 def _health_checks(tc_class: TrafficClass, selector: str) -> str:
-    """Return a filter that lets Forge's own health checks pass a fault with this machine."""
+    """Return the arguments of a u32 filter that exempts Forge's own health checks from a network fault.
+
+    It is for a fault between this machine and a service. It recognizes the checks by their reserved TCP ports
+    on this machine.
+    """
     side = "dport" if tc_class.device == OUT else "sport"
     mask = 0x10000 - len(PROBE_PORTS)
     return (
@@ -236,7 +244,10 @@ def stable(shown: str) -> str:
 
 
 def has_packets(counters: str, tc_class: TrafficClass) -> bool:
-    """Whether the queue of a class has sent, dropped or still holds a packet."""
+    """Whether a `tc` traffic class has sent, dropped or queued any packet.
+
+    *counters* is the output of `tc -s qdisc show` in the container.
+    """
     queue = (
         rf"parent {_ROOT}{tc_class.number:x}\b.*\n"
         r"\s*Sent \d+ bytes (\d+) pkt \(dropped (\d+).*\n\s*backlog \S+ (\d+)p"

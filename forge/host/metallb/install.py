@@ -30,7 +30,10 @@ POOL = "forge-pool"
 _VERSION = metallb.VERSION
 _ACCEPT_S = 180.0
 _AVAILABLE_S = 300.0
-"""How long to wait for a workload, in seconds. It allows for pulling 60 MB over a slow link."""
+"""How many seconds to wait for MetalLB's controller or speaker to become available.
+
+It allows for pulling 60 MB of images over a slow link.
+"""
 
 _KUBE_PROXY_S = 30.0
 """How many seconds to wait for kube-proxy before MetalLB's pods are created.
@@ -39,7 +42,7 @@ After that the pods start anyway, and restart until they reach the API server.
 """
 
 _PULL_S = 30.0
-"""How many seconds image pulls may keep failing before the wait ends.
+"""For how many seconds MetalLB's image pulls may keep failing before its installation fails.
 
 The kubelet tries twice in that time.
 """
@@ -203,7 +206,11 @@ class MetalLB:
 def _supply_secrets(
     objects: Sequence[Object], controller: Object, namespace: str, owner: Owner, kube: Kube, cancel: Cancel
 ) -> None:
-    """Write the webhook's certificate and the speakers' key, unless the cluster has them."""
+    """Write the two Secrets that MetalLB's controller would otherwise generate when it starts.
+
+    They are the webhook's TLS certificate and the speakers' memberlist key. A Secret is skipped if the
+    cluster already has its data, or if the manifest does not leave it to the controller.
+    """
     name, host = (
         startup.empty_certificate_secret(objects, controller),
         startup.webhook_host(objects, namespace),

@@ -23,10 +23,11 @@ def memberlist() -> dict[str, str]:
 
 
 def webhook(host: str, now: float) -> dict[str, str]:
-    """Return Secret data with a new CA and a server certificate.
+    """Return the data of the Secret for MetalLB's webhook: a new CA, and a server certificate for *host*.
 
-    The controller adopts them only if the CA has the DNS name `cert` and an RSA key in PKCS #1, and both last
-    more than 90 days. It then writes the CA into the webhook configurations, and renews both as its own.
+    MetalLB's controller adopts them only if the CA has the DNS name `cert` and an RSA key in PKCS #1, and
+    both last more than 90 days. It then writes the CA into the webhook configurations, and renews both as its
+    own.
     """
     authority_key, key = (rsa.generate_private_key(65537, 2048) for _ in range(2))
     signs = x509.BasicConstraints(ca=True, path_length=0)

@@ -1,4 +1,4 @@
-"""Read the MetalLB manifest from a path or URL and verify its SHA-256.
+"""Read the MetalLB manifest from a path or URL, and verify its SHA-256 if one is pinned.
 
 Downloads are cached by checksum, so later labs need no network. Cached files are verified on every use.
 """

@@ -34,7 +34,10 @@ def empty_certificate_secret(objects: Sequence[Object], controller: Object) -> s
 
 
 def webhook_host(objects: Sequence[Object], namespace: str) -> str | None:
-    """Return the name under which the API server calls the webhook in this namespace."""
+    """Return the DNS name at which the API server calls MetalLB's validating webhook: `NAME.NAMESPACE.svc`.
+
+    The result is None if *objects* have no such webhook with a Service in *namespace*.
+    """
     configurations = (o for o in objects if o["kind"] == "ValidatingWebhookConfiguration")
     services = (_at(w, "clientConfig", "service") for o in configurations for w in _entries(o, "webhooks"))
     return next(
@@ -95,10 +98,10 @@ def local_api_port(nodes: Collection[Object], api_endpoints: Object | None) -> i
 
 
 def with_local_api(objects: Sequence[Object], port: int) -> list[Object]:
-    """Return MetalLB's objects with its pods pointed at their own node's API server.
+    """Return MetalLB's objects with its pods set to call the API server at their own node's address.
 
-    The pods can then start before kube-proxy. After a node restart nothing makes them wait for it, and the
-    speaker would hang for 30 s, exit, and back off.
+    The pods then work before kube-proxy has set up the `kubernetes` Service. Otherwise a speaker that starts
+    first, as it may after a node restart, would hang for 30 s, exit, and back off.
     """
     changed = deepcopy(list(objects))
     for component in _WORKLOADS:
@@ -117,10 +120,10 @@ def with_local_api(objects: Sequence[Object], port: int) -> list[Object]:
 
 
 def nodes_without_kube_proxy(events: Collection[Object]) -> list[str]:
-    """List the nodes on which the kubelet has reported its start and kube-proxy has not.
+    """List the nodes that have a `Starting` Event from the kubelet but none from kube-proxy yet.
 
-    kube-proxy has no readiness probe, but sends this event just before it writes its first rules. In an old
-    cluster both events have expired.
+    kube-proxy has no readiness probe, but sends this Event just before it writes its first rules. In an old
+    cluster both Events have expired, so the list is empty.
     """
 
     def started(component: str) -> set[str]:

@@ -63,7 +63,10 @@ class AuthorityStore:
         return renewal_reason(record.made_at, record.not_after, self._layout.now())
 
     def ensure(self, wanted: AuthorityResource, fingerprint: str) -> str:
-        """Create or renew the CA; return its SHA-256. Raises OperationFailed FG0770, FG0771, FG0775."""
+        """Create or renew a CA if necessary, and return the SHA-256 of its certificate.
+
+        A valid CA that matches *wanted* is kept. Raises OperationFailed FG0770, FG0771, FG0773 or FG0775.
+        """
         try:
             return self._write(wanted, fingerprint, self._load_or_create(wanted))
         except OSError as error:
@@ -72,14 +75,14 @@ class AuthorityStore:
             raise invalid_names_error(f"authority {wanted.name}", error) from error
 
     def would_replace(self, wanted: AuthorityResource) -> bool:
-        """Return whether `ensure` would discard the existing key, as it does when the subject changes."""
+        """Return whether `ensure` would discard a CA's existing key because its subject has changed."""
         record = self._layout.authorities.read(wanted.name)
         if record is None or not self._key_path(wanted.name).exists():
             return False
         return record.subject != (wanted.common_name, wanted.organization)
 
     def _load_or_create(self, wanted: AuthorityResource) -> signing.Authority:
-        """Return the authority to store: the existing one, its key certified again, or a new one.
+        """Return the CA to store: the existing one, its old key with a new certificate, or a new CA.
 
         Nothing is written yet.
         """
@@ -109,7 +112,11 @@ class AuthorityStore:
     def _usable_key(
         self, name: str, existing: signing.Certificate | None, record: AuthorityRecord | None
     ) -> signing.Key | None:
-        """Return the stored key if it matches the certificate or, without one, the index record."""
+        """Return a CA's stored private key, or None if it is missing, invalid or not the expected one.
+
+        The key is compared with the CA's certificate or, if that is missing, with its index record. If both
+        are missing, any valid key is accepted.
+        """
         key = signing.read_key(disk.read(self._key_path(name)))
         known = existing.key_id if existing is not None else record.key_id if record is not None else None
         if key is None or (known is not None and signing.key_id(key) != known):
@@ -117,9 +124,10 @@ class AuthorityStore:
         return key
 
     def _refuse_if_leaves_exist(self, name: str) -> None:
-        """Raise FG0771 if a CA has lost its key but has signed other certificates.
+        """Raise FG0771 if a CA that has lost its key still has its certificate, and has signed others.
 
-        With a new key, holders of the old ca.crt would distrust the new leaves.
+        With a new key, holders of the old ca.crt would distrust the reissued certificates. If the CA's
+        certificate is gone too, the user has asked for a new CA.
         """
         leaves = [leaf for leaf, r in self._layout.leaves.all().items() if r.authority == name]
         leaves += [child for child, r in self._layout.authorities.all().items() if r.parent == name]
@@ -238,7 +246,10 @@ def invalid_names_error(what: str, error: ValueError) -> OperationFailed:
 def _lifetime_differs(
     existing: signing.Certificate, wanted: AuthorityResource, parent: signing.Authority | None
 ) -> bool:
-    """Compare lifetimes to within a second, the resolution of X.509 times."""
+    """Return whether a CA's certificate expires at another time than *wanted*'s lifetime calls for.
+
+    A difference of up to a second is ignored, because that is the resolution of X.509 times.
+    """
     return abs(existing.not_after - signing.expiry(existing.made_at, wanted.lifetime_s, parent)) > 1
 
 

@@ -54,7 +54,10 @@ class CertificateStore:
         return renewal_reason(record.made_at, record.not_after, self._layout.now())
 
     def ensure(self, wanted: LeafResource, fingerprint: str) -> str:
-        """Issue or renew the certificate; return its SHA-256. Raises FG0770, FG0772, FG0773 or FG0775."""
+        """Issue or renew a leaf certificate if necessary, and return its SHA-256.
+
+        A valid certificate that matches *wanted* is kept. Raises FG0770, FG0772, FG0773 or FG0775.
+        """
         folder = Path(wanted.directory)
         try:
             authority = self._authorities.open(wanted.authority)
@@ -148,10 +151,10 @@ class CertificateStore:
         self._layout.leaves.write(name, replace(record, done=True, left=()))
 
     def _created_folders(self, folder: Path, before: LeafRecord | None) -> tuple[str, ...]:
-        """Return the directories that Forge creates or has created for a certificate, for later removal.
+        """Return the directories that Forge should remove with a certificate, because it created them.
 
-        They are the missing directories on the way to *folder*, those on that way that Forge made for any
-        certificate, and those in the certificate's previous record *before*.
+        They are *folder* and its parents, as far as they are missing or were created for any certificate, and
+        the directories in this certificate's previous record *before*.
         """
         made = set(map(str, disk.missing_folders(folder)))
         known = {f for record in self._layout.leaves.all().values() for f in record.folders}

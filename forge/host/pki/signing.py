@@ -70,7 +70,10 @@ class Authority:
 
     @property
     def intermediates(self) -> bytes:
-        """The certificates that a TLS peer sends after a leaf of this authority."""
+        """The PEM chain that is appended to a leaf certificate: this CA and those above it, except the root.
+
+        It is empty for a root CA.
+        """
         return b"".join(self.chain[:-1])
 
     @property

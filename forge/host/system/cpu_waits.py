@@ -1,7 +1,8 @@
 """Measure how long a program has waited for a free CPU, which Linux counts for each process.
 
-On an overloaded machine, a server may need half a minute to reach the import that crashes it. The machine's
-load would not do as a measure, because it would also delay a program that has long been idle.
+Forge uses this to watch a new service for longer on an overloaded machine, where a server may need half a
+minute to reach the import that crashes it. The machine's load would not do as a measure, because it would
+also prolong the wait for a program that has long been idle.
 """
 
 from __future__ import annotations
@@ -23,9 +24,10 @@ def cpu_wait_s(pid: int, proc: Path = Path("/proc")) -> float:
 
 
 def is_in_container(pid: int, container_id: str) -> bool:
-    """Return whether the process *pid* of this machine belongs to the given container.
+    """Return whether the process *pid* of this machine belongs to the given container, judged by its cgroup.
 
-    It may not, because an engine in a virtual machine reports that machine's PIDs.
+    A PID from `docker inspect` may belong to an unrelated process here, because an engine in a virtual
+    machine reports that machine's PIDs.
     """
     try:
         return container_id in Path(f"/proc/{pid}/cgroup").read_text()

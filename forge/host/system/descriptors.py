@@ -9,7 +9,10 @@ _FOR_THE_REST = 128
 
 
 def allow_descriptors(count: int) -> None:
-    """Raise the soft limit of open files to fit *count* more, as far as the hard limit allows."""
+    """Raise the soft limit of open files to at least *count* plus a reserve, if the hard limit allows.
+
+    Otherwise it is raised to the hard limit. A failure is ignored.
+    """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = count + _FOR_THE_REST
     if hard != resource.RLIM_INFINITY:

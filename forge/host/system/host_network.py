@@ -1,7 +1,8 @@
 """Routes, addresses and listening ports of this machine.
 
 A port is tested by binding it, because only the kernel applies all wildcard and dual-stack rules.
-psutil then names the holder. It has no routing table, so that comes from /proc.
+The psutil library then finds the process that holds it. psutil cannot list routes, so those are read from
+/proc.
 """
 
 from __future__ import annotations
@@ -40,7 +41,10 @@ def host_routes() -> Mapping[str, str]:
 
 
 def ipv4_routes(text: str) -> Mapping[str, str]:
-    """Parse /proc/net/route (little-endian hex), skipping default and single-host routes."""
+    """Parse the text of /proc/net/route, and map each routed CIDR to a description with its interface.
+
+    Default and single-host routes are skipped.
+    """
     routes = {}
     for fields in _table(text, 8):
         network, mask = (IPv4Address(int.from_bytes(bytes.fromhex(fields[i]), "little")) for i in (1, 7))
@@ -155,7 +159,10 @@ def _describe_listener(bind: str, port: int) -> str | None:
 
 
 def _listeners() -> list[tuple[str, int, int | None]]:
-    """Return (address, port, pid) of all TCP listeners."""
+    """Return (address, port, pid) for each listening TCP socket, or an empty list if they cannot be listed.
+
+    The pid is None if the socket's process cannot be inspected.
+    """
     try:
         sockets = psutil.net_connections("tcp")
     except (psutil.Error, OSError):  # macOS lists sockets for root only

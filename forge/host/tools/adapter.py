@@ -1,7 +1,7 @@
-"""Run commands and HTTP requests for stack steps.
+"""Run external commands and HTTP requests for the steps of a stack.
 
-Commands get no shell or terminal. They reach clusters through a temporary kubeconfig, never the
-user's.
+Commands get no shell or terminal. A command that is given clusters reaches them through a temporary
+kubeconfig, and not through the user's.
 """
 
 from __future__ import annotations
@@ -161,7 +161,7 @@ def _unnamed_file(data: bytes) -> Iterator[IO[bytes]]:
 
 @contextmanager
 def _private_file(data: bytes) -> Iterator[str]:
-    """Yield the path of a temporary file with mode 0600."""
+    """Write *data* to a temporary file with mode 0600, and yield its path. It is deleted after the block."""
     with tempfile.NamedTemporaryFile(prefix="praxis-") as file:
         file.write(data)
         file.flush()

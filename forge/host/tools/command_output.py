@@ -32,9 +32,10 @@ def follow(
     *,
     hide_stdout: bool = False,
 ) -> CommandResult:
-    """Report a command's masked output as progress until it exits, and return its result.
+    """Report a running command's output lines as progress, with *secrets* masked, and return its result.
 
-    Raises Interrupted FG0757 on cancellation.
+    With *hide_stdout*, only stderr is reported. The result's copy of stdout is not masked. On cancellation,
+    the command gets SIGTERM and Interrupted FG0757 is raised.
     """
     redactor = LogRedactor(secret.encode(errors="replace") for secret in secrets)
     tail: deque[str] = deque(maxlen=KEPT_LINES)

@@ -14,7 +14,7 @@ MAX_DOWNLOAD = 64 * 1024 * 1024
 
 
 class _InsecureRedirect(Exception):
-    """Raised when a download is redirected to a URL that is not HTTPS."""
+    """Raised when a download's URL, or a URL that it is redirected to, is not HTTPS."""
 
 
 def download(url: str, sha256: str, cache: Path, cancel: Cancel) -> bytes:

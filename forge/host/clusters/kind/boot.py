@@ -44,9 +44,10 @@ class NodeBoot:
         folder.write_file(_FILE, json.dumps(self.started).encode())
 
     def is_new(self, folder: ClusterDirectory) -> bool:
-        """Return whether a node started recently, and after the boot that Forge last waited for.
+        """Return whether the cluster's nodes have just restarted, and Forge has not yet waited for that boot.
 
-        Recently means within BOOT_S. The result is False if *folder* has no record of an earlier boot.
+        That is so if a node started within the last BOOT_S seconds, and the start times differ from those
+        recorded in *folder*. The result is False if none are recorded.
         """
         try:
             return self.seconds_left > 0 and json.loads((folder.path / _FILE).read_bytes()) != self.started
@@ -63,15 +64,19 @@ class NodeBoot:
     def wait_for_api(
         self, cluster: str, pending: Callable[[], str], progress: Progress, cancel: Cancel
     ) -> str:
-        """Poll until *pending* reports with "" that the API answers, and return its last result.
+        """Wait for the cluster's API server, by polling *pending* until it returns "" or time is up.
 
-        It waits for the rest of the nodes' boot time, and for at least SILENCE_S if they booted long ago.
+        *pending* describes why the API is not usable yet, and its last result is returned. The wait lasts for
+        the rest of the nodes' boot time (BOOT_S), but at least SILENCE_S.
         """
         timeout_s = max(self.seconds_left, readiness.SILENCE_S)
         return readiness.await_cluster(cluster, pending, timeout_s, progress, cancel, pause_s=1.0)
 
     def pending_workloads(self, api: ClusterApi, probe: AddressProbe) -> str:
-        """Describe a pod, controller or load-balancer address that is not back yet, or return ""."""
+        """Describe what a restarted cluster is still waiting for, or return "" if it has recovered.
+
+        That may be its API server, a pod, a controller or a load-balancer address.
+        """
         try:
             pods, services, lease = (api.get(path) for path in ("/api/v1/pods", "/api/v1/services", _LEASE))
         except (ApiUnreachable, WrongCluster) as error:

@@ -45,7 +45,10 @@ A creation is idle a third of the time, so three fill two cores. More would risk
 
 
 class KindClusters:
-    """Manage KIND clusters on one container engine. drivers.py converts the engine's errors."""
+    """Creates, observes, starts, stops and removes KIND clusters on one container engine.
+
+    Its methods may raise EngineError, which drivers.py converts to a Forge error.
+    """
 
     def __init__(self, state_dir: Path, engine: Engine) -> None:
         self._state_dir = state_dir
@@ -83,7 +86,11 @@ class KindClusters:
         return {key: observation for key, observation in seen.items() if observation is not None}
 
     def _observe_without_nodes(self, target: ClusterTarget) -> Observed | None:
-        """Report a cluster without nodes as absent, or as BROKEN if an interrupted creation left files."""
+        """Observe a cluster that has no node containers.
+
+        Returns a BROKEN observation if its metadata shows an interrupted creation, and otherwise None, which
+        means that the cluster does not exist.
+        """
         metadata = target.metadata
         if metadata is None or metadata.made:
             return None
@@ -189,7 +196,7 @@ class KindClusters:
             self._creation_slots.release()
 
     def _pull_node_image(self, wanted: ClusterResource, progress: Progress, cancel: Cancel) -> None:
-        """Pull an explicit node image first, because kind shows no progress while it pulls."""
+        """Pull the cluster's `nodeImage` if it is set and missing, because kind shows no pull progress."""
         if wanted.node_image is not None:
             ensure_image(self._engine, ImageResource(wanted.node_image), progress, cancel)
 
@@ -300,7 +307,11 @@ class KindClusters:
         boot.record(target.folder)
 
     def _refresh_kubeconfig(self, target: ClusterTarget) -> kubeconfig.KubeContext:
-        """Return the kubeconfig, rewriting it if it is missing or the published API address changed."""
+        """Return the cluster's stored kubeconfig, after bringing it up to date.
+
+        A missing or invalid file is read again from a control-plane node, and the server's address is set to
+        the port that is published now. The API server's address in the cluster's metadata is updated too.
+        """
         now = nodes.find(self._engine, target.full_name).get(target.full_name, ())
         try:
             kept = config = kubeconfig.read(target.folder.kubeconfig)

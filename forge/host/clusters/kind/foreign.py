@@ -22,8 +22,8 @@ def prove_nodes(listed: Sequence[Object], open_engine: Callable[[str], Engine]) 
     """Return the engine and the name of the kind cluster whose containers are these Kubernetes nodes.
 
     A node's `providerID` names its container, but another machine may have a cluster of the same name. So
-    the node's machine id must also be the one inside that container. A restart changes the id, so the result
-    must not be kept.
+    the node's machine id must also be the one inside that container. Only running nodes can be checked, and
+    at least one must run. A restart changes the id, so the result must not be cached.
 
     Raises NodesOutOfReach, or ToolMissing if the engine does not answer.
     """

@@ -45,7 +45,10 @@ kind applies only the patch for the API version that it uses.
 
 
 def program(environ: Mapping[str, str]) -> str:
-    """Return the path of FORGE_KIND, or of kind on PATH. Raises ToolMissing FG0700."""
+    """Return the path of the kind command: the program that $FORGE_KIND names, or else `kind` on PATH.
+
+    Raises ToolMissing FG0700 if it is not found.
+    """
     named = environ.get("FORGE_KIND", "")
     found = shutil.which(named or "kind", path=environ.get("PATH"))
     if found is None:
@@ -62,7 +65,11 @@ def program(environ: Mapping[str, str]) -> str:
 
 
 def configuration(wanted: ClusterResource) -> str:
-    """Build kind's configuration, as JSON, from kindConfig and the node counts."""
+    """Return the content of kind's `--config` file for a cluster, as JSON.
+
+    It is the user's `kindConfig` plus the cluster's name and kubeadm patches that speed up the creation. The
+    node list is built from the cluster's node counts, unless `kindConfig` has one.
+    """
     nodes = [{"role": "control-plane"}] * wanted.control_planes + [{"role": "worker"}] * wanted.workers
     own: dict[str, Any] = {"kind": "Cluster", "apiVersion": API_VERSION}
     given = {key: plain(value) for key, value in wanted.kind_config.items() if key not in own}
@@ -96,7 +103,11 @@ def node_count(wanted: ClusterResource) -> int:
 
 
 def environment(outer: Mapping[str, str], engine: Engine, network: str | None) -> dict[str, str]:
-    """Build kind's environment without variables that would select another engine, network or kubeconfig."""
+    """Return the environment variables for the kind command, which select *engine* and *network*.
+
+    The rest comes from *outer*, without the variables that would select another cluster name, network,
+    platform or kubeconfig.
+    """
     kept = {key: value for key, value in outer.items() if not _OVERRIDDEN.fullmatch(key)}
     kept |= {**engine.environ(), "KIND_EXPERIMENTAL_PROVIDER": engine.runtime}
     if network is not None:

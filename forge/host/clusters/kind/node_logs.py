@@ -18,9 +18,10 @@ These logs matter most when the API does not answer.
 
 
 def read_logs(engine: Engine, node: Node, tail: int) -> dict[str, str]:
-    """Return the last *tail* lines of each of a node's logs by file name, or the error from reading it.
+    """Return a KIND node's logs by file name, each cut to its last *tail* lines.
 
-    For a node that is not running, only the console log is available.
+    The result also has the node's Kubernetes version and image list. A log that cannot be read is replaced by
+    the error message. A stopped node and kind's load balancer have only their console log.
     """
     with command.start(engine.argv("logs", f"--tail={tail}", node.id)) as running:
         outputs = {"serial.log": running.output(None, _TIMEOUT_S)}

@@ -52,7 +52,10 @@ class Node:
 
 
 def find(engine: Engine, cluster: str | None = None) -> dict[str, tuple[Node, ...]]:
-    """Return the nodes of one or all clusters, by cluster name and in start order."""
+    """Return the node containers of one or all KIND clusters, by the cluster's name in kind.
+
+    Each cluster's nodes are in the order in which to start them: load balancer, control planes, workers.
+    """
     label = CLUSTER if cluster is None else f"{CLUSTER}={cluster}"
     found: dict[str, list[Node]] = {}
     for container in engine.containers(("label", label)):
@@ -84,7 +87,10 @@ def _node(container: ContainerInfo) -> Node:
 
 
 def owners(engine: Engine) -> dict[str, Owner]:
-    """Map each Forge network to the environment that owns it, by ID and, if unique, by name."""
+    """Return the Forge environment that owns each of the engine's networks, for those that have an owner.
+
+    Each network appears under its ID, and also under its name if no other network has that name.
+    """
     found = engine.networks()
     names = Counter(n.name for n in found)
     owned: dict[str, Owner] = {}
@@ -130,7 +136,10 @@ def addresses(engine: Engine, nodes: Iterable[Node]) -> dict[Node, str]:
 
 
 def start(engine: Engine, nodes: Collection[Node]) -> None:
-    """Start or unpause the nodes that do not run, in order, so that they get the same addresses again."""
+    """Start or unpause the nodes that are not running, one after the other in the given order.
+
+    The engine assigns IP addresses in start order, so a fixed order helps the nodes to get their old ones.
+    """
     for node in nodes:
         if not node.running:
             _start(engine, node)

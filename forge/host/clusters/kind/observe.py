@@ -1,7 +1,8 @@
-"""Determine a KIND cluster's owner and phase without changing anything.
+"""Determine which Forge environment owns a KIND cluster, and its phase, without changing anything.
 
-The owner marker decides. Without it, a cluster belongs to this environment if its ID matches the stored one,
-or if it is recorded and its nodes are on the environment's network.
+The cluster's ConfigMap kube-system/forge-owner, the owner marker, decides. Without it, a cluster belongs to
+this environment if its ID matches the stored one, or if the state directory records the cluster and its nodes
+are on the environment's network.
 """
 
 from __future__ import annotations
@@ -54,7 +55,10 @@ class KindObserver:
         return observed
 
     def _from_marker(self, found: owner_marker.OwnerMarker | str | None) -> Observed:
-        """Interpret the owner marker, or the cluster's ID if it has no marker."""
+        """Return the observed owner and phase of a cluster whose API server has answered.
+
+        *found* is the content of the ConfigMap forge-owner, or the cluster's ID if that ConfigMap is missing.
+        """
         target = self.target
         if isinstance(found, owner_marker.OwnerMarker):
             metadata = target.metadata
@@ -74,7 +78,11 @@ class KindObserver:
         return self.target.as_stopped(self._network_owner(), detail)
 
     def _without_kubeconfig(self) -> Observed:
-        """Classify a cluster that is foreign, partly created, or has lost its kubeconfig."""
+        """Observe a cluster for which Forge has no usable kubeconfig.
+
+        Someone else's cluster is reported as RUNNING. This environment's is STOPPED, or BROKEN if its
+        creation never finished.
+        """
         owner = self._network_owner()
         if owner is None or self.target.metadata is None or owner != self.target.metadata.owner:
             return self.target.observation(owner, Phase.RUNNING, "it was not created by this environment")

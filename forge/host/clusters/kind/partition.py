@@ -1,8 +1,9 @@
 """Cut a KIND cluster off from the lab network with firewall rules inside its nodes.
 
 Packets to and from the lab's subnets are dropped, except those of the cluster's own nodes and of the
-network's gateway, through which this machine reaches the API server. So are those of a flat network's other
-clusters, whose ranges routes.py keeps in the chain FORGE-PEERS.
+network's gateway, through which this machine reaches the API server. On a flat network, packets to and from
+the other clusters' pod and Service ranges are dropped too. routes.py keeps those ranges in the chain
+FORGE-PEERS.
 """
 
 from __future__ import annotations

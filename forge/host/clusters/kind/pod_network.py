@@ -33,7 +33,10 @@ _RULES_LOST = "rules lost"
 
 
 class KindPodNetwork:
-    """Sets, counts and removes the iptables rules of faults between pods, on one kind cluster."""
+    """Sets and removes the iptables rules of network faults between the pods of one kind cluster.
+
+    It also counts the packets that those rules have dropped.
+    """
 
     def __init__(self, engine: Engine, cluster: str) -> None:
         self._engine = engine
@@ -125,9 +128,10 @@ def _programs(node: str, traffic: PodTraffic) -> list[str]:
 
 
 def _apply_script(tables: str, traffic: PodTraffic, lines: list[str]) -> str:
-    """Return a script that fills a fault's two iptables chains and links them, in one transaction.
+    """Return a shell script that installs a pod network fault's iptables rules, in one transaction.
 
-    Declaring a chain to iptables-restore empties it first.
+    *tables* is `iptables` or `ip6tables`. The script replaces the content of the fault's two chains with
+    *lines*, and adds the jumps to those chains that are missing.
     """
     missing_jumps = "".join(
         f"  {tables} -w -t mangle -C {hook} -j {chain} 2>/dev/null || echo '-I {hook} -j {chain}'\n"
@@ -139,9 +143,9 @@ def _apply_script(tables: str, traffic: PodTraffic, lines: list[str]) -> str:
 
 
 def _remove_script(tables: str, traffic: PodTraffic) -> str:
-    """Return a script that unlinks and deletes a fault's two iptables chains, if the node has them.
+    """Return a shell script that deletes a pod network fault's two iptables chains and the jumps to them.
 
-    It does so in one transaction.
+    It does so in one transaction, and does nothing on a node that lacks the chains.
     """
     chains = (traffic.sent_chain, traffic.received_chain)
     return (

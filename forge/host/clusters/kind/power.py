@@ -46,7 +46,11 @@ def stop(engine: Engine, present: Sequence[Node], folder: ClusterDirectory) -> N
 
 
 def start(engine: Engine, present: Sequence[Node], folder: ClusterDirectory) -> None:
-    """Start the stopped nodes at their recorded addresses. A node whose address is taken gets another."""
+    """Start a cluster's stopped nodes, and unpause its paused ones.
+
+    On Docker, it restores kind's restart policy and gives each node its recorded IP address, or another if
+    that is taken. On Podman, the nodes are simply started.
+    """
     if engine.is_podman:
         nodes.start(engine, present)
         return
@@ -71,10 +75,10 @@ def freeze(engine: Engine, present: Sequence[Node]) -> None:
 
 
 def thaw(engine: Engine, present: Sequence[Node], since: float) -> bool:
-    """Unpause the nodes, and return whether all of them outlasted the freeze at the Unix time *since*.
+    """Unpause a frozen cluster's nodes, and return whether none of them has stopped or restarted since.
 
-    A node did if it was still paused, or has been running since before then. Without nodes, the result is
-    False.
+    *since* is the Unix time of the freeze. Each node must still be paused, or have been running since before
+    then. Without nodes, the result is False.
     """
     if paused := [node.id for node in present if node.state == "paused"]:
         engine.run("container", "unpause", *paused)

@@ -23,9 +23,10 @@ _PROGRESS_INTERVAL_S = 2.0
 
 
 def default_node_image(kind: str) -> str | None:
-    """Return the default node image compiled into a kind binary, or None for a wrapper script.
+    """Return the default node image that is compiled into the kind binary at the path *kind*.
 
-    The binary is searched, because kind has no command to print the image.
+    The result is None if the file is unreadable or names no image, as with a wrapper script. The binary is
+    searched, because kind has no command to print the image.
     """
     try:
         with Path(kind).open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
@@ -63,7 +64,10 @@ def node_images(clusters: Iterable[tuple[str | None, Mapping[str, Any] | None]])
 
 
 def pull_node_image(reference: str, note: Progress, cancel: Cancel) -> None:
-    """Pull a node image, with a progress line every few seconds. Raises OperationFailed or Interrupted."""
+    """Pull a KIND node image unless Docker has it, with a progress line every few seconds.
+
+    Raises OperationFailed or Interrupted.
+    """
     due = 0.0
 
     def progress(text: str) -> None:

@@ -104,7 +104,7 @@ def stale_leases(
 
 
 def load_balancer_ports(services: Sequence[Object], pods: Sequence[Object]) -> Iterator[tuple[str, int]]:
-    """Yield the address and first TCP port of each LoadBalancer Service that has a pod behind it."""
+    """Yield the external IP and first TCP port of each LoadBalancer Service that selects a running pod."""
     for service in services:
         ports = [p["port"] for p in service["spec"].get("ports", ()) if p.get("protocol") == "TCP"]
         ingress = service.get("status", {}).get("loadBalancer", {}).get("ingress", ())
@@ -119,10 +119,11 @@ def _running(pods: Sequence[Object]) -> Iterator[Object]:
 
 
 def _is_expected(pod: Object, node_started: float) -> bool:
-    """Return whether a pod is expected to become ready again after its node has restarted.
+    """Return whether Forge should wait for a pod to become ready again after its node has restarted.
 
-    A pod that was unready before the restart is not expected back if it is Pending, or has crashed again
-    since. Pending pods are included, because a restarted pod is Pending again while its init containers run.
+    Finished and terminating pods are not waited for. Nor is a pod that was already unready before the
+    restart, if it is Pending or has crashed again since. A Pending pod that was ready before is waited for,
+    because a restarted pod is Pending again while its init containers run.
     """
     phase, ready = pod["status"].get("phase"), _ready(pod)
     if phase not in ("Running", "Pending") or "deletionTimestamp" in pod["metadata"]:

@@ -1,11 +1,12 @@
-"""Write and check a flat network's routes and firewall rules inside KIND nodes.
+"""Write and check the routes and firewall rules of a flat network inside KIND nodes.
 
-All traffic between two clusters passes through the first control-plane node of each. A reply therefore
-returns through the node that translated a Service address, and nothing has to be masqueraded. Two programs
-would still do so:
+On a flat network, pods reach the pods and Services of other clusters directly, under their own addresses. All
+traffic between two clusters passes through the first control-plane node of each, its gateway. A reply
+therefore returns through the node that translated a Service address, and pod traffic need not be masqueraded.
 
-    kindnetd     what leaves the cluster's pod range; its rule is appended, so an inserted ACCEPT wins
-    kube-proxy   what reaches a Service from outside that range; it sets a mark, which is cleared again
+Two programs would still masquerade it. kindnetd does so for packets that leave the cluster's pod range, so an
+ACCEPT rule is inserted before its rule. kube-proxy marks packets that reach a Service from outside that
+range, so its mark is cleared again.
 """
 
 from __future__ import annotations
@@ -108,11 +109,11 @@ def next_hops(
 
 
 def _rules(wanted: RoutesResource) -> list[str]:
-    """Return the iptables rules that each node of a flat network needs.
+    """Return the iptables rules that each node needs so that pods of different clusters reach each other.
 
-    Nodes answer each other directly, so what they send through a gateway must be masqueraded.
-
-    Nothing jumps to FORGE-PEERS until the cluster is partitioned.
+    Pod traffic keeps its source address. A node's own packets to another cluster are masqueraded, because the
+    reply would otherwise go straight to that node and miss the gateway nodes. The chain FORGE-PEERS drops the
+    other clusters' traffic, but nothing jumps to it until the cluster is partitioned.
     """
     pods, remote = wanted.own.pods, [cidr for peer in wanted.peers for cidr in (peer.pods, peer.services)]
     return [
