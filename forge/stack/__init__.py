@@ -9,7 +9,7 @@ cluster_view, inventory, overlaps     what the steps of one cluster declare
 run, task, prune, step_drift          execution, removal and drift
 kustomized, command_edits             changes to objects before and after they are applied
 ignored_fields, field_sets            fields that are left to other writers
-local_chart, chart_build, helm_*      charts and releases
+helm/ charts and releases
 """
 
 from forge import moved

@@ -171,7 +171,10 @@ def apply_documents(task: StepTask, documents: Sequence[ManifestDocument]) -> St
 
 
 def _track(task: StepTask, ref: ObjectRef, manifest: Object) -> ObjectRef:
-    """Return an applied object's reference, extended by the fields that may change without being drift."""
+    """Return an applied object's reference, with what later drift checks need to know about it.
+
+    That is which fields are ignored or are placeholders, and whether the object is a Job that deletes itself.
+    """
     ignored = task.step.ignored_fields(ObjectRef.of(manifest))
     if (ignored or may_have_placeholders(manifest)) and (live := task.kube.get(*ref.address)):
         tracked = tracked_ref(manifest, live, ignored, by_helm=False)

@@ -93,7 +93,11 @@ class ClusterView:
         return holder is not None and holder in self.namespaces.releases and self.has_left(ref, holder)
 
     def chart(self, release: HelmRelease) -> list[Object] | None:
-        """Return the objects of a release's chart: [] if no step installs it, or None if that is unknown."""
+        """Return the objects that a Helm release's chart renders, or [] if no step installs the release.
+
+        Returns None if the chart cannot be rendered, or if a step that cannot be rendered yet may install the
+        release.
+        """
         if release not in self._helm_steps:
             return [] if self.inventory.has_every_release else None
         return chart.objects if (chart := self.rendered_chart(release)) else None
@@ -183,7 +187,10 @@ class ClusterView:
 
 
 def _known_refs(resource: StepResource, ask: Callable[[StepType], list[ObjectRef]]) -> list[ObjectRef]:
-    """Call *ask* on each inner step of a resource that can be rendered, and return all the references."""
+    """Call *ask* on a step, or on each inner step of a for-each, and return all the object references.
+
+    It stops at the first step that cannot be rendered, and skips a step for which *ask* raises ForgeError.
+    """
     found: list[ObjectRef] = []
     for rendered in rendered_so_far(resource):
         with suppress(ForgeError):

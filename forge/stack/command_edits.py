@@ -133,9 +133,11 @@ class EditWatch:
                 self._before[identity] = _Before(applied_by, ref, seen, edit)
 
     def edits(self, own_objects: Iterable[ObjectRef]) -> tuple[CommandEdit, ...]:
-        """Return the changes that the command has made to Kubernetes objects since this watch was created.
+        """Return the changes to Kubernetes objects that are attributed to the `exec` step's command.
 
-        *own_objects* are further objects to check: those that the command's own for-each step has applied.
+        These are the changes since this watch was created, and those from the command's earlier runs that
+        still hold. *own_objects* are further objects to check: those that the command's own for-each step has
+        applied.
         """
         watched = self._before | {ref.identity: _Before(str(self._step), ref, ref) for ref in own_objects}
         now = observe_objects(self._kube, [one.applied for one in watched.values()])

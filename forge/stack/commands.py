@@ -31,7 +31,8 @@ def contexts_of(own: str, contexts: Mapping[str, str], lab: LabAdapters) -> Mapp
 def first_captures(cluster: str, context: ApplyContext) -> Mapping[str, str]:
     """Return the cluster's captured values as they were when this run first asked for them.
 
-    A step that has moved in forge.yaml needs its old value.
+    An `exec` step that has moved in forge.yaml finds its earlier capture here, even after the state record at
+    its old position has been overwritten.
     """
     if (name := f"captures of {cluster}") not in context.cache:
         records = (r for r in context.records().values() if r.captures and r.key.cluster == cluster)

@@ -150,7 +150,10 @@ def evaluate_condition(
 
 
 def _with_pod_status(verdict: WaitResult, condition: WaitCondition, pods: Iterable[Object]) -> WaitResult:
-    """Refine a result with pod status: a failed pod ends the wait, and a pending one explains it."""
+    """Refine the result of an unmet `available`, `ready` or `complete` condition with the pods' status.
+
+    A failed pod fails the wait, and a pending pod adds its reason. Any other result is returned unchanged.
+    """
     if not condition.is_workload or verdict.state is WaitState.MET:
         return verdict
     waiting = ""
@@ -240,6 +243,7 @@ def _check_pod(pod: Object) -> WaitResult:
     """Decide whether one pod is ready, still starting or has failed, for a `wait` step.
 
     A pod that lacks something, such as a Secret, fails the wait, because no later step can run to provide it.
+    A pod that is being deleted counts as ready, so that it does not hold up the wait.
     """
     name, status = pod["metadata"]["name"], _mapping(pod.get("status"))
     if pod["metadata"].get("deletionTimestamp"):

@@ -1,6 +1,7 @@
 """Read and write CoreDNS's Corefile in a cluster, and wait for CoreDNS to load it.
 
-A zone is removed here, and not by its step, because the step may be gone from forge.yaml by then.
+The code that removes a forwarded DNS zone is here, and not in the `core-dns-forward` step, because that step
+may be gone from forge.yaml by the time of the removal.
 """
 
 from __future__ import annotations

@@ -38,7 +38,11 @@ def flat_zones(own: str, peers: Mapping[str, str]) -> str:
 
 
 def with_flat_zones(corefile: str, zones: str) -> str:
-    """Replace, append or, if *zones* is empty, remove the flat network's section."""
+    """Return a Corefile in which *zones* is the section with the DNS zones of the lab's clusters.
+
+    *zones* comes from `flat_zones`, for a flat network, in which pods reach other clusters' pods directly. An
+    existing section is replaced, or removed if *zones* is empty.
+    """
     if found := _FLAT.search(corefile):
         return corefile[: found.start()] + zones + corefile[found.end() :]
     gap = "" if corefile.endswith("\n") or not zones else "\n"

@@ -1,14 +1,22 @@
 """Judge a custom resource by the conventions of Kubernetes' kstatus, which Flux and Helm use too.
 
-The first of these that holds decides:
+The first of these rules that applies decides. "Not judged" means that nothing shows whether it works.
 
 1. It is being deleted, or `status.observedGeneration` is behind its generation: not ready.
+
 2. `Reconciling` is true: not ready. `Stalled` is true: failed.
-3. `Ready` is false, unknown or about an older generation, or it misses its last `wait` step: not ready.
-4. `Ready` is true: ready, or not judged if a false condition reports an error.
-   Without `Ready`, it is ready if it meets that step.
-5. It is not judged, where kstatus would call it ready. No rule tells whether another condition is good or bad
-   when false. Without a status it gets no warning either, since nothing says that it will ever get one.
+
+3. `Ready` is false, unknown or about an older generation: not ready.
+
+4. It does not meet the condition of the last `wait` step on it: not ready, or not judged if a later step may
+have ended that condition.
+
+5. `Ready` is true: ready, or not judged if a false condition reports an error. Without `Ready`, a resource
+with a status is ready if it meets the condition of that `wait` step.
+
+6. Otherwise it is not judged, where kstatus would call it ready, because no rule tells whether another
+condition is good or bad when false. Without a status it gets no warning either, since nothing says that it
+will ever get one.
 """
 
 from __future__ import annotations
@@ -143,7 +151,10 @@ def run_phase(resource: Object) -> str:
 
 
 def _unless_contradicted(resource: Object) -> Verdict:
-    """Judge a resource with `Ready=True`. It is not judged if another of its conditions reports an error."""
+    """Return the verdict on a resource with `Ready=True`: ready, unless another condition contradicts that.
+
+    The verdict is "not judged" if a false condition has a reason such as `ReconcileError`.
+    """
     errors = [
         str(one) for one in conditions_of(resource) if one.says("false") and _AN_ERROR.fullmatch(one.reason)
     ]

@@ -133,7 +133,11 @@ class LookupWithDeletedJobs:
         return found
 
     def _known_jobs(self, history: JobHistory, namespace: str, wanted_name: str) -> dict[str, ObjectRef]:
-        """Return the self-deleting Jobs of a namespace that belong to the lab or to this run, by name."""
+        """Return the Jobs of a namespace that may have deleted themselves, by name.
+
+        These are the lab's recorded Jobs with a TTL, the Jobs that appeared during this run, and any watched
+        Job called *wanted_name*.
+        """
         refs = []
         for seen in history.all():
             if seen.is_new or seen.job["metadata"]["name"] == wanted_name:

@@ -49,7 +49,11 @@ def reruns(step: Step) -> bool:
 
 
 def _self_contained(steps: Sequence[tuple[Key, StepResource]], files: Files | None) -> set[Key]:
-    """Return the self-contained steps: those that rerun after an earlier step only if that ran a command."""
+    """Return the keys of the steps whose result does not depend on the cluster's state.
+
+    A pinned Helm chart is an example. Such a step runs again after an earlier step only if that ran a
+    command.
+    """
     found = set()
     for key, resource in steps:
         if not isinstance(resource.step, ForEachStep) and resource.step.is_self_contained(files):
@@ -63,7 +67,11 @@ def with_dependencies(
     steps: Sequence[tuple[Key, StepResource]],
     files: Files | None = None,
 ) -> dict[Key, Desired]:
-    """Fill in each resource's `needs` and `follows`. `steps` lists every cluster's steps in apply order."""
+    """Return *desired* with each resource's dependencies filled in.
+
+    `needs` holds the resources that it waits for, and `follows` those after whose change it is checked again.
+    *steps* lists every cluster's steps in apply order.
+    """
     producers = _capture_producers(steps)
     readable = None if files is None else files.within(spec.spec.root)
     self_contained = _self_contained(steps, readable)
@@ -110,7 +118,11 @@ def _merge_edges(desired: Desired, edges: _Edges) -> Desired:
 
 
 def _add_cluster_edges(key: Key, desired: Mapping[Key, Desired], edges: _Edges) -> None:
-    """Make an in-cluster resource wait for its cluster and follow its restarts and replacements."""
+    """Make an in-cluster resource wait for its cluster, and be checked again when the cluster changes.
+
+    Image loads and the load balancer also wait for the registry mirrors, and the load balancer for MetalLB's
+    images.
+    """
     cluster = Key("cluster", str(key.cluster))
     edges.needs.add(Need(cluster))
     edges.follows.add(cluster)
@@ -164,9 +176,9 @@ def _add_step_edges(
 def _add_rerun_edges(
     own: Sequence[tuple[Key, StepResource]], self_contained: Collection[Key], found: Mapping[Key, _Edges]
 ) -> None:
-    """Make each step that reruns follow the earlier steps of its stack, so that it runs again after them.
+    """Add the dependencies that make steps such as `wait` run again after an earlier step of their stack.
 
-    A self-contained step follows only the earlier steps that run a command.
+    A step in *self_contained*, such as one with a pinned Helm chart, runs again only after `exec` steps.
     """
     since_rerun: dict[str, list[Key]] = {}  # by stack; the steps before these are followed transitively
     commands: dict[str, list[Key]] = {}
@@ -190,7 +202,10 @@ def _add_file_edges(
     outputs: Iterable[tuple[str, Key]],
     found: Mapping[Key, _Edges],
 ) -> None:
-    """Make steps follow the earlier writers of the files they read. A command may write any file."""
+    """Make a step that reads a file be checked again after an earlier step that may write that file.
+
+    The last earlier `exec` step of the same stack always counts as such a writer.
+    """
     written = [(path, key) for path, key in outputs if key.cluster in (None, cluster.name)]
     later = {key for key, _ in own}
     last_command: dict[str, Key] = {}
@@ -215,7 +230,10 @@ def _installs_metallb(balancer: Desired) -> bool:
 
 
 def _cni_steps(cluster: Cluster, own: Sequence[tuple[Key, StepResource]], files: Files | None) -> list[Key]:
-    """Return the leading steps of the first stack if they must install a CNI, which MetalLB's pods need."""
+    """Return the steps that may install the cluster's CNI, and so must run before MetalLB's pods can start.
+
+    They are the leading steps of the first stack. The list is empty unless the cluster has a custom CNI.
+    """
     if not has_custom_cni(cluster):
         return []
     leading = takewhile(lambda pair: pair[1].stack == cluster.stacks[0], own)
@@ -225,9 +243,9 @@ def _cni_steps(cluster: Cluster, own: Sequence[tuple[Key, StepResource]], files:
 def _first_to_need(
     balancer: Desired, own: Sequence[tuple[Key, StepResource]], files: Files | None
 ) -> Key | None:
-    """Return the first step that must wait for the load balancer.
+    """Return the first of the steps in *own* that must wait for the load balancer, or None.
 
-    If Forge installs no MetalLB, that is the cluster's first step. Returns None if no step needs it.
+    If Forge installs no MetalLB, that is simply the first step in *own*.
     """
     installs = _installs_metallb(balancer)
     return next((key for key, s in own if not installs or needs_load_balancer(s.step, files)), None)

@@ -37,7 +37,10 @@ def in_parallel(call: Callable[[T], R], items: Iterable[T]) -> list[R]:
 
 
 def observe_objects(kube: Kube, refs: Collection[ObjectRef]) -> dict[ObjectRef, ObjectRef]:
-    """Map each ref whose object exists to its current state. Self-deleting Jobs count as unchanged."""
+    """Map each ref whose object exists to a ref with the object's current UID and drift hash.
+
+    A Job that deletes itself is not looked up. It maps to its own ref, and so always counts as unchanged.
+    """
     exempt = {ref: ref for ref in refs if ref.is_self_deleting}
     whole = [
         ref for ref in refs if ref not in exempt and (is_helm_ref(ref) or ref.ignored or ref.placeholders)
@@ -67,10 +70,11 @@ def tracked_ref(manifest: Object, live: Object, ignored: tuple[str, ...], *, by_
 
 
 def _current(ref: ObjectRef, live: Object) -> ObjectRef:
-    """Return *ref* with the live object's UID and a hash of the fields that Forge or helm manages.
+    """Return *ref* with the live object's UID and a hash of which fields Forge or helm manages.
 
-    The hash changes when another writer takes over one of those fields. For a release's own Secret, the
-    status is hashed instead. A manual upgrade or rollback makes it `superseded`.
+    The hash changes when another writer takes over one of those fields. For the Secret that stores a Helm
+    revision, the revision's status is hashed instead, which a manual upgrade or rollback turns into
+    `superseded`. An object of a release that the lab did not install gets no hash.
     """
     if is_foreign_ref(ref):
         return foreign_ref(live)

@@ -26,7 +26,10 @@ from forge.spec.rules.step_links import (
 
 
 class StepDependencies:
-    """Computes the dependencies between steps. `steps` lists those of every cluster, in apply order."""
+    """Computes the dependencies that come from `after` settings and from the files that steps write.
+
+    `steps` lists the steps of every cluster, in apply order.
+    """
 
     def __init__(
         self,
@@ -73,7 +76,11 @@ class StepDependencies:
         return {key: _extended(one, needs[key], follows[key], hosts[key]) for key, one in desired.items()}
 
     def _affected(self, link: Link) -> Iterator[tuple[Key, list[Key]]]:
-        """For an `after` link, yield each step of the waiting stack with the steps that make it rerun."""
+        """Yield (step, awaited steps that make it run again) for a stack that waits for another stack.
+
+        *link* is the `after` setting between the two. Steps that the awaited stack cannot affect are left
+        out.
+        """
         awaited = self._stack(link.source)
         commands = [k for k in awaited if any(one.RUNS_COMMAND for one in self._steps[k].step.leaves())]
         for key in self._stack(link.step):

@@ -41,7 +41,10 @@ def fingerprint(resource: StepResource, files: Files, *, released: bool = False)
 
 
 def _mask_own_captures(resource: StepResource) -> Scope:
-    """Replace the step's own captures with placeholders: they are outputs and must not trigger a rerun."""
+    """Return the step's template variables, with placeholders for the values that it captures itself.
+
+    Those values are the step's outputs, so a change in them must not change its fingerprint and run it again.
+    """
     if not resource.writes:
         return resource.scope
     captures = resource.scope.get("captures")

@@ -72,7 +72,7 @@ def _numbered(stack: str, time: int) -> str:
 
 
 _STEP = 4
-"""Position of INDEX in the path (spec, stacks, NAME, steps, INDEX, ...)."""
+"""The position of a step's index in its path within forge.yaml: (spec, stacks, NAME, steps, INDEX, ...)."""
 
 
 def _reads(found: TemplateAnalysis) -> dict[object, dict[tuple[str, str], None]]:

@@ -28,15 +28,15 @@ def has_forge_fields(live: Object) -> bool:
 
 
 def is_written_by(entry: Object, manager: str) -> bool:
-    """Whether a `managedFields` entry comes from *manager* applying its manifest.
+    """Whether a `managedFields` entry belongs to the field manager *manager*.
 
-    The entries of Forge's own patches do not count.
+    For Forge's own manager only server-side applies count, and not patches.
     """
     return _is_forge_apply(entry) if manager == FIELD_MANAGER else entry.get("manager") == manager
 
 
 def with_metadata(manifest: Object, marks: Mapping[str, Mapping[str, str]]) -> Object:
-    """Return a copy with more labels or annotations."""
+    """Return a copy of *manifest* with the labels and annotations in *marks* added to its metadata."""
     meta = manifest["metadata"]
     merged = {section: {**(meta.get(section) or {}), **entries} for section, entries in marks.items()}
     return {**manifest, "metadata": {**meta, **merged}}

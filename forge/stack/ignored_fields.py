@@ -107,8 +107,9 @@ def without_ceded_fields(
 ) -> Object:
     """Return a copy of the manifest without the fields that an apply must leave to another writer.
 
-    Those are the ignored fields and the placeholders that another writer has taken over. With `cede_all`, a
-    controller keeps any field that it has taken.
+    A field is left out only if *manager* does not own it in *live*, and it is either *ignored* or a
+    placeholder, such as `caBundle`, that a controller has filled in. With *cede_all*, any field that a
+    controller has taken over is left out.
     """
     everything, filled = owned_fields(live), placeholders(manifest, live)
     parents = {path[:length] for path in everything for length in range(len(path))}

@@ -51,8 +51,9 @@ def pod_patches(
 def reloadable_containers(workload: Object, pods: Sequence[Object], image: str) -> set[Container] | None:
     """Return a workload's running containers of an image, into which a live update can copy files.
 
-    Returns None if a copy would not update them all. A container that names the image by id would lose the
-    copy at its next restart.
+    Returns None if copying cannot update the whole workload: it is paused or rolling out, an init container
+    uses the image, or one of the containers is not running. The same goes for a container that names the
+    image by id, which would lose the copied files at its next restart.
     """
     staying = _updatable_pods(workload, pods, [image])
     if staying is None:
@@ -163,7 +164,11 @@ def pending(pod: Object) -> str:
 
 
 def crashes(pod: Object, status: Object) -> int:
-    """Count a container's restarts with its present image. Negative until it has started with it."""
+    """Return how often a container has restarted since Forge last gave it a new image in place.
+
+    *status* is its entry in `containerStatuses`. The restart that loads the new image is not counted, so the
+    result is negative until that has happened. If the image was never replaced, all restarts count.
+    """
     restarts = int(status.get("restartCount") or 0)
     before = _restarts_before(pod).get(status.get("name", ""))
     return restarts if before is None else restarts - before - 1

@@ -1,4 +1,7 @@
-"""Run the commands of an `exec` step, on this machine or on nodes, without putting its values in argv."""
+"""Run the commands of an `exec` step, on this machine or on a cluster's nodes.
+
+The step's environment variables and stdin may be secret, so they never appear on a command line.
+"""
 
 from __future__ import annotations
 
@@ -17,10 +20,11 @@ from forge.stack.commands import contexts_of
 NodeChoice = Literal["all", "control-planes", "first-control-plane", "workers"]
 
 _WITH_VARIABLES = ("sh", "-c", 'IFS= read -r line && eval "$line" && shift && exec "$@"', "sh", "\n")
-"""A shell wrapper that reads variables from the first line of stdin, in which "$1" stands for a newline.
+"""The argv prefix that passes environment variables to a command on a cluster's node.
 
-The options of `docker exec` would put the variables in argv, or in the client's environment, or allow only
-one line for each value.
+It is a shell that evaluates the first line of stdin, an `export` command in which "$1" stands for a newline,
+and then runs the command. The options of `docker exec` would put the variables in argv, or in the client's
+environment, or allow only one line for each value.
 """
 
 

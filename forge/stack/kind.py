@@ -110,7 +110,7 @@ def _desired(
 
 
 def _time_limit_s(step: Step) -> float:
-    """The step's time limit including retries, or 0 if it sets no timeout."""
+    """Return the seconds that all attempts of a step may take, plus a margin, or 0 without a timeout."""
     return 0.0 if step.timeout is None else seconds(step.timeout) * (1 + step.retries) + _MARGIN_S
 
 
@@ -189,7 +189,11 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 
 def _watch_edits(desired: Desired, view: ClusterView, context: ApplyContext) -> dict[str, EditWatch]:
-    """Start recording a command's edits in its own cluster, and in each cluster whose steps it waits for."""
+    """Start watching which Kubernetes objects an `exec` step's command changes, by cluster.
+
+    This covers the step's own cluster, and each cluster whose steps it waits for. A cluster whose objects
+    cannot be read is left out.
+    """
     resource = _resource_of(desired)
     earlier = awaited_steps(desired.key, context.desired)
     earlier[resource.cluster] = keys_before(desired.key, view.steps)
@@ -211,9 +215,10 @@ def _cannot_repeat(resource: StepResource, view: ClusterView, context: ApplyCont
 
 
 def _view(resource: StepResource, context: ApplyContext) -> ClusterView:
-    """Return the cached view of the step's cluster, or a new one if the step reads runtime values.
+    """Return the cached `ClusterView` of the step's cluster, or a new one if it may be out of date.
 
-    Any cluster's steps may have changed those values, such as captures.
+    A new one is made if the step's templates read runtime values, such as captures, because the steps of any
+    cluster may have changed them.
     """
     if resource.cluster not in context.cache or resource.reads or resource.sources:
         kube = context.kube(resource.cluster)
@@ -245,7 +250,10 @@ def prune_leftovers(key: Key, left: ApplyIntent, context: ApplyContext, stopped_
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    """Remove the step's Helm releases, its outputs and the objects that it was the last to apply."""
+    """Remove the step's Helm releases, its outputs and the objects that it was the last to apply.
+
+    Its undo commands run too. If the cluster that held its objects is gone, only those commands run.
+    """
     if observed.needs_lab and is_lost(str(observed.key.cluster), observed.id, context):
         run_undos(context.outputs, context)  # the rest goes with the cluster
         return

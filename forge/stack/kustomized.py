@@ -78,9 +78,12 @@ def images_in(value: object) -> Iterator[str]:
 
 
 class _Dumper(yaml.SafeDumper):
-    """A YAML dumper that quotes the strings which Go may read as numbers.
+    """The YAML dumper for the objects that Forge passes to kustomize.
 
-    Plain words stay unquoted, because a patched value inherits the quotes.
+    It quotes every string except plain words, such as `nginx`, and quantities, such as `500m`, because
+    kustomize's Go parser might read the others as numbers. The exceptions exist because kustomize keeps a
+    field's quotes when one of the step's `patches` replaces its value, so a patched number could become a
+    string.
     """
 
 

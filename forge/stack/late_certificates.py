@@ -15,7 +15,10 @@ from forge.plan.values import Desired, Key, Need
 
 
 def late_keys(desired: Mapping[Key, Desired]) -> list[Key]:
-    """Return the keys of the certificates with templated names. Those of their Secrets come first."""
+    """Return the keys of the certificates whose names contain templates, and of their Secrets.
+
+    The keys of the Kubernetes Secrets that hold such certificates come first.
+    """
     leaves = [key for key, d in desired.items() if isinstance(d.resource, LeafResource) and d.resource.reads]
     secrets = [
         key

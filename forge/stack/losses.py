@@ -27,9 +27,10 @@ from forge.stack.recreate import is_recreatable
 
 
 def dropped_objects(record: Recorded, view: ClusterView | None, kube: Kube, owner: Owner) -> Iterator[Loss]:
-    """Yield a loss for each object with data that a step applied earlier, and that no step declares now.
+    """Yield a data loss warning for each object with data that pruning would delete.
 
-    *view* is None if the cluster has no steps left.
+    These are the objects, such as PersistentVolumeClaims, that the step of *record* applied earlier and that
+    no step declares any more. *view* is None if the cluster has no steps left.
     """
     for ref in delete.with_data(_deletable(record), kube):
         if view is not None and _is_declared(record, ref, view):
@@ -44,9 +45,10 @@ def _deletable(record: Recorded) -> list[ObjectRef]:
 
 
 def _goes_with_its_step(live: Object, owner: Owner) -> bool:
-    """Whether removing its step deletes an object.
+    """Whether Forge or helm would delete a live object when the step that recorded it is removed.
 
-    Foreign objects, `crds/` and helm's `keep` objects stay.
+    An object of a Helm release is deleted unless it has `helm.sh/resource-policy: keep`. Any other object is
+    deleted only if it has this lab's labels, which a CRD from a chart's `crds/` lacks.
     """
     if release_of(live) is not None:
         return annotation(live, "helm.sh/resource-policy") != "keep"
@@ -54,14 +56,20 @@ def _goes_with_its_step(live: Object, owner: Owner) -> bool:
 
 
 def recorded_objects(record: Recorded) -> Iterator[Loss]:
-    """Yield a loss for each recorded object that may hold data, when the cluster is not running."""
+    """Yield a data loss warning for each of a step's recorded objects whose kind may hold data.
+
+    It reads only the state record, and so works while the cluster is not running.
+    """
     for ref in filter(losses.holds_data, _deletable(record)):
         may_be_a_charts_crd = bool(record.releases) and ref.kind == "CustomResourceDefinition"
         yield replace(losses.object_loss(ref), is_conditional=may_be_a_charts_crd)
 
 
 def recreated_objects(record: Recorded, kube: Kube) -> Iterator[Loss]:
-    """Yield a loss for each of a step's objects that `up --replace` deletes with its volume claims."""
+    """Yield a data loss warning for each of a step's objects that `up --replace` deletes with its data.
+
+    An example is a StatefulSet whose volume claims are deleted with it.
+    """
     for ref in delete.with_data(_deletable(record), kube):
         if is_recreatable(ref):
             yield losses.object_loss(ref)
@@ -75,7 +83,11 @@ def _is_declared(record: Recorded, ref: ObjectRef, view: ClusterView) -> bool:
 
 
 def dropped_outputs(record: Recorded, declared: frozenset[StepOutput], lab: LabAdapters) -> Iterator[Loss]:
-    """Yield the step's files and undo commands that are not among the *declared* outputs."""
+    """Yield a data loss warning for each output of a step whose cleanup may delete data.
+
+    These are the undo commands and the files that a command wrote, if they are in *record*, still exist, and
+    are not among the *declared* outputs. A file that Forge can render again is no loss.
+    """
     files = lab.files.within(ANY_ROOT).unwatched()
     for output in record.outputs:
         loss = losses.output_loss(record.key, output)

@@ -171,7 +171,10 @@ def _yaml_problem(error: Exception, file: str, line: int) -> _Problem:
 
 
 def _expand_lists(value: object, place: str) -> Iterator[tuple[Any, str]]:
-    """Yield a List's items recursively, or the value itself."""
+    """Yield (object, source location) for each item of a Kubernetes List, recursively.
+
+    A value that is not a List, or a typed one such as a PodList, is yielded as it is.
+    """
     kind = value.get("kind") if isinstance(value, dict) else None
     items = value.get("items") if isinstance(value, dict) else None
     if kind == "List" and items is None:
@@ -211,7 +214,10 @@ def _object_error(obj: object) -> str:
 
 
 def _is_segment(text: str) -> bool:
-    """Whether the name is usable as an API path segment. The server validates the rest."""
+    """Whether an object's name or namespace is safe as one segment of an API URL.
+
+    The API server checks the other naming rules.
+    """
     return text not in ("", ".", "..") and not set(text) & set("/%? #\n\r")
 
 

@@ -12,7 +12,8 @@ from forge.plan.values import Recorded
 class DefaultNamespaces:
     """Chooses the namespace of objects and Helm releases whose step specifies none.
 
-    An existing one keeps the namespace in its record. A new one gets that of the kubeconfig context.
+    An object or release that the lab has applied before keeps the namespace recorded in the lab's state. A
+    new one gets the namespace of the kubeconfig context.
     """
 
     def __init__(self, current: str = "default", records: Iterable[Recorded] = ()) -> None:

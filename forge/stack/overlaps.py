@@ -77,9 +77,9 @@ class StepOverlaps:
     def _linked_by_edits(self, key: Key, *, is_edited: bool) -> Iterator[Key]:
         """Yield the steps that must run with step *key*, because an `exec` command edits a step's objects.
 
-        A command runs again after the step whose objects it edits. That step runs again before the command,
-        so that the command never sees its own earlier result. An unchanged command with `unless` needs no
-        such reset.
+        If a command has edited the objects of step *key*, that command is yielded, to repeat its edits. If
+        step *key* is itself such a command, the steps whose objects it edited are yielded, so that it never
+        sees its own earlier result. An unchanged command with `unless` needs no such reset.
         """
         yield from (other for other in self._editors.get(str(key), ()) if other != key)
         step = self._steps.get(key)

@@ -34,7 +34,9 @@ def created_at(run: Object) -> str:
 def judge_run(run: Object, verdict: Verdict, owners: Sequence[Object], last_success: str = "") -> Verdict:
     """Return the verdict on an operator's Job or run-once pod, softened if it should not fail the lab.
 
-    A failure does not count if an owner is ready or has a schedule, or if a later run has succeeded.
+    A failure does not count if an owner is ready or has a schedule. Nor does it if a later run has succeeded,
+    unless the topmost owner reports a problem. A failed pod also does not count if its workflow has
+    succeeded, and counts as still starting while the workflow runs.
 
     Args:
         owners: The custom resources that own the Job or pod, starting with its direct owner.

@@ -78,8 +78,8 @@ class PodContainer:
     def last_crash(self) -> ContainerExit | None:
         """Return the container's last exit if it was a crash, and otherwise None.
 
-        An exit that an update or a restart of the node caused is no crash. An exit with 0 is one only for a
-        container that must keep running.
+        An exit is no crash if it was caused by an image update, the pod's deletion or a restart of the node.
+        An exit with code 0 is a crash only for a main container of a pod with `restartPolicy: Always`.
         """
         ended = self._termination
         if not ended.get("finishedAt") or self.pod["metadata"].get("deletionTimestamp"):

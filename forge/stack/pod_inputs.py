@@ -10,7 +10,10 @@ from typing import Final
 from forge.plan.objects import Object
 
 RESTART_ON_MOUNT_CHANGE: Final = "dev.praxis.forge/restart-on-mount-change"
-"""Annotation of a workload or its pod template: "true" makes mounted ConfigMaps and Secrets inputs too."""
+"""The annotation that makes Forge restart a workload when a mounted ConfigMap or Secret changes.
+
+It must be "true" on the workload or on its pod template.
+"""
 
 IMAGE: Final = "image"
 _PREFIXES: Final = {"ConfigMap": "configMap", "Secret": "secret"}

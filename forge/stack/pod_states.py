@@ -31,7 +31,10 @@ It is low, because each restart adds ten seconds or more of back-off.
 
 
 def pod_states(pod: Object, builds: Mapping[str, Collection[str]] | None = None) -> list[ContainerState]:
-    """Convert the status of each of a pod's containers into input for `readiness.judge`.
+    """Convert the status of a pod's containers into input for `readiness.judge`.
+
+    The list ends at the first init container that has not completed, other than a sidecar. It has a single
+    entry for the whole pod if the pod was evicted, reports no containers, or is being restarted in place.
 
     Args:
         builds: For each container whose image the lab builds, by name, the image ids that count as current.
@@ -123,5 +126,8 @@ def _without_containers(name: str, status: Object) -> ContainerState:
 
 
 def _seconds(timestamp: str | None) -> float:
-    """Convert a Kubernetes timestamp to Unix seconds, rounding up, because its fraction was cut off."""
+    """Convert a Kubernetes timestamp to Unix seconds, or return 0 if there is none.
+
+    One second is added, because Kubernetes cuts off the fraction.
+    """
     return datetime.fromisoformat(timestamp).timestamp() + 1 if timestamp else 0.0

@@ -1,4 +1,7 @@
-"""Delete the objects, Helm releases and files that a step has dropped, unless another step takes them."""
+"""Delete the objects, Helm releases and files that a step created and has stopped declaring.
+
+Anything that another step takes over is kept.
+"""
 
 from __future__ import annotations
 
@@ -65,10 +68,11 @@ def prune(
 def _prune_releases(
     key: Key, releases: Iterable[HelmRelease], step: StepResource, view: ClusterView, context: ApplyContext
 ) -> tuple[list[HelmRelease], list[ObjectRef]]:
-    """Uninstall the releases that no step declares. Return the declared ones, and the rescued objects.
+    """Uninstall those of a step's dropped Helm releases that no step declares.
 
-    An object that another step declares is rescued: it leaves its release first, so that it outlives it.
-    A release that another lab has taken is forgotten, and stays installed.
+    Returns the releases that stay because a step declares them, and the objects that were moved out of an
+    uninstalled release because another step or a later chart declares them. A release that now belongs to
+    another lab stays installed, and is not returned.
     """
     kept = []
     rescued: list[ObjectRef] = []
@@ -100,9 +104,10 @@ def remove_all(key: Key, dropped: ApplyIntent, context: ApplyContext) -> None:
 def _keep_own_and_unmark_others(
     key: Key, refs: Iterable[ObjectRef], kube: Kube, context: ApplyContext
 ) -> list[ObjectRef]:
-    """Of the objects that the step was the last to apply, return those that belong to this lab.
+    """Return those of *refs* that belong to this lab and that step *key* was the last to apply.
 
-    One that belongs to no lab is the user's. It stays, and only the step's annotation is removed from it.
+    An object that the step applied last but that belongs to no lab is the user's. It is not returned, and the
+    step's annotation is removed from it in the cluster.
     """
     owned = []
     for ref in {ref.identity: ref for ref in refs}.values():
@@ -136,7 +141,11 @@ def _delete(refs: Collection[ObjectRef], cluster: str, context: ApplyContext) ->
 
 
 def _unshared(key: Key, outputs: Collection[StepOutput], context: ApplyContext) -> list[StepOutput]:
-    """Return the outputs that no other step has recorded. A zone belongs to a cluster, a file to the lab."""
+    """Return those of step *key*'s outputs that no other step has recorded too.
+
+    For a file, the steps of all clusters count. For a DNS zone, only those of the same cluster do. Steps that
+    are being removed never count.
+    """
     if not outputs:
         return []
     shared = set()

@@ -23,7 +23,10 @@ def is_recreatable(ref: ObjectRef) -> bool:
 
 
 def delete_for_recreation(task: StepTask, ref: ObjectRef) -> bool:
-    """Delete one of the lab's objects if the step is being replaced, and return whether it is gone."""
+    """Delete one of the lab's objects for `up --replace`, and return True if it was deleted.
+
+    Nothing is deleted unless the step is being replaced. Namespaces, CRDs, volumes and claims always stay.
+    """
     if not task.recreate:
         return False
     if not is_recreatable(ref):

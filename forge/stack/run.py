@@ -78,9 +78,10 @@ def _timeout_s(step: steps.BaseStep) -> float | None:
 def _run_with_retries(
     rendered: RenderedStep, task: Callable[[Deadline], StepTask], outer: Deadline
 ) -> StepResult:
-    """Run a rendered step, retrying up to `retries` times.
+    """Run a rendered step, and retry it after a failure, up to `retries` times.
 
-    Attempts share one timeout. It restarts only when an attempt fails after using it up, as a wait does.
+    All attempts share the step's `timeout`. Only after an attempt that has used it up and then failed, as a
+    `wait` step does, the next attempt gets a full timeout again.
     """
     step = cast("RunnableStep", rendered.step)  # as is every type in STEP_TYPES
     is_retry = False
@@ -114,8 +115,8 @@ def _run_with_retries(
 def _is_failure(error: ForgeError) -> bool:
     """Whether an error is a step's own failure, which may be retried.
 
-    A usage error, a cancellation and FG0758 (stopped at the step's timeout) are not. A `wait` step that runs
-    out of time is.
+    A `wait` step whose condition was not met in time is such a failure. A usage error, a cancellation and
+    FG0758, which means that Forge stopped the step at its timeout, are not.
     """
     return isinstance(error, OperationFailed | Unhealthy) and error.code != _TIMED_OUT
 

@@ -22,7 +22,10 @@ def secret_path(name: str) -> str:
 
 
 def service_env(service: Service, files: Files) -> dict[str, str]:
-    """Return a service's variables. Raises FG0732 for a missing env file, and FG0104 for a malformed one."""
+    """Return a service's environment variables, from its env files, `env` and generated secrets.
+
+    A later source in that list wins. Raises FG0732 for a missing env file, and FG0104 for a malformed one.
+    """
     env = dict(pair for path in service.env_file for pair in read_env_file(path, files))
     secrets = {
         key: read_text(secret_path(name), files).rstrip("\r\n") for key, name in service.secrets.items()

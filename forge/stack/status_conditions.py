@@ -48,7 +48,10 @@ def conditions_of(obj: Object, part: Object | None = None) -> list[StatusConditi
 
 
 def all_conditions(obj: Object) -> list[StatusCondition]:
-    """Return the status's conditions, and those nested in its lists, as a route has them for each parent."""
+    """Return an object's `status.conditions`, and the conditions nested in its status's lists.
+
+    An HTTPRoute, for example, has conditions for each entry of `status.parents`.
+    """
     found = conditions_of(obj)
     for entries in status_of(obj).values():
         for entry in entries if isinstance(entries, list) else ():
@@ -106,9 +109,11 @@ def _is_behind(report: Object, obj: Object) -> bool:
 
 
 def _has_status_raised_generation(obj: Object) -> bool:
-    """Whether the last write was the operator's report, to a CRD without a status subresource.
+    """Whether an operator's own status update may be what last raised a resource's generation.
 
-    The API server counts that write as a generation, so a current report is always one behind.
+    If a CRD has no status subresource, the API server raises `metadata.generation` on status writes too, so
+    that even a current `observedGeneration` is one behind. This is assumed if `managedFields` shows such a
+    status write that is no older than the last edit of `spec`.
     """
     reported_at = ""
     edited_at = ""

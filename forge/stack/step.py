@@ -1,6 +1,7 @@
 """The interface of every step type. The types are in forge/stack/steps, and are registered in spec/steps.py.
 
-A step's dump is its fingerprint. Give a new field `exclude_if`, so that recorded steps do not run again.
+A step's serialized fields go into its fingerprint. A new field therefore needs pydantic's `exclude_if` for
+its default, or else the steps of existing labs would look changed and run again.
 """
 
 from __future__ import annotations
@@ -91,14 +92,18 @@ class StepType(BaseStep):
     RERUNS: ClassVar[bool] = False
     """True if the step runs again whenever an earlier step of its stack does.
 
-    Such a step reads live state or remote files.
+    Such a step reads live state or remote files. A step for which `is_self_contained` is true is an
+    exception.
     """
     ONLY_WAITS: ClassVar[bool] = False
-    """True if the step changes nothing. A for-each that contains one reruns after earlier steps."""
+    """True if the step only waits, and changes nothing in the cluster.
+
+    A for-each that contains such a step runs again whenever an earlier step of its stack does.
+    """
     RUNS_COMMAND: ClassVar[bool] = False
     """True if the step runs a command, which may change any file or object."""
     USES_PROGRAMS: ClassVar[bool] = False
-    """True if the step may talk to the lab's programs, so that it must wait for earlier steps' rollouts."""
+    """True if the step may talk to workloads in the lab, so that it must wait for earlier rollouts."""
     DECLARES_NOTHING: ClassVar[bool] = False
     """True if the step never has objects or outputs, so pruning need not wait to render it."""
 
@@ -135,9 +140,10 @@ class StepType(BaseStep):
         return {key: output.name for key, output in self.outputs().items() if output.kind == "file"}
 
     def effect(self, resource: StepResource) -> StepOutput | None:
-        """Return the file in which the step's undo command is saved, or None if it has no such file.
+        """Return the file in which the step's undo command would be saved, or None if its type has no undo.
 
-        A step with the same command gets the same file, and so takes the undo over.
+        The file's name is derived from the step's command. A step that moves in forge.yaml thus keeps its
+        saved undo.
         """
         return None
 
@@ -169,7 +175,11 @@ class StepType(BaseStep):
         return False
 
     def may_write_manifests(self) -> bool:
-        """Whether a manifest that is invalid now may be valid once this step has run."""
+        """Whether the step may write files that later steps apply as manifests.
+
+        If so, a later step's invalid manifest is only a warning before the run, because it may yet be
+        rewritten.
+        """
         return self.RUNS_COMMAND or bool(self.output_files())
 
     def refuses_foreign_objects(self) -> bool:
@@ -186,9 +196,10 @@ class StepType(BaseStep):
         return True
 
     def is_self_contained(self, files: Files | None) -> bool:
-        """Whether a step that `RERUNS` may be skipped after earlier steps, unless one runs a command.
+        """Whether the step's result does not depend on the cluster's state, as with a pinned Helm chart.
 
-        That is so if its result does not depend on the cluster's state, as with a pinned Helm chart.
+        Such a step runs again after an earlier step only if that one runs a command, even if its type sets
+        `RERUNS`.
         """
         return False
 
@@ -255,7 +266,11 @@ class StepType(BaseStep):
         return bool(self.outputs())
 
     def is_edited(self, sources: StepSources) -> bool:
-        """Whether one of the step's outputs now differs from what the step would write."""
+        """Whether the step must run again because its effect was changed outside Forge.
+
+        That is so if a file or DNS zone differs from what the step would write, or if its `unless` command
+        fails. The default is False.
+        """
         return False
 
     def keeps_its_file(self, sources: StepSources) -> bool:

@@ -37,7 +37,11 @@ def steps_of(cluster: str, desired: Mapping[Key, Desired]) -> dict[Key, StepReso
 def with_current_fingerprint(
     record: Recorded, desired: Desired | None, lab: LabAdapters, key: bytes
 ) -> Recorded:
-    """Update the fingerprint of an unchanged step that an earlier release recorded with another hash."""
+    """Return a step's state record, with a fingerprint from Forge 0.1 or 0.2 converted to today's hash.
+
+    This keeps an unchanged step from running again after an upgrade of Forge. Any other record is returned as
+    it is.
+    """
     step = desired and desired.resource
     if desired and desired.fingerprint not in ("", record.fingerprint) and isinstance(step, StepResource):
         with suppress(ForgeError):
@@ -135,7 +139,11 @@ def _has_untracked_release(record: Recorded, step: StepResource, view: Callable[
 
 
 def _superseded(record: Recorded, upgraded_later: Collection[HelmRelease]) -> set[ObjectRef]:
-    """Return a step's Helm objects from revisions that the lab itself has replaced, or replaces later."""
+    """Return a step's recorded Helm objects that are exempt from drift checks, because of a later upgrade.
+
+    They are the objects of a release in *upgraded_later*, and those of a revision that the step itself
+    replaced, as a for-each can.
+    """
     refs = list(filter(is_helm_ref, record.objects))
     revisions = last_revisions(refs)
     if not revisions:

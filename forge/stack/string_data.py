@@ -1,7 +1,8 @@
 """Write a Secret's `stringData` as `data`, and keep Secret values out of the API server's messages.
 
-The server stores `data` but records the writer as the owner of `stringData`. That writer then never loses a
-key to an edit, and cannot remove one.
+The API server stores `stringData` as `data`, but `managedFields` lists the writer as the owner of
+`stringData`. Another writer's edit of a key would then not show as drift, and an apply that omits a key would
+not remove it.
 """
 
 from __future__ import annotations

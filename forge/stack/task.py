@@ -21,7 +21,10 @@ from forge.stack.step import StepSources, StepType
 
 
 class RunnableStep(StepType):
-    """The base of every step type. Mark a type `@final`, so that mypy reports a method that it lacks."""
+    """The base class of every step type except for-each. It adds the abstract method `run`.
+
+    Mark a step type `@final`, so that mypy reports an abstract method that it lacks.
+    """
 
     @abstractmethod
     def run(self, task: StepTask) -> StepResult:
@@ -76,9 +79,10 @@ class StepTask:
         )
 
     def intend_outputs(self) -> tuple[StepOutput, ...]:
-        """Record the step's files before its command runs, and return them.
+        """Record the files that the step's command will write in the lab's state, and return them.
 
-        A file that is there already is recorded as found, so that it is not deleted with the step.
+        A file that already exists, and that no step of the lab has written, is recorded as found. It is then
+        not deleted with the step.
         """
         outputs = []
         for path in self.step.output_files().values():
@@ -88,7 +92,12 @@ class StepTask:
         return tuple(outputs)
 
     def write_output(self, path: str, data: bytes, mode: int = 0o644) -> tuple[StepOutput, ...]:
-        """Record and write the step's file. An identical one is left untouched, so watchers do not fire."""
+        """Record a file as the step's output in the lab's state, write it, and return the output.
+
+        A file that already has this content is left untouched, so that file watchers do not fire. If such a
+        file is the user's own, it is recorded as found, and so is not deleted with the step. Overwriting a
+        user's file is first checked against the deletion policy.
+        """
         output = StepOutput(FILE, path)
         is_identical = has_content(path, data, self.files)
         if is_users(path, self.context.records(), self.files):

@@ -40,7 +40,7 @@ Scope = Mapping[str, object]
 
 
 class TemplateFailed(OperationFailed):
-    """A template could not be rendered; the step it belongs to did nothing."""
+    """Raised when a `{{ }}` template cannot be rendered, or when its result is not valid for the step."""
 
 
 def scope(
@@ -74,7 +74,7 @@ def scope(
 
 
 class _Clusters(Mapping[str, object]):
-    """The template variable `clusters`. It is lazy, because looking up a cluster calls the engine."""
+    """The template variable `clusters`. It is lazy, because a lookup calls the container engine."""
 
     def __init__(self, environment: Environment, facts: RuntimeFacts) -> None:
         self._clusters = environment.spec.clusters
@@ -104,7 +104,10 @@ def _bundle(pem: str) -> dict[str, str]:
 
 
 def with_item(outer: Scope, item: object) -> Scope:
-    """The scope inside a for-each. An inner for-each replaces the outer item."""
+    """Return the template variables inside a for-each: those of *outer*, plus `item`.
+
+    In a nested for-each, the inner item hides the outer one.
+    """
     return {**outer, "item": item}
 
 

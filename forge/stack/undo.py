@@ -1,8 +1,8 @@
 """Save and run the commands that undo `exec` steps.
 
-An undo must work after its step has left forge.yaml, and its variables may be secret. So it is saved with the
-lab's secrets, and the state has only the file's name, as an output of the step. That name identifies what the
-step did, so a step that only moves keeps it.
+An undo command must work after its step has left forge.yaml, and its variables may be secret. So it is saved
+in a file beside the lab's secrets, and the lab's state records only the file's name, as an output of the
+step. The name is derived from the step's command, so a step that only moves in forge.yaml keeps its undo.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Undo:
         cluster_id, at: The id of the cluster for which the step ran, and the Unix time at which it ran.
         is_done: True if the `exec` step's main command succeeded. Otherwise a failing undo is only a warning.
         root, state_dir: The folder of forge.yaml and the state directory when the step ran. They are empty if
-            an earlier release saved the undo.
+            an earlier version of Forge saved the undo.
     """
 
     step: str
@@ -74,7 +74,8 @@ class Undo:
 def note_origin(files: Files, root: Path, state_dir: Path) -> None:
     """Write a moved lab's former folders into the saved undo commands that lack them.
 
-    Earlier releases did not save those folders, which are needed to update the paths in an undo command.
+    Earlier versions of Forge did not save those folders, which are needed to update the paths in an undo
+    command.
     """
     for name in files.folder(f".forge/{FOLDER}") or ():
         output = StepOutput(UNDO, f".forge/{FOLDER}/{name}")

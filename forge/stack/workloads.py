@@ -29,7 +29,10 @@ def _term(expression: Mapping[str, Any]) -> str:
 
 
 def managers_before_scaling(workload: Object) -> list[Object]:
-    """The workload's `managedFields`, without any claim on `spec.replicas` that an earlier fault left."""
+    """Return a workload's `managedFields`, without the ownership of `spec.replicas` by Forge's patches.
+
+    Forge's patches get that ownership when a fault scales the workload.
+    """
     return [_without_fault_claim(entry) for entry in workload["metadata"].get("managedFields") or ()]
 
 

@@ -51,7 +51,8 @@ class Unready:
 def started_hooks(record: Object, *, only_failed: bool = False) -> list[ObjectRef]:
     """Return the hook Jobs and Pods that helm has started, and has not recorded as successful.
 
-    helm saves its record before each hook but not after it, so such a hook may have finished since.
+    helm saves its record before each hook but not after it, so such a hook may have finished since. With
+    *only_failed*, only the hooks that are recorded as failed are returned.
     """
     phases = ("Failed",) if only_failed else _UNFINISHED
     refs: list[ObjectRef] = []

@@ -65,7 +65,10 @@ def _copies(chart: LocalChart, dependency: Dependency) -> list[str]:
 
 
 def _usable_copies(chart: LocalChart, dependency: Dependency) -> list[str]:
-    """Return a dependency's copies in `charts/`, except archives of another version than the pinned one."""
+    """Return the paths of the files in a chart's `charts/` folder that already provide a dependency.
+
+    If the dependency's version is pinned, archives of other versions are left out.
+    """
     pinned = _pinned(dependency).removeprefix("v")
     return [
         name

@@ -1,7 +1,8 @@
-"""Make helm own exactly the fields of a release's manifest, on which previews and drift detection rely.
+"""Make helm's field manager own exactly the fields that a release's manifest sets.
 
-A server-side apply by helm 4 leaves that state, except for `stringData`. Helm 3 patches instead: it also owns
-defaults, does not repair custom resources, and keeps the fields that an adopted object had before.
+Previews and drift detection rely on that. It is already so after a server-side apply by helm 4, except for a
+Secret's `stringData`. Helm 3 patches instead: it also owns defaults, does not repair custom resources, and
+keeps the fields that an adopted object had before.
 """
 
 from __future__ import annotations

@@ -24,7 +24,10 @@ from forge.stack.task import StepTask
 
 
 class ReleaseObjects:
-    """The live objects of a release's latest revisions, back to the last one that was superseded."""
+    """Holds a Helm release's live objects, and moves them between the release and other steps.
+
+    It covers the newest revisions, back to and including the last one that was superseded.
+    """
 
     def __init__(self, release: HelmRelease, kube: Kube) -> None:
         self.release = release
@@ -69,9 +72,10 @@ class ReleaseObjects:
             self._kube.patch(*ObjectRef.of(secret).address, change)
 
     def reclaim_fields(self, view: ClusterView) -> None:
-        """Make helm the owner of the fields that a step once set on the release's objects and has given up.
+        """Give helm the ownership of fields that Forge once applied to the release's objects.
 
-        Helm also gets the Secret keys that it wrote as `stringData`, so that it can remove them.
+        This happens for the objects that no step declares any more. Helm also gets the Secret keys that it
+        wrote as `stringData`, so that it can remove them.
         """
         for ref, live in self.live.items():
             is_modified = release_of(live) == self.release and has_forge_fields(live)
@@ -110,8 +114,9 @@ def take_from_chart(task: StepTask, ref: ObjectRef, manifest: Object, live: Obje
 
 
 def take_into_chart(task: StepTask, release: HelmRelease) -> bool:
-    """Hand the lab's existing objects that a chart declares to its Helm release, so that helm adopts them.
+    """Hand the lab's existing objects that a chart declares to its Helm release, for helm to adopt.
 
+    An object stays where it is if an earlier step declares it, or if another release's chart still has it.
     Returns True if any object was handed over.
     """
     adopted, earlier = False, task.view.inventory_before(task.resource)

@@ -114,7 +114,10 @@ def _chart_files(path: str, files: Files) -> dict[str, str]:
 
 
 def _merged(names: Iterable[str], paths: Mapping[str, str], files: Files) -> dict[str, object]:
-    """Return the fields of those of the named YAML files that the chart has. A later file wins."""
+    """Merge the top-level fields of a chart's YAML files, such as Chart.yaml and requirements.yaml.
+
+    Only strings and `dependencies` are kept. A missing file is skipped, and a later file wins.
+    """
     fields: dict[str, object] = {}
     for name in names:
         if name in paths:
@@ -123,7 +126,10 @@ def _merged(names: Iterable[str], paths: Mapping[str, str], files: Files) -> dic
 
 
 def _take_locked_version(entry: _Entry, locks: list[_Entry]) -> str:
-    """Remove *entry*'s lock from *locks* and return its version, or "". Each alias has a lock of its own."""
+    """Remove a dependency's entry from *locks*, those of Chart.lock, and return its version or "".
+
+    The entry is removed because a chart that is listed under several aliases has one entry for each.
+    """
     for position, lock in enumerate(locks):
         if lock.name == entry.name and lock.repository == entry.repository:
             return locks.pop(position).version
@@ -140,7 +146,10 @@ def _mapping(data: bytes) -> dict[str, object]:
 
 
 def _entries(document: Mapping[str, object]) -> list[_Entry]:
-    """Return the well-formed dependencies. Helm reports the others."""
+    """Return the well-formed items of `dependencies` in a parsed Chart.yaml or Chart.lock.
+
+    Malformed items are skipped, because helm reports them.
+    """
     listed = document.get("dependencies")
     if not isinstance(listed, list):
         return []
@@ -179,6 +188,9 @@ def _matches(rule: str, path: str, *, is_folder: bool) -> bool:
 
 
 def _from_go_glob(pattern: str) -> str:
-    """Translate for fnmatch, which negates a set with `!` instead of `^`, and has no backslash escapes."""
+    """Translate a Go glob pattern from `.helmignore` into a pattern for Python's fnmatch.
+
+    fnmatch negates a set with `!` instead of `^`, and has no backslash escapes.
+    """
     negated = pattern.replace("[^", "[!")
     return re.sub(r"\\(.)", lambda escape: glob.escape(escape[1]), negated)

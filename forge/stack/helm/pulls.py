@@ -16,7 +16,10 @@ _JUST_FAILED = "ErrImagePull"
 _RETRIED = (_JUST_FAILED, "ImagePullBackOff")
 _NEVER_PULLED = ("ErrImageNeverPull", "InvalidImageName")
 _RETRY_S = 20.0
-"""How long a pull must keep failing. The kubelet's first retry comes after ten seconds."""
+"""Seconds for which an image pull must keep failing before Forge stops helm.
+
+The kubelet's first retry comes after ten seconds.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -125,10 +125,11 @@ def apply_edits(task: StepTask, release: HelmRelease, chart: Sequence[Object]) -
 
 
 def _with_earlier_values(manifest: Object, before: Object) -> Object:
-    """Return a Secret's or ConfigMap's manifest with the values from *before* for the keys that both have.
+    """Return a Secret's or ConfigMap's manifest, keeping the values that its keys had in *before*.
 
-    Helm itself updates those values. A chart may `lookup` a password that its database already uses. Rendered
-    without a cluster, it makes a new one.
+    *before* is the manifest of a failed install, and any other kind is returned unchanged. Updating the
+    values is left to helm: a chart may `lookup` a password that its database already uses, but generates a
+    new one when Forge renders it without a cluster.
     """
     if manifest["kind"] not in ("Secret", "ConfigMap") or not manifest.get("data"):
         return manifest
@@ -137,7 +138,10 @@ def _with_earlier_values(manifest: Object, before: Object) -> Object:
 
 
 def _failed_attempts(release: HelmRelease, kube: Kube) -> list[Object]:
-    """Return the records of the newest revisions that have all failed, newest first."""
+    """Return the Secrets of a release's latest unbroken run of failed or pending revisions.
+
+    The newest comes first. The list is empty if the newest revision has any other status.
+    """
     failed = []
     for secret in revisions(release, kube):
         if _status(secret) != "failed" and not _status(secret).startswith("pending-"):

@@ -51,7 +51,7 @@ def _is_fixed(chart: LocalChart) -> bool:
 
 
 def _existing(paths: tuple[str, ...], files: Files) -> list[str]:
-    """Leave out the files that an earlier step has yet to write, and paths that are still templates."""
+    """Return the paths that exist, leaving out templates and files that a step has yet to write."""
     return [path for path in paths if "{{" not in path and files.exists(path)]
 
 

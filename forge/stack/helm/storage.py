@@ -20,7 +20,10 @@ _RECORD_NAME = re.compile(r"sh\.helm\.release\.v1\.(.+)\.v\d+")
 
 
 def record_ref(release: Object) -> ObjectRef:
-    """Return the Secret that stores this revision. `release` is the output of `helm status -o json`."""
+    """Return a reference to the Secret in which helm stores a release's revision.
+
+    *release* is the parsed output of `helm status -o json`.
+    """
     name = f"sh.helm.release.v1.{release['name']}.v{release['version']}"
     return ObjectRef("v1", "Secret", release["namespace"], name)
 

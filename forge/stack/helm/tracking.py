@@ -16,10 +16,11 @@ from forge.stack.task import StepTask
 def track_own(
     task: StepTask, release: HelmRelease, status: Object, crds: list[Object]
 ) -> tuple[ObjectRef, ...]:
-    """Return references to the live objects of one of the lab's releases, including its Secret.
+    """Return references for drift checks to the objects of a Helm release that the lab installed.
 
-    This also applies again, server-side, the objects that helm only patched, and removes Forge's labels from
-    those that the release has adopted.
+    They include the Secret that stores the revision, and the CRDs in *crds*. This also changes the cluster:
+    objects that helm only patched are applied again, server-side, and objects that the release has adopted
+    lose Forge's labels.
     """
     owner, kube = task.context.owner, task.kube
 

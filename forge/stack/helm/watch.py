@@ -39,7 +39,8 @@ _DIAGNOSED = 3
 class ReleaseWatch:
     """Reports what helm is waiting for during one step, and stops helm on a lasting failure.
 
-    The object is also the cancellation signal of the helm process.
+    A lasting failure is an image that cannot be pulled, or a failed hook. The watch is also the cancellation
+    signal of the helm process. It never stops helm for a failure if the step has `awaitReady: false`.
 
     Args:
         waits: True if helm runs with `--wait`.
@@ -159,7 +160,10 @@ class ReleaseWatch:
             self._reported = text
 
     def _remember_hook(self, unready: list[Unready]) -> None:
-        """Keep a hook's output whenever its state changes. Its pods may be deleted as soon as it fails."""
+        """Save the events and logs of an unfinished Helm hook whenever the status of its pods changes.
+
+        The pods may be deleted as soon as the hook fails, and their logs with them.
+        """
         for hook in unready:
             if not hook.is_hook:
                 continue
@@ -169,7 +173,11 @@ class ReleaseWatch:
             self._last_hook = hook
 
     def _diagnostics(self, one: Unready, pod: str = "") -> tuple[str, ...]:
-        """Return the events and last log lines. For a hook whose pods are gone, return the remembered log."""
+        """Return the Kubernetes events and last log lines of an object that helm is waiting for.
+
+        A hook's log is remembered, and is returned even after its pods are gone, unless *pod* asks for one
+        pod.
+        """
         lines = diagnostics(self._task.kube, [one.live] if one.live else [], one.pods, pod)
         has_log = any(not line.startswith(("event of pod ", "event: ")) for line in lines)
         if one.is_hook and has_log:

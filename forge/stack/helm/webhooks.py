@@ -1,6 +1,7 @@
 """Retry a Helm release while an admission webhook is still starting, as a manifest step does.
 
-Each run of helm makes a revision and repeats the chart's hooks. So dry runs find out when to try again.
+Each run of helm makes a revision and repeats the chart's hooks. So Forge first repeats server-side dry runs
+of the chart's objects, and runs helm again once the webhook answers those.
 """
 
 from __future__ import annotations

@@ -20,7 +20,7 @@ from forge.stack.task import RunnableStep, StepResult, StepTask
 
 @final
 class CoreDnsForwardStep(RunnableStep):
-    """Makes the cluster's DNS forward a zone."""
+    """Configures the cluster's CoreDNS to forward the queries for a DNS zone to other servers."""
 
     type: Literal["core-dns-forward"] = Field(description="Forward a DNS zone.")
     zone: AnyZone = Field(description="DNS zone; may be a single label.")

@@ -145,10 +145,11 @@ class ExecStep(RunnableStep):
     def run(self, task: StepTask) -> StepResult:
         """Run the command on this machine or on each chosen node, except where `unless` succeeds.
 
-        This also saves the `undo` command, and returns the captured value. On this machine, the command runs
-        in forge.yaml's directory.
+        `unless` is ignored with `--replace`, and if the captured value or a file in `writes` is missing. This
+        also saves the `undo` command, and returns the captured value.
 
-        Its kubeconfig has every lab cluster as `kind-<prefix>-<name>`, with the step's cluster current.
+        On this machine, the command runs in forge.yaml's directory. Its kubeconfig has each of the lab's
+        running clusters as `kind-<prefix>-<name>`, with the step's cluster current.
         """
         sources, effect = task.sources, self.effect(task.resource)
         if task.recreate:
@@ -265,7 +266,11 @@ class ExecStep(RunnableStep):
         return bool(self.unless)
 
     def is_edited(self, sources: StepSources) -> bool:
-        """Whether the `unless` command fails or cannot be run, so that the step is due again."""
+        """Whether a step with `unless` is due again.
+
+        It is if the `unless` command fails or cannot be run, or if the captured value or a file in `writes`
+        is missing.
+        """
         deadline = Deadline(sources.cancel, seconds(self.timeout) if self.timeout else _GUARD_S)
         try:
             value = self._known_value(sources)

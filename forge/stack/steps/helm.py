@@ -123,9 +123,10 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         return HelmRelease(self.namespace or "", self.release)
 
     def run(self, task: StepTask) -> StepResult:
-        """Install or upgrade the release, and return its objects so that drift is detected.
+        """Install or upgrade the release, and return its objects so that drift can be detected.
 
-        A release that someone else installed is upgraded and judged, but never labelled, repaired or removed.
+        A release that someone installed without Forge is upgraded and checked for readiness, but never
+        labelled, repaired or removed. Raises NotOurs FG0765 if the release belongs to another lab.
         """
         release, context = task.view.namespaces.release(self.helm_release()), task.context
         client = HelmClient(
@@ -201,7 +202,10 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         return unserved_kinds(self.render_chart(release, sources).objects)
 
     def warnings(self, files: Files) -> Iterable[str]:
-        """Warn about a chart path relative to a parent directory, which helm would read as REPO/NAME."""
+        """Yield a warning if the chart's path exists only relative to a parent folder of forge.yaml.
+
+        helm would read such a path as REPO/NAME.
+        """
         candidates = (posixpath.join("../" * levels, self.chart) for levels in range(8))
         found = next(
             (path for path in candidates if files.within(ANY_ROOT).exists(f"{path}/Chart.yaml")), None
@@ -299,9 +303,11 @@ def _upgrade(
     *,
     owned: bool,
 ) -> None:
-    """Run `helm upgrade --install`, and repeat it after each failure that Forge can repair.
+    """Run helm to install or upgrade the release, and retry after the failures that Forge can handle.
 
-    Raises OperationFailed FG0740 if helm still fails.
+    It waits for a webhook that does not answer. For a release that is *owned* by the lab, it also retries
+    once after handing existing objects to the release, after resetting objects that helm could not patch, and
+    with `--force-conflicts`. Raises OperationFailed FG0740 if helm still fails.
     """
     release = client.release
     arguments, owner = chart_arguments(step.chart_options(), release, task.sources), task.context.owner
@@ -359,7 +365,8 @@ def _upgrade(
 def _next_command(task: StepTask, release: HelmRelease, arguments: list[str], *, owned: bool) -> list[str]:
     """Delete the hooks left by failed attempts, and return the helm command line for the next attempt.
 
-    That is `helm install --replace` if the lab's release was never deployed, and otherwise `helm upgrade
+    That is `helm install --replace` if the lab's release has only failed or was uninstalled, and otherwise
+    `helm upgrade
     --install`. For a release that is not *owned*, nothing is deleted.
     """
     if not owned:

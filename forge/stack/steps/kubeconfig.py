@@ -89,7 +89,10 @@ def _kubeconfig(access: ClusterAccess, token: str, step: KubeconfigStep, cluster
 
 
 def _token_expiry(token: str, otherwise: float) -> float:
-    """Read the JWT's expiry in Unix seconds, since the cluster may grant less time than requested."""
+    """Return a JWT's expiry in Unix seconds, or *otherwise* if the token has no readable expiry.
+
+    The cluster may grant a shorter lifetime than was requested.
+    """
     try:
         middle = token.split(".")[1]
         claims = json.loads(base64.urlsafe_b64decode(middle + "=" * (-len(middle) % 4)))

@@ -55,7 +55,8 @@ class KustomizeStep(ManifestFilesStep):
     def kustomized(self, sources: StepSources) -> bytes:
         """Return the built kustomization with the step's `images` and `patches` applied.
 
-        It builds on the folder itself, so that a patch may use an object's name from before `namePrefix`.
+        kustomize gets the kustomization's folder as its base, and not the built objects, so that a patch may
+        refer to an object by the name that it had before `namePrefix`.
         """
         return build_kustomized(sources.files.path(self.path), self.images, self.patches, sources)
 
@@ -64,7 +65,7 @@ class KustomizeStep(ManifestFilesStep):
 
 
 class _Kustomization(StepInput):
-    """The local files that a kustomization reads, including those of its bases and components."""
+    """A step's input that is a kustomization: all files in its folder and in those of its local bases."""
 
     def hashes(self, scope: Scope, files: Files) -> Iterator[tuple[str, str]]:
         files.path(self.name)  # only the bases may lie outside spec.root
@@ -73,9 +74,9 @@ class _Kustomization(StepInput):
 
 
 def _local_files(path: str, files: Files) -> Iterator[str]:
-    """Yield the path of each local file of a kustomization and of its bases, once.
+    """Yield the path of each file below a kustomization's folder and the folders that it refers to.
 
-    Remote bases are skipped.
+    Each path is yielded once. Remote bases are skipped.
     """
     pending, visited, listed = [path], set(), set()
     while pending:

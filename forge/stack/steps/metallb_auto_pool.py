@@ -22,7 +22,10 @@ from forge.stack.template import Scope
 
 _UNKNOWN_KIND = "FG0733"
 _CRD_RETRIES = 10
-"""How often to retry until MetalLB's CRDs are served. That adds up to about a minute."""
+"""How many times to retry applying the address pool while MetalLB's CRDs are not yet served.
+
+The retries add up to about a minute.
+"""
 
 
 @final

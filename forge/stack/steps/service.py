@@ -19,7 +19,7 @@ from forge.stack.step import StepSources
 
 @final
 class ServiceStep(ObjectMetadata, ApplyStep):
-    """Creates a Service for the pods of a deployment step."""
+    """Creates a TCP Service for the pods labelled `app: <name>`, such as those of a `deployment` step."""
 
     SHOWN = ("name",)
     TEMPLATED = ("labels", "annotations")

@@ -109,7 +109,11 @@ class WaitStep(WaitingStep):
         return f"{self.resource} -l {shlex.quote(self.selector)}" if self.selector else self.resource
 
     def cannot_repeat(self, view: ObjectLookup) -> bool:
-        """Whether this step waits for a Job that has been deleted, and whose outcome is unknown."""
+        """Whether this step waits for a Job that does not exist any more, and whose outcome is unknown.
+
+        The step must name the Job or have a selector. A deleted Job whose outcome is known is still found by
+        *view*.
+        """
         is_job = ("/" in self.resource or self.selector) and names_jobs(self.resource)
         return bool(is_job) and not view.find(self.resource, self.namespace, self.selector or "")
 
