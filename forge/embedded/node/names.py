@@ -53,9 +53,10 @@ def _spellings(name: str, namespace: str, pod: Host) -> list[str]:
 
 
 def _addresses(services: Sequence[Json], slices: Sequence[Json]) -> dict[tuple[str, str], list[str]]:
-    """Return the addresses of each Service, by name and namespace.
+    """Return the IP addresses of each Service, by name and namespace.
 
-    That is its cluster IP or, if it is headless, its ready endpoints.
+    That is its cluster IP or, if it is headless, its ready endpoints. A headless Service's ready endpoint
+    that has a hostname is also listed as `hostname.service`.
     """
     found = {}
     headless: dict[tuple[str, str], list[str]] = {}

@@ -1,4 +1,4 @@
-"""In-process object access by storage name, for the kubelet and controllers.
+"""An in-process client with which the kubelet and controllers read and write Kubernetes objects.
 
 Reads return shared documents that must not be modified. Writes go through `api.local`. Nothing awaits, so a
 read followed by a write is atomic.

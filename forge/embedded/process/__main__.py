@@ -74,7 +74,11 @@ def _exit_if_orphaned(parent: int | None) -> None:
 
 
 def _lock(files: wire.SupervisorPaths) -> int | None:
-    """Take the directory lock and return its descriptor, or None if another daemon is listening."""
+    """Lock the supervisor's directory and return the lock's descriptor.
+
+    Returns None if another daemon holds the lock and is listening. Exits if the lock stays held for 30
+    seconds and no daemon listens.
+    """
     fd = os.open(files.lock, os.O_RDWR | os.O_CREAT, 0o600)
     until = time.monotonic() + _LOCK_S
     while True:

@@ -32,10 +32,10 @@ _START_S = 60.0
 
 
 class SupervisorClient:
-    """A client for the supervisor daemon in *folder*.
+    """A client for the supervisor daemon that runs a lab's services and keeps its state in *folder*.
 
-    Mutating calls take a *scope*, the id with which the daemon labels its processes, in case they must start
-    it.
+    Methods that may have to start the daemon take a *scope*: the id with which the daemon labels its
+    processes.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -100,7 +100,8 @@ class SupervisorClient:
     def remove(self, name: str, identity: str, scope: str, grace_s: float) -> None:
         """Stop the process *name* and delete its record and logs, if its instance id is *identity*.
 
-        Succeeds if the process is already gone.
+        Does nothing if no process has that name. If the process has another id, it keeps running, and only
+        leftover files of *identity* are deleted.
         """
         if self.status(name) is not None:
             request = {"op": "remove", "name": name, "id": identity, "grace_s": grace_s}
@@ -130,11 +131,11 @@ class SupervisorClient:
         return code
 
     def links(self, *, reload: bool = False) -> dict[str, Any] | None:
-        """Return the daemon's report on the links between services, after reloading them if asked.
+        """Return the daemon's report on the network delays, loss and cuts between services.
 
-        See `Switch.report` for its content.
-
-        Returns None without a daemon. The daemon of an older Forge raises FG0506.
+        With *reload*, the daemon first rereads the file that lists them. See `Switch.report` for the content.
+        Returns None if no daemon is running. A daemon that is too old for this request causes OperationFailed
+        with code FG0506.
         """
         raw = self._request({"op": "links", "reload": reload})
         return None if raw is None else dict(raw["ok"])
@@ -149,13 +150,13 @@ class SupervisorClient:
         return None if raw is None else dict(raw["ok"])
 
     def bindings(self, name: str, *, offers_ports: bool = False) -> dict[str, Any] | None:
-        """Return a service's bound TCP ports and the sockets of the lab, which show where it listens.
+        """Return the daemon's data on which TCP ports a service has bound, to tell where it listens.
 
-        See `Network.bindings` for the content. Returns None if no daemon runs, the daemon is too old, or it
-        cannot see all of the service's sockets.
+        See `Network.bindings` for the content. Returns None if no daemon runs, the daemon is too old, the
+        service is not running, or the daemon cannot see all of the service's sockets.
 
-        With *offers_ports*, the daemon first relays the service's ports that have become free on the
-        machine's localhost.
+        With *offers_ports*, the daemon first makes the service's ports reachable on the machine's localhost,
+        where those port numbers have become free.
         """
         request = {"op": "bindings", "name": name, "offers_ports": offers_ports}
         try:
@@ -223,7 +224,11 @@ class SupervisorClient:
         raise _unreachable("it keeps exiting; see " + str(self._files.log))
 
     def _request(self, request: dict[str, Any], wait_s: float = 0.0) -> dict[str, Any] | None:
-        """Send a request. Returns None if no daemon responds, and raises the daemon's error if it fails."""
+        """Send a request to the supervisor daemon, and return its response.
+
+        Returns None if no daemon is listening, or it closes the connection without responding. Raises
+        OperationFailed on a timeout, and the daemon's own error if the request fails.
+        """
         try:
             raw = self._exchange({"protocol": wire.PROTOCOL, **request}, wait_s)
         except TimeoutError as error:
@@ -280,10 +285,10 @@ def _try_lock(lock: int) -> bool:
 
 
 def _daemon_environment() -> dict[str, str]:
-    """Return the daemon's environment.
+    """Return the environment variables with which the supervisor daemon is started.
 
-    PYTHONPATH selects this copy of Forge. The process marker is removed so that a lab in which the caller
-    runs does not claim the daemon.
+    PYTHONPATH selects this copy of Forge. PRAXIS_FORGE_ID is removed: if the caller is itself a process of a
+    lab, that lab would otherwise take the daemon for one of its own processes.
     """
     packages = str(Path(forge.__file__).parent.parent)
     path = os.pathsep.join(filter(None, (packages, os.environ.get("PYTHONPATH"))))

@@ -179,9 +179,11 @@ class SupervisorDaemon:
         return await exec_server.run(request, status.pid, adopt, client)
 
     def _adopt(self, name: str, pid: int, listener: int) -> None:
-        """Attach a command that an older Forge has started to a service's network and process tree.
+        """Make a `service exec` command with PID *pid* part of the service *name*.
 
-        *listener* is the number of the seccomp listener's descriptor in process *pid*.
+        The command then uses the service's network, and is stopped with the service. Only an older Forge,
+        which starts such commands itself, asks for this. *listener* is the number of the seccomp listener's
+        descriptor in process *pid*.
         """
         self._network.adopt(name, take_descriptor(pid, listener), Role.COMMAND)
         status = self._supervisor.status(name)

@@ -18,7 +18,7 @@ _IP_PKTINFO = 8
 
 
 class Datagrams:
-    """Relays UDP datagrams between services, through their links and faults.
+    """Relays UDP datagrams between services, applying the configured or injected delay and loss.
 
     Args:
         route: Given two service names, returns the traffic shaping from the first to the second and back.

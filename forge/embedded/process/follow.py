@@ -48,9 +48,10 @@ class LogLine:
 def read(
     folder: Path, *, tail: int | None = None, since: float | None = None, run: int | None = None
 ) -> Iterator[LogLine]:
-    """Yield existing lines, oldest first, optionally only the last *tail* or those of one *run*.
+    """Yield the lines already in a process's log *folder*, oldest first.
 
-    A missing directory yields nothing.
+    *run* selects the lines of one start of the process, *since* those from a Unix time on, and *tail* only
+    the last so many. A missing directory yields nothing.
     """
     with LogReader(folder, tail if run is None else None, _end(folder)) as reader:
         lines = _filter(reader.available(), since, run)
@@ -107,9 +108,10 @@ def parse(raw: bytes) -> LogLine | None:
 
 
 class LogReader:
-    """A cursor over log files, which stops at the optional (file number, offset) *end*.
+    """Reads a process's rotating log files in order, and remembers its position.
 
-    Its open file stays readable after rotation deletes it.
+    It starts at the last *tail* lines, or at the beginning, and stops at the optional (file number, offset)
+    *end*. Its open file stays readable after rotation deletes it.
     """
 
     def __init__(self, folder: Path, tail: int | None, end: tuple[int, int] | None = None) -> None:

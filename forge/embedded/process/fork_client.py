@@ -28,7 +28,10 @@ from forge.embedded.process import environ, linux, seccomp, wire
 
 _SERVER = Path(__file__).with_name("fork_server.py")
 _READ_AT_START = ("PYTHON", "LD_", "GLIBC_", "LOCPATH", "TZ", "OPENSSL_")
-"""Prefixes of the variables that the interpreter and C libraries read before a fork could set them."""
+"""Prefixes of the environment variables that Python and C libraries read only at start-up.
+
+Setting such a variable in a process that was forked from a running interpreter would have no effect.
+"""
 
 _IMPORT_S = 20.0
 """The seconds that a start waits for the fork server's imports.
@@ -52,10 +55,10 @@ class ForkServer:
 
 
 def find_server(program: str, env: Mapping[str, str]) -> ForkServer | None:
-    """Return the fork server that can start *program*, or None if it needs a plain exec.
+    """Return the settings of the fork server that can start *program*, or None if it needs a plain exec.
 
-    The program must be a script of this interpreter that has opted in to preloading, and *env* must not set a
-    variable that is read before a fork could set it.
+    The program must be a script of this interpreter that has opted in to preloading. *env* must not set a
+    variable that is only read at start-up, such as PYTHONPATH, unless the server gets it too, as with TZ.
     """
     common = environ.common(env)
     if any(name.startswith(_READ_AT_START) and name not in common for name in env):

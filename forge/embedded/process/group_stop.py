@@ -1,7 +1,8 @@
 """Stop a service gracefully by signalling each of its processes, in the order of stop_order.py.
 
 The first process of `redis-server >>log` or `npm start` is a wrapper that the signal ends at once, while the
-server still saves its data. So the run lasts until its last process has ended. A process that a signal
+server still saves its data. So the service counts as running until its last process has ended. A process that
+a signal
 handler starts, such as a last backup, gets the rest of the grace period but no signal.
 
 Meanwhile the supervisor adopts the orphans. Under Yama, as on Ubuntu, it may only serve the socket calls of

@@ -1,7 +1,8 @@
-"""Wait for a datagram on behalf of a blocking `recvfrom`, so that its source can be translated.
+"""Hold a process's blocking `recvfrom` until a datagram arrives, to translate its source address.
 
-A thread that waits for the supervisor takes no signal and has no timeout. So the supervisor watches for both.
-It leaves the call to the kernel when a signal is pending, and when no reply has come for some seconds.
+While the supervisor holds an intercepted call, neither signals nor the socket's timeout end that call, so the
+supervisor watches for both. A timeout is answered with EAGAIN. The call is handed back to the kernel if a
+signal is pending, or after 10 seconds on a socket without a timeout.
 """
 
 from __future__ import annotations

@@ -72,9 +72,10 @@ class HostFront:
         steer(front, len(self.inodes), takes_strangers=True)
 
     def follow(self, route: Route) -> None:
-        """Apply the delays and loss of *route* to new connections.
+        """Apply the delay and packet loss of *route* to connections that this relay accepts from now on.
 
-        While the link is cut, the backlog is kept full, so that the kernel drops them.
+        While the route is cut, the relay keeps its listen backlog full, so that the kernel ignores new
+        connection attempts.
         """
         self._route = route
         if route.stalls_streams and self._plug is None:

@@ -1,10 +1,12 @@
-"""Apply the faults between one service and this machine, the peer `host`.
+"""Apply network faults to the traffic between one service and programs on this machine.
 
-A program of this machine reaches a service in three ways:
+A fault calls this machine `host`. Its programs reach a service in three ways:
 
-    a published or borrowed port    is a relay already, which follows the fault
-    a new, direct connection        goes to a relay that shares the listener's address (host_front.py)
-    an open, direct connection      is cut in the service's own socket; it cannot be delayed
+- A port on the machine's localhost already has a relay, which applies the fault.
+
+- A new connection to the service's own address goes to a relay that shares that address (host_front.py).
+
+- An open connection to that address is cut in the service's own socket. It cannot be delayed.
 """
 
 from __future__ import annotations
@@ -67,7 +69,10 @@ class HostLink:
         return relay
 
     def follow(self, route: Route) -> None:
-        """Apply the delay, loss or cut in *route* to open and new connections from this machine."""
+        """Apply the delay, loss or cut in *route* to the traffic between this machine and the service.
+
+        A connection that is already open and has no relay can only be cut, not delayed.
+        """
         if route == self.route == DIRECT:
             return
         if route != self.route:
@@ -94,10 +99,11 @@ class HostLink:
         self._error = ""
 
     def before_bind(self, own: socket.socket, port: int) -> None:
-        """During a fault, make a TCP socket that a service is binding drop packets from outside the lab.
+        """During a fault, make a TCP socket that the service is binding drop packets from outside the lab.
 
-        The socket stays that way until a `HostFront` relay shares its address. Any such relay on *port* is
-        closed first, so that the bind finds the port free.
+        Otherwise programs on this machine could connect to it and escape the fault. The socket takes them
+        again once a `HostFront` relay, which applies the fault, shares its address. An existing relay on
+        *port* is closed first, so that the bind finds the port free.
         """
         if self.route == DIRECT or own.type != socket.SOCK_STREAM:
             return

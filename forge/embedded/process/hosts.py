@@ -12,7 +12,7 @@ LOCALHOST = "127.0.0.1"
 Names = Mapping[str, Sequence[str]]
 """The DNS table of a lab: the IP addresses of each lower-case host name.
 
-A reverse lookup of an address gives the first name that has it.
+A reverse lookup gives the first name that has that address and no other.
 """
 
 

@@ -1,8 +1,9 @@
 """Decide where a service's or pod's listener is bound, and what `localhost` means to it. No I/O.
 
-A host is a service or a pod. All hosts share the loopback interface. So a listener on all addresses takes its
-host's own address instead, and `localhost` is a table. A host's own listener comes first, as in a container.
-Otherwise the only listener of the lab on that port answers, as it would among plain processes.
+All services and pods share the machine's loopback interface. So a socket that asks for 0.0.0.0 is bound to
+the own loopback address of its service or pod, and connections to `localhost` are looked up in a table of
+listeners. The caller's own listener comes first, as in a container, and then the service that publishes the
+port. Otherwise the lab's only listener on that port answers, as it would among plain processes.
 """
 
 from __future__ import annotations
@@ -98,7 +99,8 @@ class Listeners:
 
         The caller's own listener on the port comes first, and then the service that publishes the port.
         Otherwise the lab's only listener on the port answers, and several are refused as ambiguous. If the
-        lab has none, the connection goes to the machine's localhost.
+        lab has none, the connection goes to the machine's localhost. It is also refused if the chosen
+        listener's process has exited, or listens only in the other IP family.
 
         Args:
             publisher: The service that publishes this port on the machine, if any.

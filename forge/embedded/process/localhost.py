@@ -1,4 +1,7 @@
-"""Give each service or pod its own listeners and its own `localhost`; see listeners.py."""
+"""Emulate a separate `localhost` and separate ports for each service or pod, as containers have.
+
+This module redirects their `bind` and `connect` calls to the addresses that listeners.py chooses.
+"""
 
 from __future__ import annotations
 
@@ -84,7 +87,11 @@ class Localhost:
         return code
 
     def _add_twin(self, new: Listener, port: Port) -> None:
-        """Record as a listener the socket that got this port from a bind to port 0 in the other IP family."""
+        """Record the process's other socket on *port* as a listener, if it got that port by binding port 0.
+
+        A server may bind port 0 in one IP family, and then the resulting port in the other. *new* is that
+        second socket.
+        """
         for free_port, twin, inode in self._on_free_ports:
             is_twin = (free_port, twin.process) == (port, new.process) and twin.address[
                 0
@@ -94,7 +101,10 @@ class Localhost:
                 self._bound.setdefault(twin.process, {})[inode] = port.number
 
     def _clashes(self, new: Listener, port: Port, own: socket.socket) -> bool:
-        """Whether a bind would fail with EADDRINUSE in a container, as 127.0.0.1 does beside 0.0.0.0."""
+        """Whether the service or pod already has a listener that would make this bind fail in a container.
+
+        For example, binding 127.0.0.1 gives EADDRINUSE there while 0.0.0.0 is bound on the same port.
+        """
         for rival in self._listeners.rivals(new, port):
             is_lent_since = rival.address in ((LOCALHOST, port.number), (LOCALHOST_6, port.number))
             if is_lent_since and borrowed_ports.is_borrowed(*port):
@@ -181,9 +191,9 @@ class Localhost:
     def _offer_to_machine(self, port: Port) -> None:
         """Relay a port of the machine's localhost to the lab's listener on that port, or stop doing so.
 
-        The port is relayed if exactly one service or pod listens on it, with a wildcard address, and the
-        machine's port is free. While that process is down the port stays claimed, or its clients would reach
-        another copy of the lab.
+        The port is relayed if exactly one service or pod listens on it, with a wildcard address, no service
+        publishes it, and the machine's port is free. While that process is down the port stays claimed, or
+        its clients would reach another copy of the lab.
         """
         endpoints: dict[str, list[Address]] = {}
         process = ""

@@ -64,7 +64,10 @@ class LogWriter:
         self._append(run, stream, lines, now)
 
     def end_run(self, run: int, now: float) -> None:
-        """Flush the run's unterminated lines."""
+        """Write out the last output of an exited process that did not end in a newline.
+
+        *run* is the number of the process's start to which that output belongs.
+        """
         for stream, rest in self._rest.items():
             self._rest[stream] = b""
             self._append(run, stream, [rest] if rest else [], now)

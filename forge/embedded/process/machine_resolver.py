@@ -1,4 +1,4 @@
-"""How this machine resolves names, and whether its lookups pass the lab's name server."""
+"""Read this machine's DNS settings, and check whether a lookup would reach the lab's name server."""
 
 from __future__ import annotations
 
@@ -31,9 +31,10 @@ class ResolverSettings:
     options: tuple[str, ...]
 
     def upstream_of(self, address: str) -> str | None:
-        """Return the upstream DNS server for queries sent to *address*, or None if it is no resolver.
+        """Return the real DNS server for queries that a process sends to *address*.
 
         That is *address* itself if resolv.conf lists it, and the first listed server for Docker's 127.0.0.11.
+        Any other address gives None.
         """
         for server in self.servers:
             with contextlib.suppress(ValueError):
@@ -55,7 +56,10 @@ def settings(etc: Path = _ETC) -> ResolverSettings:
 
 
 def with_bare_names_first(env: Mapping[str, str]) -> dict[str, str]:
-    """Return *env* with the option that makes glibc try `db` before `db.SEARCH-DOMAIN`, as in Docker."""
+    """Return *env* with `ndots:0` added to RES_OPTIONS, as Docker sets it.
+
+    glibc then looks up a name such as `db` as it is, before it appends the DNS search domains.
+    """
     return {**env, "RES_OPTIONS": f"ndots:0 {env.get('RES_OPTIONS', '')}".strip()}
 
 

@@ -23,14 +23,19 @@ from forge.embedded.process import linux, procfs
 _RLIMIT_LOCKS = 10
 _PID_BITS = 22
 _TAG_BASE = 1 << 62
-"""The base of the RLIMIT_LOCKS values that tag a run's processes, far above any real limit."""
+"""The base of the RLIMIT_LOCKS values with which Forge tags the processes of a service.
+
+Linux ignores this limit and children inherit it, so it can serve as a tag. The base is far above any real
+limit.
+"""
 _FREEZE_S = 5.0
 
 
 def lead() -> None:
-    """Make this process a service's first process, which adopts orphans and passes a tag to its descendants.
+    """Make this process the first process of a service, so that Forge can find its descendants later.
 
-    The tag lets Forge find them all later. This takes no lock, so it may be called between fork and exec.
+    It becomes a subreaper, which adopts orphans, and gets a unique RLIMIT_LOCKS value that its descendants
+    inherit as a tag. This takes no lock, so it may be called between fork and exec.
     """
     linux.adopt_orphans()
     add(os.getpid(), os.getpid())
@@ -45,9 +50,10 @@ def add(pid: int, leader: int) -> None:
 
 
 def find(leader: int, ticks: int) -> list[int]:
-    """Return the living processes that *leader* started or that carry its tag, parents first.
+    """Return the PIDs of the living processes of the service whose first process is *leader*.
 
-    *ticks* is the leader's start time. The leader is included, unless it has exited.
+    These are the leader, the processes that have its tag (a unique RLIMIT_LOCKS value), and their
+    descendants. *ticks* is the leader's start time. Parents come first.
     """
     roots = [leader] if procfs.start_ticks(leader) == ticks else []
     tag = b" %d " % _tag(leader, ticks)

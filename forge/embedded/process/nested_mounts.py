@@ -36,7 +36,12 @@ def read(root: str) -> dict[str, str]:
 
 
 def record(root: str, sources: dict[str, str], targets: Collection[str]) -> None:
-    """Record the outer mounts' *sources* and the links to their entries. *targets* lists all mounts."""
+    """Save on disk which symlinks under *root* emulate mounts that have other mounts inside them.
+
+    `write_back` uses this record to find the files that the process has added or renamed. *sources* maps the
+    targets of those outer mounts to their sources, and *targets* lists all mounts. Nothing is saved if
+    *sources* is empty.
+    """
     if sources:
         links = {path: text for path, text in _links(root, sources).items() if path not in targets}
         inodes = {path: Path(root + path).lstat().st_ino for path in links}
@@ -66,7 +71,10 @@ def write_back(root: str) -> None:
 
 
 def _links(root: str, tops: Collection[str]) -> dict[str, str]:
-    """Return the destination of each symbolic link below the folders *tops*. Paths start at *root*."""
+    """Return the destination of each symbolic link below the folders *tops*, by the link's path.
+
+    Both *tops* and the links' paths are written as if *root* were `/`.
+    """
     links = {}
     for top in tops:
         for folder, folders, files in os.walk(Path(root, top.lstrip("/"))):
@@ -77,7 +85,11 @@ def _links(root: str, tops: Collection[str]) -> dict[str, str]:
 
 
 def _apply_renames(root: str, sources: dict[str, str]) -> None:
-    """Rename the entries of the sources whose links the process has renamed."""
+    """Rename files in the mounts' source directories to match the symlinks that the process renamed.
+
+    A mount with another mount inside it is emulated under *root* by one symlink for each file of its source,
+    so a rename by the process changes only the link.
+    """
     recorded = json.loads(_record(root).read_bytes())
     links = _links(root, sources)
     departed = {text: path for path, text in recorded.get("links", {}).items() if links.get(path) != text}
@@ -104,10 +116,11 @@ def _apply_renames(root: str, sources: dict[str, str]) -> None:
 
 
 def _replace_moved_links(sources: dict[str, str], departed: dict[str, str], inodes: dict[str, int]) -> None:
-    """Replace each link that the process moved into an existing folder of a source with the linked entry.
+    """Finish the moves of files from the top of an emulated mount into an existing folder of a source.
 
-    *departed* maps the destinations of the missing links to their former paths. The inode tells such a link
-    from one that the user made.
+    Such a file is only a symlink to the mount's source, so the process has moved the link. This replaces the
+    link with the real file. *departed* maps the destinations of the missing links to their former paths. The
+    inode tells such a link from one that the user made.
     """
     for path, text in _links("/", sources.values()).items():
         if text in departed and Path(path).lstat().st_ino == inodes[departed[text]]:

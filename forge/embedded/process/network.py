@@ -1,8 +1,9 @@
 """Give the processes of one supervisor the network that containers would have.
 
-A process asks before each call that takes or returns an address (seccomp.py). This module answers: with the
-host's own name and listeners (localhost.py), the lab's names (udp_nat.py) and the links between services
-(switch.py). Unlike a network namespace, this needs no privilege, and leaves the machine in view.
+A seccomp filter (seccomp.py) passes their socket calls to this module. It gives each service or pod its own
+host name and ports (localhost.py), resolves the lab's names (udp_nat.py), and applies network faults between
+services (switch.py). Unlike a network namespace, this needs no privilege, and the machine's own network stays
+reachable.
 """
 
 from __future__ import annotations
@@ -72,7 +73,10 @@ class Network:
         self._unimpaired = HostLink()
 
     def host_link(self, name: str) -> HostLink:
-        """Return the `HostLink` between this machine and a process. A pod's never has faults."""
+        """Return the `HostLink` that applies faults to the traffic between this machine and a process.
+
+        All pods share one that never has faults.
+        """
         return self._unimpaired if self._switch is None else self._switch.host_link(name)
 
     def bindings(self, name: str) -> dict[str, object] | None:
@@ -95,7 +99,10 @@ class Network:
         return self._localhost.report(name) | {"published": published, "fronts": fronts, "reached": reached}
 
     def offer_ports(self, name: str) -> None:
-        """Relay a process's ports from the machine's localhost, if they have become free since its bind."""
+        """Make a process's ports reachable on the machine's localhost, where those port numbers are free.
+
+        This is first tried when the process binds a port, but another program may have held it then.
+        """
         self._localhost.offer_ports(name)
 
     def wants(self, spec: ProcessSpec) -> bool:
@@ -105,7 +112,8 @@ class Network:
     def attach(self, spec: ProcessSpec, pid: int, listener: int | None) -> None:
         """Add a process that has just started to the lab's network, and answer its socket calls.
 
-        *listener* is the descriptor of its seccomp listener, or None if it has no filter.
+        *listener* is the descriptor of its seccomp listener, or None if it has no filter. For a process that
+        uses the machine's network, only its published ports are recorded.
         """
         self._filtered.discard(spec.name)
         self._published[spec.name] = []
@@ -129,9 +137,9 @@ class Network:
         return name in self._attached
 
     def takes_commands(self, name: str) -> bool:
-        """Whether a command can join a process's network: true if its last run had the seccomp filter.
+        """Whether `service exec` commands can use the emulated network of the process *name*.
 
-        The process may have ended since.
+        That is so if the process last started with the seccomp filter, even if it has exited since.
         """
         return name in self._filtered
 

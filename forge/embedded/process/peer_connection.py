@@ -18,7 +18,10 @@ _MIN_TTL = {socket.AF_INET: (socket.IPPROTO_IP, 21), socket.AF_INET6: (socket.IP
 _SO_MEMINFO = 55
 _DROPS = struct.Struct("32xI")  # SK_MEMINFO_DROPS
 _TEARDOWN_S = 0.2
-"""Roughly the seconds that a container's interface outlives its program and sends delayed packets."""
+"""Seconds after a service's exit during which the relay still delivers data that it had sent.
+
+A container's network interface outlives its program by about this long.
+"""
 _POLL_S = 0.2
 _HALF_OPEN_S = 900.0
 """The seconds after which the relay resets a silent half-open connection to free its descriptors."""

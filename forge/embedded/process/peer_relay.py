@@ -32,8 +32,9 @@ class PeerRelay:
 
     It connects from the address *source*, and listens on the endpoint's IP address, so a client sees only
     another port. While its route is cut or the server is down, its backlog is kept full, so the kernel
-    ignores new connections as a broken network would. The backlog stays full until a restarted server
-    listens, or a connection that waited would seem to have reached that server.
+    ignores new connections as a broken network would. After the server restarts, the backlog stays full until
+    the server listens, for at most 130 seconds. Otherwise a waiting client would connect before the server is
+    ready.
 
     Creating it raises OSError.
     """
@@ -82,7 +83,7 @@ class PeerRelay:
         return code
 
     def follow(self, route: Route) -> None:
-        """Apply *route* to the open and new connections. Raises OSError."""
+        """Apply the delay, packet loss or cut in *route* to open and new connections. Raises OSError."""
         is_unreachable = route.stalls_streams or self._is_server_down
         if is_unreachable and self._plug is None:
             self._accept()
@@ -104,7 +105,10 @@ class PeerRelay:
             self._loop.add_reader(self._listener, self._accept)
 
     def on_exit(self, side: Side) -> None:
-        """Note that the service at one end has exited."""
+        """Note that the client or server service has exited, so that its connections end or become half-open.
+
+        While the server is down, new connections get no answer.
+        """
         if side is Side.SERVER:
             self._set_server(is_down=True)
         for connection in tuple(self._connections):
@@ -128,7 +132,10 @@ class PeerRelay:
             connection.reset()
 
     def _keep_for(self, client_port: int, server: socket.socket) -> None:
-        """Keep a connection to the server until its client is accepted, or has given up."""
+        """Hold the upstream socket *server* until the relay accepts the client from *client_port*.
+
+        The socket is closed if that client has not connected within a second.
+        """
 
         def expire() -> None:
             if self._dialed.get(client_port) is server:

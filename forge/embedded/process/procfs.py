@@ -97,7 +97,7 @@ def _link(pid: int, name: str) -> Path:
 
 
 def with_descendants(pids: Iterable[int]) -> Iterator[int]:
-    """Yield each process and its descendants once, parents first."""
+    """Yield each of *pids* followed by its descendants, depth first, and no process twice."""
     seen = set()
     waiting = list(pids)[::-1]
     while waiting:

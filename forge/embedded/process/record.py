@@ -23,9 +23,11 @@ _FILE = "record.json"
 
 @dataclass(frozen=True, slots=True)
 class ProcessRecord:
-    """A process's last status and mount root, with its supervisor's id (`scope`) and the boot ID.
+    """What the supervisor saves on disk about one process, to clean up after a crash.
 
-    `root` is empty if the record was taken over from another scope.
+    `root` is the directory of the process's emulated mounts, `scope` is the supervisor's id, and `boot` is
+    the kernel's boot ID. `root` is empty if the record came from a supervisor with another id, as in a copied
+    lab.
     """
 
     status: ProcessStatus

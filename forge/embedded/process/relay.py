@@ -4,8 +4,8 @@ It listens only while it has endpoints, so clients are refused instead of accept
 resets the client. Half-closes and resets are propagated, and each direction holds at most one buffer, or
 the window of its shaper, which provides backpressure.
 
-A connection gives the event loop descriptors instead of sockets. For each socket that it does not know yet,
-the loop formats a KeyError and drops it, which costs a `getsockname` and a `getpeername`.
+Connections register file descriptors with the event loop, not socket objects. For each new socket object,
+asyncio formats and discards a KeyError, which costs a `getsockname` and a `getpeername`.
 """
 
 from __future__ import annotations
@@ -67,10 +67,10 @@ class TcpRelay:
         return tuple(s.getsockname()[:2] for s in self._listeners)
 
     def set_endpoints(self, endpoints: Sequence[Address]) -> None:
-        """Set the round-robin endpoints for new connections, keeping existing ones.
+        """Set the endpoints over which new connections are spread in turn. Open connections are not affected.
 
-        Raises OSError with `address:port` as its filename if binding fails. After such a failure, nothing
-        listens until the next call. With no endpoints, the relay stops listening.
+        The relay listens only while it has endpoints. Raises OSError with `address:port` as its filename if
+        binding fails. After such a failure, nothing listens until the next call.
         """
         self._endpoints = tuple(endpoints)
         if not endpoints:
@@ -179,7 +179,10 @@ def _open_all(listen: Sequence[Address], optional: frozenset[str]) -> list[socke
 
 
 class Connection:
-    """A client socket paired with its upstream socket, which may be connecting already."""
+    """One relayed TCP connection, which copies data between the sockets *client* and *server*.
+
+    It connects *server* to *endpoint*, unless that has already begun, and calls *ended* when it closes.
+    """
 
     def __init__(
         self,
@@ -214,7 +217,10 @@ class Connection:
             loop.call_soon(self.reset)
 
     def follow(self, route: Route) -> None:
-        """Apply the shapers of *route*, which may delay or hold back the data. No data is lost."""
+        """Apply the delay, loss and rate limit of *route* to this connection.
+
+        Packet loss only delays the data, and a cut holds it back. No data is discarded.
+        """
         self._route = route
         for pump, shaper in zip(self._pumps, route, strict=False):
             pump.follow(shaper, route.round_trip_s, is_held=route.stalls_streams)

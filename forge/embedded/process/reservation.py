@@ -1,7 +1,8 @@
-"""Reserve a range of loopback addresses for the whole machine, by binding an abstract socket of that name.
+"""Reserve a range of loopback addresses, so that no other lab on this machine uses it.
 
-Such names have the same scope as the addresses, a network namespace. The kernel gives each to one process,
-of any user, and frees it when that process ends.
+The reservation is an abstract Unix socket that is named after the range. Like the addresses, such a name is
+valid in one network namespace. The kernel gives it to only one process, of any user, and frees it when that
+process ends.
 """
 
 from __future__ import annotations

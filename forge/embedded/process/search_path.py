@@ -18,7 +18,12 @@ _TOOL_RECEIPTS = ("pipx_metadata.json", "uv-receipt.toml")
 
 
 def search_path(outer: Mapping[str, str], programs: Path) -> str:
-    """Add *programs*, the directory of Forge's Python and commands, to the PATH in *outer*."""
+    """Return the PATH of the environment *outer*, extended so that it finds Forge's own commands.
+
+    *programs* is the directory of Forge's Python and commands. If it is missing from PATH, it goes first when
+    it is the project's virtualenv, and otherwise last. If another installation would then shadow the
+    commands, a cached directory of links to them is put first.
+    """
     path = outer.get("PATH") or _DEFAULT
     if str(programs) not in path.split(os.pathsep):
         if not _is_installed_apart(programs, path, outer):

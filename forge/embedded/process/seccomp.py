@@ -1,7 +1,8 @@
-"""A seccomp filter that hands each system call with an address to the supervisor.
+"""A seccomp filter that hands a process's socket calls and `uname` to the supervisor.
 
-See seccomp_unotify(2). This needs no privilege, and applies to every descendant, whatever its language or C
-library. A fork server loads this file by its path, so it imports nothing of Forge.
+It covers `connect`, `bind`, and the send and receive calls that can carry an address. See seccomp_unotify(2).
+This needs no privilege, and applies to every descendant, whatever its language or C library. A fork server
+loads this file by its path, so it imports nothing of Forge.
 """
 
 from __future__ import annotations
@@ -46,10 +47,10 @@ _SET_MODE_FILTER = 1
 _SPEC_ALLOW, _NEW_LISTENER, _WAIT_KILLABLE_RECV = 4, 8, 32
 _PR_SET_NO_NEW_PRIVS = 38
 _HAND_OVER = 0x4884
-"""The `sendmsg` flags that mark a child's message with its seccomp listener, which is not intercepted.
+"""A combination of `sendmsg` flags that the seccomp filter lets through without interception.
 
-Nobody could answer that call, because the supervisor does not have the listener yet. The flags are exactly
-MSG_NOSIGNAL, MSG_CONFIRM, MSG_EOR and MSG_DONTROUTE.
+A child uses it to send its seccomp listener to the supervisor, which cannot answer intercepted calls before
+it has that listener. The flags are exactly MSG_NOSIGNAL, MSG_CONFIRM, MSG_EOR and MSG_DONTROUTE.
 """
 
 _libc = ctypes.CDLL(None, use_errno=True)

@@ -31,7 +31,8 @@ Ends = tuple[Address, Address]
 class ServiceSockets:
     """The sockets that the processes of one service have open at this moment.
 
-    Raises PermissionError if the kernel hides those of a process.
+    *leader* is the PID of the service's first process. Creating this raises PermissionError if the kernel
+    does not allow listing a process's open files.
     """
 
     def __init__(self, leader: int) -> None:
@@ -67,7 +68,10 @@ class ServiceSockets:
         return (number, inode) in _socket_descriptors(pid)
 
     def listeners(self) -> dict[Address, frozenset[int]]:
-        """Return the inodes of the TCP listeners by address. Workers may each have one for an address."""
+        """Return the inodes of the service's listening TCP sockets, by address.
+
+        An address has several if each worker process opens its own listener with SO_REUSEPORT.
+        """
         found: dict[Address, frozenset[int]] = {}
         for inode, address in listening_addresses().items():
             if inode in self:

@@ -32,7 +32,7 @@ def is_paused(status: ProcessStatus) -> bool:
 
 
 def count_running(status: ProcessStatus) -> int:
-    """Count a supervised process and its descendants, leaving out those that are stopped."""
+    """Count the living processes of a service, descendants included, that are not paused by SIGSTOP."""
     if status.pid is None or status.ticks is None:
         return 0
     return sum(not procfs.is_stopped(pid) for pid in members.find(status.pid, status.ticks))

@@ -1,7 +1,7 @@
-"""One direction of a slow or lossy link, as a relay imitates it. No I/O; times are the event loop's.
+"""Compute when traffic arrives over a slow or lossy link that a relay emulates. No I/O.
 
 A relay cannot lose part of a TCP stream. It delays the data instead, by the retransmission timeout that the
-loss would have cost, and does not imitate congestion control.
+loss would have cost, and does not imitate congestion control. Times are those of the event loop's clock.
 """
 
 from __future__ import annotations
@@ -39,7 +39,10 @@ class Shaper:
 
     @property
     def read_size(self) -> int:
-        """The bytes to read and delay as one piece: 20 ms at the rate limit, so that data flows evenly."""
+        """How many bytes a relay reads and delays as one piece, at most 64 KiB.
+
+        Under a rate limit that is 20 ms of traffic, but at least one TCP segment, so that data flows evenly.
+        """
         return max(SEGMENT, min(64 * 1024, int(self.rate / 400))) if self.rate else 64 * 1024
 
     @property

@@ -69,7 +69,7 @@ class SocketCall:
         self.name = _NAMES[self._number]
 
     def address(self) -> Address | None:
-        """The IP address of a `connect` or `bind`."""
+        """Return the IP address and port of an intercepted `connect` or `bind`, or None if it is not IP."""
         return self._address(self._arguments[1], self._arguments[2])
 
     def path(self) -> str | None:

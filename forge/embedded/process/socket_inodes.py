@@ -90,7 +90,7 @@ def wildcard_listeners(address: Address) -> set[int]:
 
 
 def has_listener(address: Address) -> bool:
-    """Whether a TCP socket takes the connections to *address*."""
+    """Whether a TCP socket on this machine listens on *address*, or on its port at 0.0.0.0 or ::."""
     wanted = {address, (_ANY, address[1]), ("::", address[1])}
     return not wanted.isdisjoint(listening_addresses().values())
 
@@ -104,7 +104,10 @@ def listening_addresses() -> dict[int, Address]:
 
 
 class SocketRow(NamedTuple):
-    """A socket of this machine. Its inode is 0 until it is accepted, and after it was closed."""
+    """A socket's local address, remote address and inode, from a table in /proc/net.
+
+    The inode is 0 while a connection waits to be accepted, and after its program has closed it.
+    """
 
     local: Address
     remote: Address
@@ -183,5 +186,8 @@ def _look_up(protocol: str, client: Address, server: Address) -> tuple[int, int]
 
 
 def _hex(address: Address) -> str:
-    """Format an address as /proc/net does. Of an IPv6 address, that is the last word."""
+    """Format an address in the hexadecimal HOST:PORT form of /proc/net.
+
+    Only the last 32 bits of an IPv6 address are included.
+    """
     return f"{int.from_bytes(ip_address(address[0]).packed[-4:], sys.byteorder):08X}:{address[1]:04X}"

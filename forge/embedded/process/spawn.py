@@ -49,15 +49,15 @@ class Child:
                 os.kill(self.pid, number)
 
     def kill_group(self) -> None:
-        """Send SIGKILL to the whole process group, and to every other process of a container."""
+        """Send SIGKILL to the child's process group and, if `is_container` is set, to all its descendants."""
         self.kill_members()
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self.pid, signal.SIGKILL)
 
     def kill_members(self) -> bool:
-        """Send SIGKILL to the process and its descendants, and return whether any was left.
+        """Send SIGKILL to the process and its descendants, and return whether any of them was still alive.
 
-        Nothing is done unless `is_container` is set.
+        Unless `is_container` is set, this does nothing and returns False.
         """
         return self.is_container and self.ticks is not None and members.kill(self.pid, self.ticks)
 
@@ -157,7 +157,11 @@ def _execute(  # noqa: PLR0913 - those of `start`
     is_container: bool,
     keeps_stdin: bool,
 ) -> tuple[subprocess.Popen[bytes], int | None]:
-    """Start the program with a plain exec, and return the process and its filter's listener."""
+    """Start the program directly, without a fork server.
+
+    Returns the process and the descriptor on which its seccomp filter reports calls, or None if it has no
+    filter.
+    """
     die_with_parent = linux.parent_death_hook()
     ours, theirs = socket.socketpair()
 

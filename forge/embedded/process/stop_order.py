@@ -1,12 +1,14 @@
-"""Decide when each process of a stopping service gets the signal. No I/O.
+"""Decide when each process of a stopping service gets the stop signal. No I/O.
 
 Celery, gunicorn and PostgreSQL end their own children, and lose work if someone else does. A wrapper such as
-`npm start` or `redis-server >>log` may end without passing the signal on. So a process gets the signal once
-its parent has ended. The exceptions are for a wrapper that neither ends nor passes the signal on,
-and for the `tee` of `worker | tee log`, without which the worker would die at its next line of output.
+`npm start` or `redis-server >>log` may end without passing the signal on. So a process normally gets the
+signal once its parent has ended. There are three exceptions.
 
-If a wrapper has ended that parent itself and still runs, as `concurrently` does, it may have signalled the
-whole tree. A second signal would end a worker at once, so the process waits for that wrapper.
+Below a wrapper that neither ends nor passes the signal on, a process is signalled anyway, at the latest
+shortly before SIGKILL. The `tee` of `worker | tee log` waits for the worker, which would otherwise die at its
+next line of output. And if a wrapper such as `concurrently` has ended the parent and still runs, it may have
+signalled the whole tree. A second signal would end a worker at once, so the process waits until that wrapper
+ends or SIGKILL is near.
 """
 
 from __future__ import annotations

@@ -3,8 +3,8 @@
 A RUNNING process that exits becomes STARTING during back-off, or COMPLETED or FAILED if its policy does not
 restart it. `stop` makes it STOPPED.
 
-As with a container, an exit kills every other process of the run before the next run starts. Only during a
-stop may they outlive the first one; see group_stop.py.
+As with a container, when the main process exits, its descendants are killed before it is restarted. Only
+during a graceful stop may they outlive it; see group_stop.py.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ def resolve(spec: ProcessSpec, argv: Sequence[str]) -> ResolvedCommand:
 
 
 class SupervisedProcess:
-    """A process with its relays, log and restart timer.
+    """One process under the supervisor, with its published ports, its log and its automatic restarts.
 
     `spec` may be replaced only while it is not running. *changed* receives every new status.
     """
@@ -122,7 +122,10 @@ class SupervisedProcess:
         self._forced_end = ""
 
     def command(self, argv: Sequence[str]) -> ResolvedCommand:
-        """Resolve *argv* with this process's environment and mounts."""
+        """Return the argv, environment and working directory with which to run *argv* as this process would.
+
+        Paths under its mount targets are rewritten to where the mounts really are.
+        """
         command = resolve(self.spec, argv)
         if self._network is not None and self._network.wants(self.spec):
             return replace(command, env=machine_resolver.with_bare_names_first(command.env))
@@ -360,7 +363,11 @@ class SupervisedProcess:
                 ) from error
 
     def _reopen_ports(self) -> None:
-        """Reopen ports for a restart. A failure is reported and retried without blocking the restart."""
+        """Listen on the process's published ports again before an automatic restart.
+
+        If a port is taken, the restart goes ahead, the status shows the error, and this is retried every
+        second.
+        """
         self._reopen = None
         self._port_error = ""
         try:

@@ -62,9 +62,10 @@ class Supervisor:
         return None if status is None else self._folder / status.id
 
     def preload(self, spec: ProcessSpec) -> asyncio.Future[None] | None:
-        """Connect to a fork server for *spec*, if it has one, for the next `create` or `start` to use.
+        """Connect to the fork server that can start *spec*, if any, for the next `create` or `start` to use.
 
-        Returns a future to await before starting while the server is still importing, and otherwise None.
+        A fork server imports a Python program's modules once, and forks its processes. Returns a future to
+        await before starting while the server is still importing, and otherwise None.
         """
         if spec.name not in self._forks and (server := _fork_server(spec)):
             # A cluster daemon carries the marker of its lab's supervisor.
@@ -114,8 +115,9 @@ class Supervisor:
         """Start a process that was created earlier, unless it is running, and return its status.
 
         *spec* is required for a process that was recovered from an earlier supervisor's records. Otherwise it
-        replaces the current spec if it publishes the same ports, except that a process which was stopped on
-        request keeps its PATH. Raises OperationFailed if the process is unknown or cannot start.
+        replaces the current spec if the process is not running and both publish the same ports, except that a
+        process which was stopped on request keeps its PATH. Raises OperationFailed if the process is unknown
+        or cannot start.
         """
         if name in self._live:
             process = self._live[name]

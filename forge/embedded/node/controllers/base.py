@@ -13,7 +13,10 @@ _MANAGER = "kube-controller-manager"
 
 @dataclass(slots=True)
 class BaseController:
-    """A controller with an object client and event recorder. `name` appears in logs and events."""
+    """The base class of the embedded Kubernetes controllers, with an API client and an Event recorder.
+
+    `name` is the controller's name in logs and Events.
+    """
 
     cluster: Cluster
     name: str = ""

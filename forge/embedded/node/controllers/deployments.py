@@ -1,4 +1,4 @@
-"""The Deployment controller, which applies the decisions of `rollout`."""
+"""The Deployment controller, which creates ReplicaSets and scales them to the sizes from rollout.py."""
 
 from __future__ import annotations
 
@@ -120,7 +120,10 @@ class DeploymentController(BaseController):
         return result
 
     def _sync_revision(self, deployment: Json, new: Json, sets: Sequence[Json]) -> Json:
-        """Annotate the current ReplicaSet as the newest revision, and give it the current minReadySeconds."""
+        """Give the ReplicaSet *new* the highest revision number of *sets*, and return the updated object.
+
+        It also gets the Deployment's annotations and minReadySeconds.
+        """
         current = new["metadata"].get("annotations") or {}
         newest = max((rollout.revision(s) for s in sets if uid_of(s) != uid_of(new)), default=0)
         wanted = dict(rollout.copied_annotations(deployment)) | _limits(deployment)

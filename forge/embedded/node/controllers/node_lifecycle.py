@@ -28,7 +28,10 @@ _MESSAGE = "Kubelet stopped posting node status."
 
 @dataclass(slots=True)
 class NodeLifecycleController(BaseController):
-    """Reconcile node conditions and taints. `monotonic` is the clock, in seconds."""
+    """Marks a Node as Unknown when its Lease expires, and taints Nodes that are not ready.
+
+    `monotonic` is the clock, in seconds.
+    """
 
     name: str = "node-lifecycle-controller"
     monotonic: Callable[[], float] = time.monotonic

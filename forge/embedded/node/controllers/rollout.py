@@ -1,8 +1,7 @@
 """Compute a Deployment's next ReplicaSet sizes and its status. No I/O.
 
 A rolling update keeps at most replicas + maxSurge pods, and at least replicas - maxUnavailable available. The
-new
-ReplicaSet grows first. Then old ones shrink, starting with unavailable pods.
+new ReplicaSet grows first. Then old ones shrink, starting with unavailable pods.
 """
 
 from __future__ import annotations
@@ -123,8 +122,8 @@ def _scale(limit: RolloutBounds, sets: Sequence[Json]) -> dict[str, int]:
     """Return the changed replica counts, by UID, that spread the desired replicas over *sets*.
 
     The ReplicaSets are scaled in proportion to their sizes, and the largest gets the remainder. If all are at
-    0, the newest gets all replicas. Nothing changes if several together already have between replicas and
-    replicas + maxSurge.
+    0, the newest gets all replicas. Nothing changes if several are above 0 and their total is between
+    replicas and replicas + maxSurge.
     """
     active = sorted((s for s in sets if _size(s)), key=_size, reverse=True)
     if not active:
@@ -191,7 +190,10 @@ def _scale_down(limit: RolloutBounds, size: int, new: Json, old: Sequence[Json])
 
 
 def beyond_history_limit(deployment: Json, old: Sequence[Json]) -> list[Json]:
-    """List empty ReplicaSets beyond revisionHistoryLimit, oldest first."""
+    """Return the old ReplicaSets to delete because there are more than revisionHistoryLimit.
+
+    Only ReplicaSets that are scaled to 0 and have no pods are returned, lowest revision first.
+    """
     limit = deployment["spec"].get("revisionHistoryLimit")
     empty = [s for s in old if not _size(s) and not _present(s)]
     excess = len(old) - int(10 if limit is None else limit)
@@ -287,7 +289,11 @@ def _progress(
 
 
 def deadline_in_s(deployment: Json, now: datetime) -> float | None:
-    """Return the seconds until the progress deadline, or None if no rollout is in progress."""
+    """Return the seconds until a rollout exceeds progressDeadlineSeconds, at least 0.1.
+
+    Returns None unless the Progressing condition shows an unfinished rollout that is not paused and has not
+    timed out.
+    """
     current = condition(deployment, "Progressing")
     if current.get("status") != "True" or current.get("reason") == "NewReplicaSetAvailable":
         return None
@@ -306,7 +312,11 @@ def _is_late(deployment: Json, old: Json, now: datetime) -> bool:
 def _condition(
     deployment: Json, kind: str, word: str, reason: str, message: str, now: datetime, *, moved: bool = False
 ) -> Json:
-    """Build a condition, keeping its timestamps unless it changed or the rollout progressed."""
+    """Build a Deployment's status condition of type *kind*, with *word* as its status.
+
+    The existing condition is returned if nothing differs and the rollout has not progressed (*moved*).
+    lastTransitionTime changes only with the status.
+    """
     old = condition(deployment, kind)
     if (old.get("status"), old.get("reason"), old.get("message")) == (word, reason, message) and not moved:
         return old

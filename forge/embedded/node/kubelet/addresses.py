@@ -1,7 +1,7 @@
 """Allocate loopback addresses to pods. No I/O.
 
-Allocation is round-robin, so a released address is not reused while clients may still hold it. The first
-address of the range is reserved for the node.
+Allocation is round-robin, so a released address, which clients may still hold, is reused as late as possible.
+The first address of the range is reserved for the node.
 """
 
 from __future__ import annotations
@@ -12,7 +12,10 @@ from collections.abc import Container
 
 
 def node_address(cidr: str, host: str = "") -> str:
-    """Return the API's *host* if it is a non-loopback IP, otherwise the first address of *cidr*."""
+    """Return the Node's IP address, which is normally the first address of the pod range *cidr*.
+
+    If the API server's *host* is an IP address other than a loopback or wildcard one, that is used instead.
+    """
     with contextlib.suppress(ValueError):
         address = ipaddress.ip_address(host)
         if not address.is_loopback and not address.is_unspecified:
@@ -21,7 +24,7 @@ def node_address(cidr: str, host: str = "") -> str:
 
 
 def next_address(cidr: str, taken: Container[str], last: str = "") -> str | None:
-    """Return the first free address after *last*, or None if the range is full."""
+    """Return the next free pod IP in *cidr* after *last*, wrapping around, or None if the range is full."""
     network = ipaddress.IPv4Network(cidr)
     usable = network.num_addresses - 3  # minus the network, node and broadcast addresses
     if usable <= 0:

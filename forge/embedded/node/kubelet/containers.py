@@ -143,7 +143,7 @@ def describe(
 
 
 def container_id(status: ProcessStatus) -> str:
-    """Return the container ID of the current run."""
+    """Return the `containerID` for a pod's status, which changes with each restart of the container."""
     return f"process://{status.id}-{status.run}"
 
 

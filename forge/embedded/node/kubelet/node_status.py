@@ -59,7 +59,10 @@ def node(name: str, address: str, cidr: str, machine: MachineInfo) -> Json:
 
 
 def status(name: str, address: str, machine: MachineInfo, port: int, before: Json, now: str) -> Json:
-    """Build the Node's status from the previous one. Ready is the last condition, where kind expects it."""
+    """Build the Node's status, keeping the conditions' transition times from the earlier status *before*.
+
+    Ready is the last condition, because the kind tool expects it there.
+    """
     resources = capacity(machine)
     return {
         "capacity": resources,

@@ -47,7 +47,7 @@ class PodLogOptions:
 
 
 def parse_options(query: dict[str, str], pod: Json, now: float) -> PodLogOptions:
-    """Parse the query parameters. Raises 400."""
+    """Parse the query of a request for a pod's log. An invalid option raises ApiError with status 400."""
     return PodLogOptions(
         _container(pod, query.get("container", "")),
         query.get("previous") in _TRUE,
@@ -107,7 +107,7 @@ def line_bytes(line: LogLine, *, timestamps: bool) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class PodLogs:
-    """The pod log handler, backed by the supervisor."""
+    """The API server's handler for `kubectl logs`, which reads the process supervisor's log files."""
 
     supervisor: Supervisor
 

@@ -30,7 +30,10 @@ from forge.errors import OperationFailed
 log = logging.getLogger("forge.embedded.node.worker")  # a stable name: it appears in the JSON log
 _PAUSE_S = 1.0
 _FORCED_GRACE_S = 2.0
-"""The grace period for processes whose Pod object is already deleted."""
+"""The seconds from SIGTERM to SIGKILL for containers whose Pod object is already gone.
+
+Sidecars get the same time once the pod's main containers have finished.
+"""
 KILL_ANNOTATION = "dev.praxis.forge/kill"
 """The pod annotation with which `praxis-forge fault kill` asks for SIGKILL at once.
 
@@ -238,7 +241,8 @@ class PodWorker:
     def _start(self, pod: Json, container: Json, address: str, now: float) -> float | None:
         """Start a container and its probes. Returns the retry delay in seconds if that fails.
 
-        If its fork server is still importing modules, nothing starts yet, and the worker is woken afterwards.
+        A Python program may be forked from a server that imports its modules in advance. While that server is
+        still importing, this returns None without starting anything, and the worker is woken afterwards.
         """
         name, state = container["name"], self.states[container["name"]]
         spec = process_spec.build(self.deps, self._volumes, pod, container, address)
@@ -303,7 +307,7 @@ class PodWorker:
     def _publish_last(self, pod: Json) -> None:
         """Write the final status of a deleted pod if a finalizer keeps the Pod object visible.
 
-        Nothing is written for a pod that never got an address or started a container.
+        The status is written only if the pod has an IP address and at least one container was created.
         """
         for state in self.states.values():
             state.ready = state.started = False

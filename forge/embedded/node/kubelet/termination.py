@@ -30,7 +30,11 @@ Repeated deletes of a pod carry nearly the same deadline, and should not each st
 
 @dataclass(slots=True)
 class ContainerTerminator:
-    """Stop a pod's containers. `deadlines` maps processes to their SIGKILL time; `wakeup` is set on exit."""
+    """Stops a pod's containers gracefully, with the preStop hook, SIGTERM and then SIGKILL.
+
+    `deadlines` holds the monotonic time of SIGKILL for each terminating container, by process name. The event
+    `wakeup` is set whenever a termination ends.
+    """
 
     deps: KubeletDependencies
     group: asyncio.TaskGroup

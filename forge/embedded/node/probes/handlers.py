@@ -17,7 +17,10 @@ from forge.probes import network
 from forge.probes.result import ProbeResult
 
 ProbeCallback = Callable[[ProbeKind, ProbeState, ProbeState, ProbeResult], None]
-"""Called with the probe kind, the previous and new state, and the result."""
+"""A callback for each result of a container's probe.
+
+It receives the probe's kind, its state before and after the check, and the result.
+"""
 
 
 @dataclass(frozen=True, slots=True)

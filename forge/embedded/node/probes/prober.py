@@ -27,7 +27,10 @@ _HOOK_S = 60.0
 
 @dataclass(slots=True)
 class PodProber:
-    """The probe tasks of one pod. `changed` is called when a container's readiness changes."""
+    """Runs the postStart hooks and probes of one pod's containers, and acts on the results.
+
+    `changed` is called when a container's readiness changes or its startup probe passes.
+    """
 
     deps: KubeletDependencies
     group: asyncio.TaskGroup

@@ -1,8 +1,8 @@
-"""Probe thresholds and scheduling. No I/O.
+"""Apply a container probe's success and failure thresholds, and time its next check. No I/O.
 
-A probe's state changes only after enough consecutive results. Until a readiness or startup probe first
-passes, it runs more often than its period, because lab programs start quickly. These early checks can pass
-the probe but never fail it.
+A probe starts or stops passing only after enough consecutive results. Until a readiness or startup probe
+first passes, it runs more often than its period, because lab programs start quickly. These extra checks can
+pass the probe, but at most one failure per period counts.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ class ProbeState:
 
 
 def initial_state(kind: ProbeKind) -> ProbeState:
-    """Return the initial state: liveness passes, while readiness and startup do not."""
+    """Return a probe's state before its first check: only a liveness probe starts as passing."""
     return ProbeState(passed=kind is ProbeKind.LIVENESS, ever=kind is ProbeKind.LIVENESS)
 
 

@@ -110,7 +110,7 @@ def of_services(services: Iterable[Json], namespace: str, *, links: bool) -> dic
     """Build a container's variables for Services, such as `WEB_SERVICE_HOST` and `WEB_SERVICE_PORT`.
 
     They cover the Services in *namespace* if *links* (enableServiceLinks) is set, and always
-    `default/kubernetes` unless a local Service shadows it.
+    `default/kubernetes` unless a local Service shadows it. Services without a cluster IP are left out.
     """
     chosen: dict[str, Json] = {}
     for service in services:

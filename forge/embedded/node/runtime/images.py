@@ -16,7 +16,7 @@ from typing import Any
 
 
 def normalize(reference: str) -> str:
-    """Strip the digest, default registry and `latest` tag from a reference."""
+    """Strip the digest, the Docker Hub prefix and the `latest` tag from an image reference."""
     text = reference.partition("@")[0]
     for prefix in ("docker.io/library/", "docker.io/", "library/"):
         text = text.removeprefix(prefix)
@@ -24,12 +24,15 @@ def normalize(reference: str) -> str:
 
 
 def argv(mapped: Sequence[str], command: Sequence[str], args: Sequence[str]) -> tuple[str, ...]:
-    """Combine the image's entrypoint with the container's command and args."""
+    """Return a container's argv: its *command*, or else the image's entrypoint *mapped*, then *args*."""
     return (*(command or mapped), *args)
 
 
 def parse(text: str) -> dict[str, tuple[str, ...]]:
-    """Parse the image map, normalizing its references. Raises ValueError."""
+    """Parse the JSON that maps image references to the commands that run in their place.
+
+    The references are normalized. Raises ValueError.
+    """
     raw: Any = json.loads(text)
     if not isinstance(raw, dict):
         raise ValueError("the image map is not a JSON object that maps references to commands")

@@ -25,7 +25,10 @@ _RETRY_S = 3.0
 
 @dataclass(slots=True)
 class VolumeManager:
-    """One pod's volumes. `tokens` maps (audience, lifetime) to a token and its renewal time."""
+    """Writes one pod's volumes to disk, and renews the service account tokens in them.
+
+    `tokens` maps (audience, lifetime) to a token and its renewal time.
+    """
 
     deps: KubeletDependencies
     tokens: dict[tuple[str, int], tuple[str, float]] = field(default_factory=dict)
@@ -55,10 +58,10 @@ class VolumeManager:
         return ""
 
     def renew_in_s(self) -> float | None:
-        """Return the seconds until the next token renewal, if any. Call this after `refresh`.
+        """Return the seconds until the pod's next service account token renewal, or None without tokens.
 
-        A token that is still due could not be renewed, for example because its ServiceAccount was deleted. It
-        is retried after a pause.
+        Call this after `refresh`. A token that is still due then could not be renewed, for example because
+        its ServiceAccount was deleted, and is retried in 3 seconds.
         """
         now = self.deps.now()
         return min((at - now if at > now else _RETRY_S for _, at in self.tokens.values()), default=None)

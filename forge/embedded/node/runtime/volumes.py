@@ -12,7 +12,10 @@ from forge.embedded.node.runtime.environment import Lookup
 
 _MODE = 0o644
 TokenSource = Callable[[str, int], str]
-"""Issue a token for (audience, lifetime in seconds). Returns "" if the service account is missing."""
+"""A function that issues a service account token for an audience and a lifetime in seconds.
+
+It returns "" if the API server refuses, for example because the ServiceAccount is missing.
+"""
 
 
 @dataclass(frozen=True, slots=True)
