@@ -34,10 +34,10 @@ def address_of(port: PortBinding) -> Address:
 
 
 class Addresses:
-    """Looks up the host addresses of a lab's services and forwards.
+    """Looks up the addresses at which this machine reaches a lab's services and forwards.
 
-    It remembers each service name that was resolved to its only open port, because the service may open more
-    ports later.
+    If a process's address is asked for without a port, and it has only one open port, that choice is
+    remembered. `changed_meanings` can then warn if the process opens more ports.
     """
 
     def __init__(self, lab: LocatedLab, warn: Callable[[str], None]) -> None:

@@ -32,13 +32,18 @@ _LAZY_CLASSES = {
     "redis": ("Pipeline", "ClusterPipeline"),
     "valkey": ("Pipeline", "ClusterPipeline"),
 }
-"""By package, the classes that send nothing until they are iterated, entered or executed."""
+"""The names of lazy classes, such as a Redis pipeline, keyed by their package.
+
+Their objects do nothing until they are iterated, entered or executed. A test's function that returns one has
+therefore not made its request.
+"""
 
 
 def call_now(function: Callable[[], object]) -> object:
     """Call a sync or async function, and block until its final result is there.
 
-    If awaiting the result gives another awaitable, that is awaited too.
+    If awaiting the result gives another awaitable, that is awaited too. An asyncio future of another event
+    loop cannot be awaited here, and is returned as it is.
     """
     value = function()
     while inspect.isawaitable(value) and not _belongs_to_another_loop(value):

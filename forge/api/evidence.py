@@ -33,7 +33,8 @@ MISTAKES = frozenset(
 )
 """The request errors, such as NameError, that are taken for a bug in the test's own function.
 
-A test with such a request is not judged, since the error says nothing about the system under test.
+Every assertion fails on a traffic with such a request, since the error says nothing about the system under
+test.
 """
 
 LIKELY_MISTAKES = MISTAKES | {
@@ -123,7 +124,7 @@ def missing_fault_evidence(span: FaultSpan, sent_at: Collection[float]) -> str:
 
 
 def unobserved_fault(recordings: Sequence[Recording], *, needs_reads: bool) -> str:
-    """Return a message if no call succeeded during or after one of the faults, and otherwise "".
+    """Return a message if there is a fault during and after which no call succeeded, and otherwise "".
 
     A history checker accepts every failed call, so a client that never reconnects would otherwise pass all
     faults. With *needs_reads*, only a successful Read or CompareAndSet counts.
@@ -146,7 +147,11 @@ def unobserved_fault(recordings: Sequence[Recording], *, needs_reads: bool) -> s
 
 
 def undisturbed(requests: Sequence[Request], spans: Sequence[FaultSpan]) -> str:
-    """Return a warning if no call failed or slowed down from the first fault on, or ""."""
+    """Return a warning if the faults neither failed nor slowed down any request, and otherwise "".
+
+    All requests from the start of the first fault on are examined. There is no warning if no fault overlaps
+    the requests.
+    """
     if not requests:
         return ""
     began = min(request.at for request in requests)

@@ -52,9 +52,10 @@ class Injection:
     _settle: Callable[[], None] = field(repr=False)
 
     def restore(self) -> None:
-        """End these faults, except those that were active before the call or have ended since.
+        """End the faults that this injection added and that are still active.
 
-        Like the end of the `with` block, it raises AssertionError if one of them did not last.
+        A fault that was already active before the injection stays. Like the end of the `with` block, this
+        raises AssertionError if one of the faults did not last.
         """
         self.__exit__(None)
 
@@ -92,7 +93,11 @@ class Faults:
     def inject(
         self, kind: str, *targets: str, duration: Duration | None = None, **settings: Any
     ) -> Injection:
-        """Inject a fault by its name, such as `power-loss`, with the settings of its method."""
+        """Inject a fault by the name of its kind, such as `power-loss`.
+
+        *settings* are the keyword arguments of the method for that kind, such as `whole_disk` of
+        `power_loss`.
+        """
         if kind not in KINDS:
             raise invalid(f"{kind!r} is not a kind of fault", f"choose from {', '.join(KINDS)}")
         found = REGISTRY[FaultMode(kind)]
@@ -151,12 +156,17 @@ class Faults:
     ) -> Injection:
         """Kill services together, discard what they have not synced to named volumes, and keep them down.
 
-        *whole_disk* refuses a volume that is only a folder, where a test cannot rule out a loss.
+        A volume that is only a folder, and not a disk of its own, keeps some unsynced changes, such as
+        overwrites and renames. A test may then pass although a real power loss would lose data. With
+        *whole_disk*, such a volume is refused.
         """
         return self.inject("power-loss", *services, duration=duration, whole_disk=whole_disk)
 
     def disk_full(self, *services: str, duration: Duration | None = None) -> Injection:
-        """Fill the services' volumes that have a `size`. The restore starts a service that has exited."""
+        """Fill the services' volumes that have a `size`, so that writes fail for lack of space.
+
+        The restore frees the space, and starts a service that has exited meanwhile.
+        """
         return self.inject("disk-full", *services, duration=duration)
 
     def pause(self, *targets: str, duration: Duration | None = None, pod: str | None = None) -> Injection:
@@ -173,9 +183,10 @@ class Faults:
     ) -> Injection:
         """Cut the network between each target and all others, or only *peers*, open connections included.
 
-        This machine still reaches the targets, unless a service has the peer `host`. The peers of a workload
-        or pod are others in its kind cluster, or `CLUSTER/api`. The `with` block of a fault between pods
-        fails if it dropped no packet.
+        This machine still reaches the targets. To cut it off from a service too, list `host` in *peers*.
+
+        For a workload or pod, *peers* are other workloads or pods in the same KIND cluster, or `CLUSTER/api`
+        for the API server. The `with` block of such a fault fails if the fault dropped no packet.
         """
         return self.inject(
             "partition", *targets, duration=duration, peers=peers, direction=direction, pod=pod
@@ -190,7 +201,11 @@ class Faults:
         direction: Way = "both",
         duration: Duration | None = None,
     ) -> Injection:
-        """Delay the packets of clusters or services. *by* is one way, and adds to a declared link."""
+        """Delay the network packets of clusters or services.
+
+        *by* is the delay in each affected direction, so with `both` a round trip takes twice that much
+        longer. It adds to the delay of a link that forge.yaml declares.
+        """
         return self.inject(
             "delay", *targets, duration=duration, by=by, jitter=jitter, peers=peers, direction=direction
         )
@@ -204,7 +219,7 @@ class Faults:
         duration: Duration | None = None,
         pod: str | None = None,
     ) -> Injection:
-        """Drop a share of the targets' packets, in each direction. *percent* is 5 or "5%"."""
+        """Drop a share of the targets' packets. *percent*, such as 5 or "5%", applies to each *direction*."""
         return self.inject(
             "loss", *targets, duration=duration, percent=percent, peers=peers, direction=direction, pod=pod
         )
@@ -280,7 +295,10 @@ class Faults:
         return tuple(self._timeline.inspect())
 
     def restore(self, *targets: str, on_event: OnEvent | None = None) -> None:
-        """End the faults of these targets, or all, and wait until they are ready. Other faults stay."""
+        """End the faults of these targets, or all faults, and wait until the targets are ready.
+
+        The faults of other targets stay.
+        """
         asked = [fault for fault in self.active() if not targets or any(_names(t, fault) for t in targets)]
         if asked:
             self._timeline.settle(min(fault.at for fault in asked))
@@ -326,8 +344,8 @@ class Faults:
     def _note_of_restore(self, text: str) -> None:
         """Log a note about a restore.
 
-        In an attachment, a warning is also added to the timeline, because a service's new address may explain
-        a failure.
+        If the lab is attached to the user's own project, a warning is also added to the timeline, because a
+        service's new address may explain a failure.
         """
         if self._runner.lab.is_attached and text.startswith("warning: "):
             self._timeline.events.append(TimelineEvent(time.time(), NOTE, text.removeprefix("warning: ")))
@@ -362,9 +380,10 @@ class Faults:
         return Injection(faults, lambda: self._end(own, replaced), lambda: self._confirm(faults, began))
 
     def _confirm(self, faults: Sequence[Fault], began: float) -> None:
-        """At the end of a fault's `with` block, wait for requests to meet the faults, and check them.
+        """At the end of a fault's `with` block, let running traffic send requests, and check the faults.
 
-        Raises AssertionError if a fault did not last, or if one between pods dropped no packet.
+        Raises AssertionError if a fault lost its effect or was ended early, other than by its own duration or
+        at this `Lab` object's request. Raises NothingDropped if a fault between pods dropped no packet.
         """
         __tracebackhide__ = True
         if identities(faults) & identities(self.active()):

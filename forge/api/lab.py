@@ -138,12 +138,12 @@ class Lab:
 
     @property
     def name(self) -> str | None:
-        """The name of this copy of the lab, if it has one."""
+        """The name that `--name` or `open_lab(name=...)` gave this copy of the lab, or None."""
         return self._lab.options.name
 
     @property
     def state_dir(self) -> Path:
-        """The state directory."""
+        """The directory in which Forge keeps this lab's state and generated secrets."""
         return self._lab.state_dir
 
     @property
@@ -184,7 +184,8 @@ class Lab:
     def up(self, *, keep_data: bool = False, on_event: OnEvent | None = None) -> None:
         """Create or update the lab, and end all faults.
 
-        *keep_data* refuses edits that may delete data, and repeats no unchanged job.
+        With *keep_data*, it raises an error instead of applying an edit that may delete data, and does not
+        run an unchanged one-off job again.
         """
         self._lab.refuse_attachment("bring a lab up")
         use_case = stop.start if keep_data and self.is_up else up.up
@@ -263,9 +264,11 @@ class Lab:
     def address(self, name: str, port: int | str | None = None) -> Address:
         """Return the host and port at which this machine reaches a service, or one of `spec.forwards`.
 
-        *port* is the service's own port, by default its first. A service without an image needs no published
-        port. It gets a minute from its start to listen, and keeps its address during a fault. If it has
-        several ports and none is its `PORT`, *port* is required.
+        *port* is the port inside the service, by default the first one that it publishes.
+
+        A service without an image runs as a local process, and needs no published port. It gets a minute from
+        its start to listen, and keeps its address during a fault. If it listens on several unpublished ports
+        and none is its `PORT`, *port* is required.
         """
         with self._runner.reading():
             return self._timeline.addresses.find(name, port)
@@ -299,7 +302,7 @@ class Lab:
         return captures[cluster][key]
 
     def certificate(self, name: str) -> Certificate:
-        """Return the files of a leaf or an authority of `spec.certificates`."""
+        """Return the paths of the PEM files of a leaf certificate or a CA in `spec.certificates`."""
         return find_certificate(self.state_dir, name)
 
     def secret(self, name: str) -> bytes:
@@ -316,7 +319,7 @@ class Lab:
     def objects(
         self, cluster: str, resource: str, *, namespace: str | None = None, selector: str = ""
     ) -> list[dict[str, Any]]:
-        """Return objects as JSON, by a name that kubectl accepts: `pods` or `deploy/web`."""
+        """Return Kubernetes objects as dicts, for a name that kubectl accepts: `pods` or `deploy/web`."""
         return [dict(one) for one in self._client(cluster).find(resource, namespace, selector=selector)]
 
     def pod_log(
@@ -360,7 +363,11 @@ class Lab:
     def exec(
         self, service: str, *argv: str, check: bool = True, timeout: Duration = "60s"
     ) -> subprocess.CompletedProcess[str]:
-        """Run a command in a service and capture its output. It raises what `subprocess.run` does."""
+        """Run a command in a running service, and return its exit code and captured output.
+
+        As with `subprocess.run`, it raises TimeoutExpired after *timeout*, and with *check* it raises
+        CalledProcessError for a non-zero exit code.
+        """
         if not argv:
             raise invalid("`exec` has no command", "pass the program and its arguments after the service")
         host, instance = services.running_service(self._lab, service)
@@ -443,9 +450,11 @@ class Lab:
         self._timeline.may_crash.update(services)
 
     def assert_no_crashes(self) -> None:
-        """Fail if a service exited without a fault since the last call. The fixtures call it for each test.
+        """Fail if a service has exited without a fault since the last call of this method.
 
-        The first call, traffic or fault of a Lab only records the state of the services, as a baseline.
+        Services passed to `expect_crash` do not count. The fixtures call this for each test. Crashes are seen
+        only from this Lab object's first check, traffic or fault on, which records the services' state as a
+        baseline.
         """
         __tracebackhide__ = True
         self._timeline.find_crashes()
@@ -465,7 +474,7 @@ class Lab:
     def masker(self) -> Callable[[str], str]:
         """Return a function that masks the lab's current secrets in a text.
 
-        If the secrets cannot be read, it withholds the whole text.
+        If the secrets cannot be read, the function replaces the whole text with a notice.
         """
         try:
             return secrets.all_secrets(self._lab).redactor().text

@@ -45,9 +45,10 @@ class Runner:
 
     @contextmanager
     def reading(self) -> Iterator[RunOptions]:
-        """Yield run options whose connections are closed when the block ends.
+        """Yield the `RunOptions` for one command, and close the connections that it opened after the block.
 
-        A ForgeError gets its place, detail and hint as notes, so that a traceback shows them.
+        A ForgeError from the block gets its source location, detail and hint as exception notes, so that a
+        traceback shows them.
         """
         with ExitStack() as stack:
 

@@ -13,7 +13,7 @@ from forge.plan.faults import FaultMode
 KINDS: Final = tuple(mode.value for mode in REGISTRY)
 
 Target = str | Callable[[], object]
-"""A target's name, or a function that returns the name when its round begins."""
+"""The target of a random fault: a name, or a function that returns one when the fault is due."""
 
 
 @dataclass(frozen=True, slots=True)

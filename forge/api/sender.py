@@ -33,10 +33,10 @@ _CATCH_UP_S = 2.0
 _NEXT_CALL_S = 5.0
 _SETTLE_S = 2.0
 _SETTLE_CALLS = 10
-"""How many calls should be made during a fault before its `with` block ends and restores it.
+"""How many calls a traffic should make during a fault before the fault is restored.
 
-`Sender.settle` waits for the next call and for the open ones, and then until this many have met the fault. If
-one of them failed, it waits for this many more.
+`Sender.settle` waits until this many have begun since the fault did, or for this many more if one of them
+failed. It gives up after a few seconds.
 """
 
 
@@ -184,7 +184,8 @@ class Sender:
     def _schedule(self) -> None:
         """Start the calls on schedule until the traffic stops.
 
-        After a short stall of this process it catches up at twice the rate, so there is no burst.
+        If this process stalls, up to two seconds of missed calls are made up at twice the rate, and not in a
+        burst.
         """
         due = time.monotonic() + self._pause_s
         earliest = due

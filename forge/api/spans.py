@@ -11,10 +11,10 @@ from forge.state.activity import INJECTED, Activity
 
 
 def spans_from_log(log: Iterable[Activity]) -> list[FaultSpan]:
-    """Return the faults of a lab's activity log, oldest first.
+    """Return the start and end times of each fault in a lab's activity log, oldest first.
 
-    A fault stops counting when the run that restores it begins. A run that has not ended yet may be restoring
-    any fault.
+    A fault's `ending_at` is the start of the Forge command that restores it. A command that is still running
+    may be restoring any fault, so its start counts as `ending_at` for every active one.
     """
     ended: list[FaultSpan] = []
     active: dict[str, FaultSpan] = {}
@@ -42,7 +42,10 @@ def spans_from_log(log: Iterable[Activity]) -> list[FaultSpan]:
 
 
 def spans_from_events(events: Sequence[TimelineEvent]) -> list[FaultSpan]:
-    """Return the faults of events that a program recorded itself. Each lasts until the next restore."""
+    """Return a `FaultSpan` for each `fault` event of a timeline, lasting until the next `restore` event.
+
+    This serves a program that records its own events, and has no activity log of a lab.
+    """
     restores = sorted((event for event in events if event.lane == RESTORE), key=lambda event: event.at)
     spans = []
     for event in events:

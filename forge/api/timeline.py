@@ -138,7 +138,10 @@ class Timeline:
             self._sockets_before.update(dict.fromkeys((fault.name for fault in faults), table))
 
     def inspect(self) -> list[FaultSpan]:
-        """Check for crashes and for faults that lost their effect or had none, and return all spans."""
+        """Check for crashes and for faults that lost their effect or had none, and return all fault spans.
+
+        Only active faults are checked, and none while one of them is still being injected or restored.
+        """
         with self._lock:
             self.find_crashes()
             before = self.faults()
@@ -180,10 +183,11 @@ class Timeline:
         timer.start()
 
     def warn_of_unaffected_client(self, faults: Collection[Fault]) -> None:
-        """Warn if an ending network fault missed the test's own connection to the fault's target.
+        """Warn if a network fault that is ending did not affect the test's own connection to its target.
 
-        Without the peer `host`, even a client with no retries passes a partition of its only server. There is
-        no warning if a request has failed since the fault began, and at most one for each fault.
+        A network fault spares this machine unless its peers include `host`. Even a client with no retries
+        then passes a partition of its only server. There is no warning if a request has failed since the
+        fault began, and at most one for each fault.
         """
         for fault in faults:
             identity = f"{fault.name} {fault.at!r}"
@@ -237,10 +241,12 @@ class Timeline:
     def find_crashes(self, *, report: bool = True, after_restarts: bool = False) -> None:
         """Add a timeline event for each service that has crashed since the last call.
 
-        The event's duration reaches back to that call. An unrelated program that answered in place of a
-        service counts as a crash, since it also invalidates the test. Without *report*, the services' state
-        is only recorded as the new baseline. With *after_restarts*, a command has just started services, so
-        only those count that have gone down.
+        The event's duration reaches back to that call. The first call only records the services' state as a
+        baseline, and so does a call without *report*. With *after_restarts*, a command has just started
+        services, so only those count that have gone down.
+
+        Two other things invalidate a test, and so always count as crashes: an unrelated program that answered
+        in place of a service, and a service whose address has become ambiguous because it opened more ports.
         """
         with self._lock:
             runs = service_runs(self.runner.lab)
@@ -262,10 +268,10 @@ class Timeline:
             self._inspected_at = now
 
     def _read_activity(self) -> None:
-        """Copy new entries from the lab's activity log, and add those that it has lost.
+        """Copy new entries from the lab's activity log, and reconstruct fault entries that it lacks.
 
-        The entries are kept here because the log is trimmed. Lost ones are inferred from the faults in the
-        state.
+        The timeline keeps its own copy because the log is trimmed. Missing entries are inferred from the
+        active faults in the lab's state.
         """
         lab = self.runner.lab
         now = time.time()

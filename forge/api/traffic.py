@@ -112,11 +112,13 @@ class Traffic:
     def assert_no_failures(
         self, *, except_within: Duration | None = None, recovers_on_restore: bool = False
     ) -> None:
-        """Fail if a request failed, or if requests were not answered while each fault lasted.
+        """Fail if a request failed, or if no request succeeded while one of the faults lasted.
 
         *except_within* allows failures from the start of each fault or restore until this long after it is
-        complete. They must end while the fault lasts. *recovers_on_restore* expects no failover: requests may
-        fail or hang for as long as a fault lasts, and must succeed afterwards.
+        complete. Requests must then succeed again while the fault still lasts.
+
+        *recovers_on_restore* expects no failover: requests may fail or hang for as long as a fault lasts, and
+        must succeed afterwards.
         """
         __tracebackhide__ = True
         grace_s = None if except_within is None else seconds(except_within, "except_within")
@@ -125,9 +127,10 @@ class Traffic:
         )
 
     def assert_no_successes(self) -> None:
-        """Fail if a request succeeded. A success after its timeout counts too, unless a restore had begun.
+        """Fail if a request succeeded.
 
-        An error such as KeyError or ValueError fails the assertion too, because it points to a mistake in the
+        A call that succeeds after its timeout counts too, unless the restore of a fault had begun by then. An
+        error such as KeyError or ValueError also fails the assertion, because it points to a mistake in the
         test's function.
         """
         __tracebackhide__ = True

@@ -17,7 +17,10 @@ _dropped: ContextVar[list[str] | None] = ContextVar("dropped", default=None)
 
 @contextmanager
 def dropped_coroutines() -> Iterator[list[str]]:
-    """Collect the warnings about coroutines that this block, or a task that it starts, never awaited."""
+    """Yield a list that collects Python's "coroutine was never awaited" warnings during the block.
+
+    It covers the tasks that the block starts too. Warnings from installed libraries and asyncio are left out.
+    """
     # pytest restores the original `showwarning` for each test, so the hook may have to be installed again.
     if not isinstance(warnings.showwarning, _Observer):
         warnings.showwarning = _Observer(warnings.showwarning)

@@ -32,7 +32,7 @@ _SHORTENED = re.compile(r"(?<!\S)\S*\.\.\.\S*")
 _CONVINCING = 20
 _HELD = "answered only after the restore"
 _HELD_S = 1.0
-"""The minimum seconds that a request must have been waiting at a restore to count as hung.
+"""The minimum seconds that a request must have been waiting when a fault's restore begins to count as hung.
 
 A request that has waited less may merely be in flight.
 """
@@ -47,10 +47,9 @@ def failures(
 ) -> str:
     """Return why the failed requests of a recording are not acceptable, or an empty string.
 
-    Failures are allowed only from a fault or restore until *grace_s* after it, and only if requests then
-    recover.
-
-    With *on_restore*, failures are allowed for as long as a fault lasts.
+    If *grace_s* is None, no failure is allowed. Otherwise failures are allowed from a fault or restore until
+    *grace_s* after it, provided that requests then recover. With *on_restore*, they are allowed for as long
+    as a fault lasts. A recording with too little evidence is never acceptable.
     """
     requests = recording.requests
     if not on_restore:
@@ -82,7 +81,11 @@ def failures(
 
 
 def _windows(spans: Sequence[FaultSpan], grace_s: float, *, on_restore: bool) -> list[_Window]:
-    """Return the time windows in which failures are allowed."""
+    """Return the (start, end) Unix times between which requests may fail because of a fault.
+
+    There is one window for each injection and one for each restore, both extended by *grace_s*. With
+    *on_restore*, a single window covers the whole fault, plus *grace_s*.
+    """
     windows = []
     for span in spans:
         if on_restore:
@@ -172,10 +175,11 @@ def _no_failover(
 def _has_recovered(requests: Sequence[Request], failed: Sequence[Request], allowed_until: float) -> bool:
     """Whether enough successes follow the last failure to show that requests have recovered.
 
-    A balancer that still tries a dead server also ends on a success now and then. So the final run of
-    successes must be over twice as long as any run between two failures. If a request failed and all were
-    sent by *allowed_until*, the end of the time in which failures are allowed, the run needs at least three
-    successes. Twenty are always enough.
+    A load balancer that still tries a dead server also ends on a success now and then. So the final run of
+    successes must be over twice as long as any run between two failures, or have twenty successes.
+
+    *allowed_until* is the end of the time in which failures are allowed. If a request failed, and no request
+    was sent after that time, the final run also needs at least three successes.
     """
     outcomes = sorted([*((r.at, True) for r in requests if r.ok), *((r.at, False) for r in failed)])
     streak = 0
@@ -291,7 +295,7 @@ def of_history(
 
 
 def causes(failed: Sequence[Request], mask: Mask) -> str:
-    """Return one line that counts the failed requests by error type, with each type's first message."""
+    """Return one line with the five commonest error types of the requests, with counts and messages."""
     first = {request.error: request for request in reversed(failed)}
     counts = Counter(request.error for request in failed).most_common(_CAUSES_SHOWN)
     return "; ".join(f"{count} x {cause(first[error], mask)}" for error, count in counts)

@@ -16,7 +16,9 @@ _POLL_S = 0.05
 def poll(condition: Callable[[], object], limit_s: float) -> Request:
     """Call *condition* until it returns a true value or *limit_s* seconds have passed.
 
-    The whole wait is returned as one `Request`, with the true value or the last error.
+    The whole wait is returned as one `Request`, with the true value or the last error. An exception counts as
+    false. The wait fails at once if the condition forgot an `await`, or returned unfinished work such as a
+    future.
     """
     at, began = time.time(), time.monotonic()
     error, detail = "its first call did not return", ""

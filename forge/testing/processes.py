@@ -1,6 +1,7 @@
 """Wait for the lab's processes to listen before `praxis-forge test` runs its command, and find their ports.
 
-`up` waits for published ports, and a Procfile's line has one only if it spells out `$PORT`. But `npm start`
+`up` waits only for published ports, and a Procfile's line gets one only if it spells out `$PORT`. But `npm
+start`
 and `gunicorn app:app` read that variable themselves, and a database has a port of its own.
 """
 
@@ -75,8 +76,9 @@ def _await_port(
 ) -> bool:
     """Wait until a running service listens on *port*, or on any port if that is "".
 
-    Return False only if *patience_s* seconds have passed since its start. There is no wait if the service is
-    not running or its ports cannot be read. Raises Unhealthy FG0402 if it exits meanwhile.
+    Returns False only if it still does not listen *patience_s* seconds after its start. It returns True
+    without waiting if the service is not running or its ports cannot be read, and also when cancelled. Raises
+    Unhealthy FG0402 if the service exits meanwhile.
     """
     key = Key("service", name)
     first = host.inspect_service(key, name)

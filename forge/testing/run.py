@@ -71,9 +71,10 @@ class Run:
             yield node.stash[_LAB]
 
     def _begin(self, node: pytest.Item | pytest.Collector, stack: ExitStack) -> str:
-        """Take exclusive use of the lab for a test or module, and start the lab.
+        """Take exclusive use of the lab for a test or module, start the lab, and return any error's text.
 
-        Return the error's text, or "". A lab that did not start is not tried again.
+        The result is "" on success. If the lab fails to start, later tests get the same error without another
+        attempt.
         """
         shutil.rmtree(self._folder(node), ignore_errors=True)
         try:
@@ -189,7 +190,10 @@ class Run:
     def report_failure(
         self, item: pytest.Item, call: pytest.CallInfo[None], report: pytest.TestReport
     ) -> None:
-        """Save the logs before fixtures clean up, and link them from the failure and from JUnit."""
+        """Save a failed test's timeline and logs, and link them from pytest's report and from JUnit XML.
+
+        This happens before the fixtures clean up, and at most once for each test.
+        """
         lab = next((node.stash[_LAB] for node in reversed(item.listchain()) if _LAB in node.stash), None)
         if lab is None or _TIMELINE in dict(item.user_properties):
             return
@@ -211,9 +215,10 @@ class Run:
             add_section("lab", text)
 
     def finish(self) -> bool:
-        """Stop using every lab, which removes those that only tests used.
+        """Stop using every lab, and return False if a cleanup failed.
 
-        Return False if a cleanup failed.
+        A lab that tests started is removed, unless another test process still uses it or `--forge-keep` was
+        given.
         """
         is_clean = True
         while self._shared:

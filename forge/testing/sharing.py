@@ -61,9 +61,10 @@ class SharedLab:
 
     @classmethod
     def join(cls, lab: Lab, say: Say) -> Self:
-        """Register this process as a user of the lab, and start its watchdog.
+        """Register this process as a user of the lab, and return its handle.
 
-        Raises OperationFailed FG0205.
+        This also starts a watchdog process, which cleans up if this one is killed. Raises OperationFailed
+        FG0205 if the folder for the locks cannot be used.
         """
         folder = host_directory() / "tests" / hashlib.sha256(bytes(lab.state_dir)).hexdigest()[:16]
         try:
@@ -96,9 +97,9 @@ class SharedLab:
 
     @contextmanager
     def turn(self) -> Iterator[None]:
-        """Use the lab exclusively during the block, and then restore the faults that are new.
+        """Lock the lab against other test processes for the block, and then end the faults injected in it.
 
-        Turns may nest.
+        Faults that were active before the block stay. Calls may be nested.
         """
         if self._has_turn:
             before = self._faults()
@@ -163,8 +164,8 @@ class SharedLab:
     def leave(self) -> None:
         """Stop using the lab: end the faults that tests left, or remove the lab.
 
-        The lab is removed if tests started it and no other process uses it. After Ctrl-C here, the watchdog
-        finishes the work.
+        The lab is removed if tests started it without `keep`, and no other process uses it. If Ctrl-C
+        interrupts this cleanup, the watchdog process finishes it.
         """
         try:
             self._clean_up()

@@ -27,7 +27,7 @@ _OF_A_CI_POD = (
     "KUBERNETES_MASTER",
     "HELM_KUBEAPISERVER",
 )
-"""The variables with which a client in a CI pod falls back on the cluster that runs the job.
+"""The environment variables with which a client in a CI pod would reach the CI system's own cluster.
 
 They are removed from the test command's environment.
 """

@@ -24,7 +24,10 @@ def history_json(
 
 
 def _plain(value: object, mask: Callable[[str], str]) -> object:
-    """Convert a value to JSON's types. Text is masked before it is escaped, which would hide a secret."""
+    """Convert a value to JSON's types, with the secrets in its strings masked.
+
+    Masking comes before JSON encoding, because *mask* would not recognize a secret with escaped characters.
+    """
     if value is None or isinstance(value, int) or (isinstance(value, float) and math.isfinite(value)):
         return value
     if isinstance(value, dict):

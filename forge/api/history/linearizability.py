@@ -30,7 +30,7 @@ A step examines one open operation.
 """
 
 _SHRINKING: Final = 5
-"""How many times the search budget may be spent on shrinking a counter-example."""
+"""The budget for shrinking a counter-example, as a multiple of the search's budget of steps."""
 _NOTHING: Final = -1
 
 
@@ -74,8 +74,9 @@ def check_linearizable(
     """Check that Read, Write and CompareAndSet requests are linearizable, with each key as a register.
 
     Each key starts as *initial*. A failed request had no effect. One with an unknown outcome may take effect
-    at any later time, or never. The verdict is `undecided` after *budget* steps, or if a read returned a
-    value that nobody had sent.
+    at any later time, or never. Unless a violation is found, the verdict is `undecided` after *budget* steps,
+    if a read returned a value that nobody had sent, or if too few kinds of call succeeded to show anything,
+    such as only reads or only writes.
     """
     by_key: dict[Hashable, list[Request]] = defaultdict(list)
     for request in requests:
@@ -120,9 +121,10 @@ def check_linearizable(
 
 
 def _split_off_unsent(requests: Sequence[Request], initial: object) -> tuple[list[Request], list[Request]]:
-    """Return the calls of one key that can be judged, and the reads of a value that nobody had sent.
+    """Split one key's calls into (calls to check, reads that returned a value which no call wrote).
 
-    Such a value comes from an earlier run or another writer, or the client changed its type.
+    Such a value comes from an earlier run or another writer, or the client changed its type. Reads of
+    *initial* or None count as calls to check.
     """
     sent = {comparable(initial), None}
     sent.update(comparable(r.input.value) for r in requests if not isinstance(r.input, Read))
@@ -237,7 +239,8 @@ class _Search:
     def succeeds(self) -> bool:
         """Whether a linearization exists, by a depth-first search.
 
-        A state is skipped if an equal one was reached with a subset of its writes of unknown outcome.
+        To save work, a search state is skipped if the same state was already reached while using only a
+        subset of the writes whose outcome is unknown. Raises _OutOfBudget if the search takes too many steps.
         """
         seen: dict[_Node, list[int]] = defaultdict(list)
         stack: list[_Node] = [(0, 0, 0)]
@@ -309,9 +312,10 @@ def _shrink(operations: list[_Operation], budget: _Budget) -> list[_Operation]:
 
 
 def _without(operations: Sequence[_Operation], removed: range) -> list[_Operation]:
-    """Return the operations without those at the *removed* indexes, or any that may have seen their writes.
+    """Return the operations without those at the *removed* indexes.
 
-    A linearizable history therefore stays linearizable.
+    Operations that may have read a value which a removed one wrote are removed too, so that a linearizable
+    history stays linearizable.
     """
     gone = [one for index, one in enumerate(operations) if index in removed]
     rest = [one for index, one in enumerate(operations) if index not in removed]

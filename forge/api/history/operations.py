@@ -33,7 +33,7 @@ class Write:
 class CompareAndSet:
     """A compare-and-set operation, as a traffic's input.
 
-    The traffic's function sets the key if it holds *expected*, and otherwise returns False.
+    The traffic's function sets the key to *value* if the key holds *expected*, and otherwise returns False.
     """
 
     key: Hashable

@@ -99,9 +99,10 @@ def _label(text: str, left: float, right: float, y: float, style: str) -> str:
 
 
 def _fault_row(spans: Sequence[FaultSpan], top: int, bottom: int, scale: _Scale) -> Iterator[str]:
-    """Yield the SVG of one fault's row: its bars, the bands below them, and its label.
+    """Yield the SVG of one fault's row in the plot, with a horizontal bar for each time it was injected.
 
-    A bar is pale while the fault is being injected or restored. A band covers only the time in between.
+    The bar is pale while the fault is being injected or restored. While the fault is in effect, the bar is
+    solid, and a shaded band extends from it across the latency panels. The row is labelled with the fault.
     """
 
     def box(start: float, end: float, height: float, style: str) -> str:

@@ -28,7 +28,8 @@ def render_page(
 ) -> str:
     """Return the HTML report of a timeline.
 
-    All text is escaped, and errors and notes are masked. *files* are paths to link, relative to the page.
+    All text but `timeline.opening` is escaped, and secrets in errors and notes are masked. *files* are paths
+    to link, relative to the page.
     """
     spans = [replace(span, text=timeline.fault_name(span.at) or span.text) for span in timeline.faults()]
     series = [
@@ -69,9 +70,10 @@ def render_page(
 
 
 def _as_shown(requests: Sequence[Request]) -> Sequence[Request]:
-    """Return the requests with `unknown` outcomes turned into `failed` if none has an input.
+    """Return a traffic's requests for the report, with `unknown` shown as `failed` if none has an input.
 
-    `unknown` means that a write may have taken effect. Without inputs, a call has simply failed.
+    The outcome `unknown` means that a write may have taken effect. A traffic without inputs records no
+    writes, so its calls have simply failed.
     """
     if any(request.input is not None for request in requests):
         return requests
