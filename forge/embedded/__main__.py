@@ -116,7 +116,7 @@ async def _serve(settings: ClusterSettings) -> None:
 
 
 async def _enable_gc(_running: RunningCluster) -> None:
-    """Re-enable garbage collection, excluding the objects created during start-up."""
+    """Re-enable Python's garbage collector, which then ignores the objects created during start-up."""
     gc.freeze()
     gc.enable()
 

@@ -94,7 +94,7 @@ def listen(text: str) -> tuple[str, int]:
 
 
 def cidr(text: str) -> str:
-    """Validate an IPv4 CIDR and its minimum size. Raises ValueError."""
+    """Return *text* if it is an IPv4 CIDR of size /29 or larger. Raises ValueError otherwise."""
     network = ipaddress.IPv4Network(text)
     if network.prefixlen > _MAX_PREFIX_LENGTH:
         raise ValueError(f"{text} has too few addresses: use a /{_MAX_PREFIX_LENGTH} or larger network")

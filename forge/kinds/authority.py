@@ -1,4 +1,7 @@
-"""Certificate authorities. A CA keeps its key until its subject changes."""
+"""The resource kind for the lab's certificate authorities, which sign its leaf certificates.
+
+A CA keeps its key when it is renewed. It gets a new key if its common name or organization changes.
+"""
 
 from __future__ import annotations
 

@@ -24,7 +24,11 @@ KIND: Final = "certificate"
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """Return the certificates. Raises UsageError FG0775 (invalid name) or FG0787 (same directory)."""
+    """Return the desired state of each leaf certificate that the lab declares.
+
+    Raises UsageError FG0775 for an invalid name in a certificate, and FG0787 if two would be written to the
+    same directory.
+    """
     leaves = spec.spec.certificates.leaves if spec.spec.certificates else ()
     resources = tuple(_resource(leaf, context) for leaf in leaves)
     problems = [f"certificate {r.name}: {what}" for r in resources for what in invalid_names(_literal(r))]
@@ -43,8 +47,8 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 def _planned(resource: LeafResource, spec: Environment, context: PlanContext) -> Desired:
     """Return a leaf certificate's desired state at plan time.
 
-    The fingerprint is empty if a name in `sans` cannot be rendered yet, as when it reads a capture that this
-    run will make.
+    If a template in its `sans` cannot be rendered to a valid name yet, the fingerprint is left empty to mark
+    the state as unknown. That happens when the template reads a value that a step of this run will capture.
     """
     try:
         return _desired(_rendered(resource, spec, context))

@@ -27,7 +27,10 @@ from forge.spec.model import Environment
 
 KIND: Final = "certificate-secret"
 _APPLIED_BY: Final = "dev.praxis.forge/resource"
-"""The annotation that records who last applied an object: a step's key, or this kind's name."""
+"""The name of the annotation that records which part of the lab last applied a Kubernetes object.
+
+Its value is a step's key, or `certificate-secret` on a Namespace that was created for a certificate Secret.
+"""
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
@@ -56,8 +59,9 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
 def _versions(declared: Certificates, facts: RuntimeFacts) -> dict[str, str]:
     """Map each issued certificate's name to a string that changes when its Secrets must be updated.
 
-    A leaf's chain counts only where intermediates are involved, so that the fingerprints of earlier releases
-    stay valid.
+    For a CA, the string is its PEM certificate. For a leaf, it is the certificate's hash. The PEM of the
+    leaf's CA is appended only if that CA is an intermediate or the parent of one, so that Secrets written by
+    earlier Forge releases do not look outdated.
     """
     chained = {name for a in declared.authorities if a.parent for name in (a.name, a.parent)}
     chains = {
@@ -137,7 +141,10 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 
 def _secrets(refs: Iterable[ObjectRef]) -> tuple[ObjectRef, ...]:
-    """Return only the Secrets among *refs*. A Namespace is not tracked, because steps may also change it."""
+    """Return only the Secrets among the applied objects *refs*, to record them in the lab's state.
+
+    A Namespace created for a Secret is not recorded, because steps may also change it.
+    """
     return tuple(ref for ref in refs if ref.kind == "Secret")
 
 

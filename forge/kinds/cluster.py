@@ -1,4 +1,4 @@
-"""Kubernetes clusters: KIND, embedded or existing.
+"""The resource kind that creates, starts and deletes Kubernetes clusters: KIND, embedded or existing.
 
 The fingerprint excludes the load-balancer pool, the loaded images and the image-to-command mapping, because
 they can change without recreating the cluster.

@@ -1,4 +1,7 @@
-"""Forwards from a port of this machine to a Service. Each starts after the last step of its cluster."""
+"""The resource kind for port forwards from this machine to a Kubernetes Service.
+
+Each forward starts after the last step that deploys to its cluster.
+"""
 
 from __future__ import annotations
 

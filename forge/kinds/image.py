@@ -153,7 +153,11 @@ def _credential(name: str, path: str | None, value: str | None, context: PlanCon
 
 
 def _parents(build: Build, build_file: BuildFile) -> list[str]:
-    """Return the images that the build uses. An additional context replaces the image of its name."""
+    """Return the images that a build reads: those in its Containerfile, and its additional contexts' images.
+
+    An image in the Containerfile is left out if an additional context has its name, since that context
+    replaces it.
+    """
     replaced = set(map(qualify, build.additional_contexts))
     parents = [parent for parent in build_file.parents if qualify(parent) not in replaced]
     parents += [one.image for one in build.additional_contexts.values() if one.image]
@@ -222,8 +226,9 @@ def _hash_files(
 def _also_excluding(folders: Sequence[str], given: DockerIgnore) -> DockerIgnore:
     """Return the .dockerignore rules *given*, with Forge's own *folders* excluded too.
 
-    A rule that names a path in such a folder still counts, as for a CA certificate that the build copies. A
-    general rule, such as `!**/*.json`, does not bring the folder's files back.
+    A given rule that names a path inside such a folder takes precedence, such as
+    `!.forge/runtime/certs/ca/ca.crt` for a certificate that the build copies. A general rule, such as
+    `!**/*.json`, does not bring the folder's files back.
     """
     named = tuple(
         rule for rule in given.rules if f"{rule[0]}/".startswith(tuple(f"{one}/" for one in folders))
@@ -294,4 +299,4 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    """Keep the image, since others may use it."""
+    """Do nothing when an image is removed from the lab, because other programs may still use the image."""

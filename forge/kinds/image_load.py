@@ -87,4 +87,4 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 
 def remove(observed: Observed, context: ApplyContext) -> None:
-    """Keep the image: pods may still use it, and it disappears with the cluster."""
+    """Do nothing: an image that was loaded into a cluster or pushed for it stays, as pods may use it."""

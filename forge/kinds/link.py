@@ -1,7 +1,7 @@
-"""The links of `network.links`: one resource for each pair of clusters or services.
+"""The resource kind for `network.links`, which add delay, loss or a rate limit to network traffic.
 
-A link takes effect as soon as it is recorded in the state, so both `apply` and `remove` just make the network
-match the state.
+There is one resource for each pair of clusters or services. The shaping is computed from the links recorded
+in the lab's state, so both `apply` and `remove` just make the network match that state.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The resource kind for the lab network, with an allocated or configured subnet.
 
-Whether it has IPv6 is not in its fingerprint. Otherwise adding one IPv6 cluster would replace the network,
-which would delete all the other clusters.
+Whether the network has IPv6 is left out of the hash that detects changes. Otherwise adding one IPv6 cluster
+would replace the network, which would delete all the other clusters.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The routes and DNS zones that connect a cluster to the others on its flat network."""
+"""The resource kind for the routes and DNS zones that connect clusters with the same `flatNetwork`.
+
+They let each cluster's pods reach the pods and Services of the others directly.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +26,9 @@ _DNS_INDEX: Final = 10
 
 
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
-    """Return a routes resource for each cluster on a flat network.
+    """Return the desired routes and DNS zones for each cluster that sets `flatNetwork`.
 
-    Raises UsageError FG0821 on the embedded runtime.
+    Raises UsageError FG0821 if a cluster sets it on the embedded runtime.
     """
     members = [cluster for cluster in spec.spec.clusters if cluster.flat_network]
     if members and context.traits.uses_loopback:

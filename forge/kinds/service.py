@@ -79,7 +79,11 @@ def _render(service: Service, spec: Environment, context: PlanContext) -> Servic
 
 
 def _desired_or_pending(service: Service, spec: Environment, context: PlanContext) -> Desired:
-    """Render the service, leaving the fingerprint empty if it reads a value that this run will produce."""
+    """Return a service's desired state with its templates rendered, or a placeholder if that must wait.
+
+    It must wait if a template or env file needs a value that this run will produce. The placeholder has an
+    empty fingerprint and no resource.
+    """
     generated = [path for path in env_sources(service) if PurePosixPath(path).parts[:1] == (".forge",)]
     try:
         if context.files is None or all(map(context.files.exists, generated)):
@@ -184,7 +188,11 @@ def _copied_file(file: InlineFile) -> CopiedFile:
 
 
 def _mount(volume: Volume, spec: Environment, context: PlanContext) -> Mount:
-    """Resolve a volume's source against the root, mapping `.forge/` to the state directory."""
+    """Convert an entry of a service's `volumes` to a Mount of a cache, a named volume or a host path.
+
+    A relative path is resolved against the lab's root directory, except that `.forge/` maps to the state
+    directory.
+    """
     if isinstance(volume, CacheVolume):
         return Mount(volume.engine_name, volume.target, volume=True)
     if volume.source is None:
@@ -223,7 +231,10 @@ def _health(check: HealthCheckSpec) -> HealthCheck:
 
 
 def _refuse_unmapped(spec: Environment) -> None:
-    """Raise UsageError FG0501, listing every service that has no command for the embedded runtime."""
+    """Raise UsageError FG0501, listing every service that has no command for the embedded runtime.
+
+    Services with `autoStart: false` are not checked.
+    """
     idle = [s for s in spec.spec.services if s.auto_start and not spec.spec.argv_of(s)]
     unmapped = [s for s in spec.spec.services if s.auto_start and spec.spec.process_of(s) is None]
     if not (idle or unmapped):
@@ -280,7 +291,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
 
 
 def _ensure_platform(resource: ServiceResource, context: ApplyContext) -> None:
-    """Pull the image for the service's platform, if the service sets one.
+    """Make sure that the service's image is present for its `platform`, if the service sets one.
 
     The plan counts an image as present if it exists for any platform, because a closer check would have to
     create a container.

@@ -1,7 +1,8 @@
-"""Distinguish the lab's own connections from those of other programs on this machine.
+"""Mark the lab's own connections, so that network faults against this machine do not affect them.
 
-A fault with the peer `host` acts on programs such as a test. Forge's health checks run on the same machine,
-and so do all services of the embedded runtime, but the fault must not affect them.
+A network fault with the peer `host` disrupts traffic to and from programs on this machine, such as a test.
+Forge's health checks run on the same machine, and so do all services of the embedded runtime, but the fault
+must not affect them.
 """
 
 from __future__ import annotations
@@ -19,16 +20,21 @@ PROBE_PORTS: Final = range(0xFF00, 0x10000)
 
 
 def mark_as_lab(own: socket.socket) -> None:
-    """Mark a socket's packets so that the embedded runtime's faults with peer `host` skip them."""
+    """Give a socket's packets the IP time to live that marks them as the lab's own traffic.
+
+    On the embedded runtime, network faults against other programs on this machine (the peer `host`) skip such
+    packets.
+    """
     own.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, LAB_TTL)
     if own.family == socket.AF_INET6:
         own.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS, LAB_TTL)
 
 
 def bind_to_probe_port(own: socket.socket) -> None:
-    """Bind a socket to a source port that a container's faults with peer `host` let through.
+    """Bind a health check's socket to one of the source ports that are reserved for probes.
 
-    Raises OSError.
+    A network fault between a container and this machine (the peer `host`) lets those ports through. Raises
+    OSError.
     """
     # A closed connection stays in TIME_WAIT for a minute. Without SO_REUSEADDR, frequent probes would use up
     # the 256 ports.

@@ -26,9 +26,9 @@ from waiting for an endless stream.
 _PROXY_CLOSE_S = 0.5
 
 Exempt = Callable[[socket.socket], None]
-"""A function that prepares a probe's socket, so that a fault with the peer `host` lets it pass.
+"""A function that prepares a probe's socket, so that injected network faults do not affect the probe.
 
-See exemption.py.
+This concerns faults against programs on this machine (the peer `host`). See exemption.py.
 """
 
 

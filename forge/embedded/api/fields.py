@@ -80,7 +80,11 @@ def _check(resource: Resource, field: str) -> None:
 
 
 def value_of(document: Json, field: str, *, custom: bool = False) -> str:
-    """Return a field's value as a string, or "" if it is unset."""
+    """Return the string that a field selector compares for *field*, such as `status.phase`.
+
+    An unset field gives "", except that `spec.unschedulable` and `spec.hostNetwork` give "false". *custom*
+    says that *document* is a custom resource.
+    """
     if custom and field not in _COMMON_FIELDS:
         found = jsonpath.find(document, f".{field}")
         value = found[0] if found else ""

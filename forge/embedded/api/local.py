@@ -48,7 +48,10 @@ class LocalClient:
         return views.view(record, resource).copy() if record else None
 
     def list(self, resource: Resource, namespace: str = "", labels: str = "") -> tuple[tuple[Json, ...], int]:
-        """Return the objects sorted by namespace and name, and the resource version to watch from."""
+        """Return the objects of *resource* that match the label selector *labels*, and a resourceVersion.
+
+        The objects are sorted by namespace and name. A watch from that version sees every later change.
+        """
         page = reads.list_page(self._cluster, resource, namespace, ListOptions(labels=labels))
         return tuple(record.copy() for record in page.records), page.version
 

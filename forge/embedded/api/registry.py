@@ -8,7 +8,10 @@ from forge.embedded.api.resources import BUILTIN, GROUP_ORDER, Resource
 
 
 class ResourceRegistry:
-    """Resources by (group, version, plural). `generation` increases on every change, to invalidate caches."""
+    """The API resources that a cluster serves, built-in and custom, by group, version and plural name.
+
+    `generation` increases on every change, to invalidate caches.
+    """
 
     def __init__(self, builtin: Iterable[Resource] = BUILTIN) -> None:
         self._builtin = {(r.group, r.version, r.plural): r for r in builtin}
@@ -36,7 +39,10 @@ class ResourceRegistry:
         return None
 
     def stored(self, storage: str) -> Resource | None:
-        """Find a resource by storage name, preferring a CRD's storage version."""
+        """Find the served resource with a storage name such as `deployments.apps`, or return None.
+
+        Of a CRD's versions, the storage version is preferred.
+        """
         found = [r for r in self._lookup.values() if r.storage == storage]
         for resource in found:
             if resource.custom is None or resource.custom.storage_version == resource.version:

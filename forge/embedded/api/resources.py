@@ -21,7 +21,11 @@ CREATE_ONLY = ("create",)
 
 @dataclass(frozen=True, slots=True)
 class ScalePaths:
-    """The JSON paths behind a scale subresource. `selector` is optional."""
+    """The JSON paths at which an object holds the values of its scale subresource.
+
+    `spec` leads to the desired replicas, `status` to the current ones, and the optional `selector` to the
+    label selector.
+    """
 
     spec: str
     status: str

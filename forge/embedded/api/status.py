@@ -1,4 +1,4 @@
-"""API errors and Status objects, worded exactly as kube-apiserver words them.
+"""API errors and Status objects, worded as kube-apiserver words them.
 
 A write of one object that raises ApiError has changed nothing.
 """
@@ -130,7 +130,10 @@ def no_such_resource(missing: str = "") -> ApiError:
 
 
 def method_not_allowed(group: str = "", plural: str = "", verb: str | None = None) -> ApiError:
-    """Build a 405, worded like kube-apiserver's router or, given *verb*, its resource handler."""
+    """Build the 405 error for an HTTP method that a resource does not support.
+
+    With *verb*, the message names the verb and the resource. Otherwise it is kube-apiserver's generic one.
+    """
     if verb is None:
         message = "the server does not allow this method on the requested resource"
         return ApiError(405, "MethodNotAllowed", message, {})

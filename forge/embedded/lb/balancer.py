@@ -1,4 +1,4 @@
-"""Assign and release the addresses of LoadBalancer Services."""
+"""The controller that assigns IP addresses from the address pools to LoadBalancer Services."""
 
 from __future__ import annotations
 

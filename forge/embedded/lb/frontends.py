@@ -1,4 +1,7 @@
-"""Compute the listeners and backends of Services. No I/O."""
+"""Compute on which addresses the proxy must listen for each Service, and to which endpoints it forwards.
+
+This module does no I/O.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,9 @@
-"""Shape the traffic between an embedded cluster and its clients, for links and network faults.
+"""Delay, drop or throttle traffic to an embedded cluster's Services, for links and network faults.
 
-The cluster's Service relays enforce the shaping. `links.json` maps each impaired peer to the folder with its
-process records, and to the shaper settings of each direction. The daemon reads that file at start-up and on
-SIGWINCH, and confirms by copying it to `links.applied`.
+The proxy in front of each Service does this. `links.json` lists the peers, other clusters or services, whose
+traffic is impaired. For each it gives the folder that records the peer's processes, and the settings for each
+direction. The daemon reads that file at start-up and on SIGWINCH, and confirms by copying it to
+`links.applied`.
 """
 
 from __future__ import annotations
@@ -82,9 +83,10 @@ class Links:
         confirm(self.folder / APPLIED, text)
 
     def route(self, protocol: str, client: tuple[str, int], service: tuple[str, int]) -> Route:
-        """Return the shaping for a connection from *client*, found by the process that owns its socket.
+        """Return how to shape a connection from *client*, found by the process that owns its socket.
 
-        A client that belongs to no impaired peer gets DIRECT.
+        If that process is at the other end of an impaired link, the time is also recorded, as evidence that
+        the link affected traffic. Any other client gets DIRECT, which means no shaping.
         """
         tables: dict[str, list[str]] = {}
         owned = self._snapshot or (peer.sockets(tables) for peer in self._peers.values())

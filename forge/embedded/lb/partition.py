@@ -84,9 +84,10 @@ class Partition:
         return is_blocked
 
     def _sockets(self) -> OwnedSockets:
-        """Return the pods' sockets that show on which side of the partition a client is.
+        """Return the sockets of the pods that are used to tell whether a client is across the partition.
 
-        They are this cluster's if it is isolated, and otherwise those of all isolated clusters.
+        If this cluster is isolated, they are its own pods, the only clients allowed. Otherwise they are the
+        pods of all isolated clusters, the only clients blocked.
         """
         folders = (self.folder,) if self.folder in self._isolated else self._isolated
         return OwnedSockets(s.pid for folder in folders for s in pod_processes(folder) if s.pid)

@@ -15,7 +15,11 @@ from forge.embedded.api.machinery.values import Json, dig
 
 DEFAULT = "default"
 _MAX_ADDRESSES = 65_536
-"""The most addresses scanned per range. A lab's pool has dozens."""
+"""About how many addresses of a pool's range are searched for a free one. A lab's pool has dozens.
+
+It is also the priority of the `--lb-pool` pool, which is thus tried after IPAddressPools that set no
+priority.
+"""
 
 _POOL = ("metallb.io/address-pool", "metallb.universe.tf/address-pool")
 _ADDRESSES = ("metallb.io/loadBalancerIPs", "metallb.universe.tf/loadBalancerIPs")
@@ -112,7 +116,11 @@ def _pool(one: Json, advertisements: Sequence[Json]) -> AddressPool:
 
 
 def _advertises(advertisement: Json, pool: Json) -> bool:
-    """Return whether an L2Advertisement covers *pool*. One that selects no pools covers all."""
+    """Return whether a MetalLB L2Advertisement covers the IPAddressPool *pool*.
+
+    Both must be in the same namespace. An advertisement that names and selects no pools covers all pools
+    there.
+    """
     spec = advertisement.get("spec") or {}
     if advertisement["metadata"].get("namespace") != pool["metadata"].get("namespace"):
         return False

@@ -1,7 +1,7 @@
-"""The kube-proxy equivalent: one relay per Service address and port.
+"""The kube-proxy equivalent, which forwards each Service address and port to the Service's endpoints.
 
-A relay without ready endpoints does not listen, so connections are refused immediately. A bind failure is
-reported once as a Service event and retried.
+Each address and port has its own relay, a TCP or UDP proxy. A relay without ready endpoints does not listen,
+so connections are refused immediately. A bind failure is reported once as a Service event and retried.
 """
 
 from __future__ import annotations

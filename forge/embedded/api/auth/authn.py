@@ -109,9 +109,10 @@ def authenticate(reader: TokenAuthenticator, certificate_user: User | None, auth
 def impersonate(
     authorizer: Authorizer, user: User, headers: Mapping[str, str], groups: list[str], path: str
 ) -> User:
-    """Return the user that the Impersonate-* headers ask for, or *user* if there are none.
+    """Return the user that the Impersonate-User header asks for, or *user* if it is not set.
 
-    *groups* holds the Impersonate-Group values. Raises 403 if *user* may not impersonate.
+    *groups* holds the Impersonate-Group values. Raises 403 if *user* may not impersonate, and 500 if groups
+    are given without a user.
     """
     name = headers.get("Impersonate-User", "")
     if not name:

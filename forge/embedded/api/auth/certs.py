@@ -42,7 +42,10 @@ class Certificates:
 
 
 def ensure(folder: Path, hosts: tuple[str, ...], now: datetime) -> Certificates:
-    """Load the certificates in *folder*, creating missing ones. *hosts* are the server's SANs."""
+    """Load the cluster's certificates and token signing key from *folder*, creating missing ones.
+
+    *hosts* are the server's SANs. The server certificate is issued again if it lacks one of them.
+    """
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     ca, ca_key = _ensure_ca(folder, now)
     server = _ensure_leaf(folder, "server", ca, ca_key, now, common_name="kube-apiserver", hosts=hosts)

@@ -125,7 +125,10 @@ class Authorizer:
 
 
 def _subject(subject: Json, namespace: str) -> tuple[str, str]:
-    """Return a subject's index key and its display form."""
+    """Return the lookup key of an RBAC binding's subject, such as `User:bob`, and its text in messages.
+
+    *namespace* is the default for a ServiceAccount subject that has none.
+    """
     kind, name = subject.get("kind", ""), subject.get("name", "")
     if kind == "ServiceAccount":
         location = subject.get("namespace") or namespace
@@ -202,8 +205,9 @@ def check_escalation(
 
     A user with the `escalate` verb on the role, or the `bind` verb on a binding's role, may grant anything.
     *target* is the storage name of the resource being written, such as `roles.rbac.authorization.k8s.io`.
-    Non-RBAC resources always pass, as do changes to only the finalizers or owners of the stored *old*.
-    Raises 404 if a binding's role does not exist, because its permissions cannot be checked.
+    Non-RBAC resources always pass, as do changes to only the finalizers or owners of the stored *old*. Raises
+    404 if a user without `bind` refers to a role that does not exist, because its permissions cannot be
+    checked.
     """
     if user.is_admin or target not in _WATCHED:
         return

@@ -121,7 +121,11 @@ def _token_review(reader: TokenAuthenticator, document: Json) -> Json:
 
 
 def request_token(cluster: Cluster, signer: TokenSigner, namespace: str, name: str, document: Json) -> Json:
-    """Issue a token for a ServiceAccount. Raises 404 or 422."""
+    """Answer a TokenRequest with a new token for the ServiceAccount *name*.
+
+    Raises 404 if the account or the object to bind the token to is missing, 409 if that object has another
+    UID, and 422 for an invalid request.
+    """
     account = cluster.store.get(ObjectKey("serviceaccounts", namespace, name))
     if account is None:
         raise status.not_found("", "serviceaccounts", name)

@@ -188,7 +188,7 @@ def _rbac_object(kind: str, name: str) -> Json:
 
 
 def _ensure_service(cluster: Cluster, client: LocalClient) -> None:
-    """Create the `kubernetes` Service on the first address of the service CIDR."""
+    """Create the `kubernetes` Service on the first address of the service CIDR, if it is missing."""
     services = client.resource("services")
     if client.get(services, "kubernetes", "default") is not None:
         return

@@ -205,7 +205,11 @@ def name_conflicts(document: Json, others: list[Json]) -> dict[str, tuple[str, s
 
 
 def _accepted_names(wanted: Json, refused: Container[str], before: Json) -> Json:
-    """Compute acceptedNames, keeping the previous value of each conflicting name."""
+    """Compute a CRD's `status.acceptedNames` from the *wanted* names in its spec.
+
+    *refused* holds the name fields that conflict with another CRD. They keep their value from the previous
+    status *before*.
+    """
     old = before.get("acceptedNames") or {}
     accepted = {name: value for name, value in wanted.items() if value and name not in refused}
     kept = {name: value for name, value in old.items() if value and name in refused}

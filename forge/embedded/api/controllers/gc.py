@@ -53,9 +53,11 @@ class GarbageCollector:
         return min(waits) if waits else None
 
     def _finalize_owner(self, graph: _OwnerGraph, record: Record) -> None:
-        """Process an owner's orphan or foreground finalizer.
+        """Handle the `orphan` or `foregroundDeletion` finalizer of an owner that is being deleted.
 
-        The dependents of a foreground deletion are left to `_collect`, because they may have other owners.
+        For `orphan`, the dependents lose their references to the owner, and the finalizer is removed.
+        `foregroundDeletion` is removed once no dependent blocks it. Deleting those dependents is left to
+        `_collect`, because they may have other owners.
         """
         finalizers = record.object["metadata"].get("finalizers") or []
         dependents = graph.dependents(record)

@@ -80,7 +80,11 @@ class NamespaceDefaultsController:
 
 @dataclass(slots=True)
 class NamespaceDeletionController:
-    """Empty terminating namespaces, report what remains, and finalize them."""
+    """The controller that deletes the objects in each terminating namespace.
+
+    While objects remain, it counts them in the namespace's status conditions. Then it removes the
+    `kubernetes` finalizer.
+    """
 
     cluster: Cluster
     name: str = "namespace-terminator"

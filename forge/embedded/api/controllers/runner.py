@@ -67,7 +67,11 @@ class ControllerLoop:
 
 
 def step(controller: Controller) -> float | None:
-    """Run one step of *controller*, logging any error. Returns the seconds after which to run it again."""
+    """Run one reconcile of *controller*, and return the seconds after which to run it again.
+
+    None means that it waits for the next event. An error is logged, and the step is then retried after a
+    second.
+    """
     try:
         return controller.step()
     except ApiError as error:
@@ -79,7 +83,10 @@ def step(controller: Controller) -> float | None:
 
 @contextlib.contextmanager
 def skipping_invalid(controller: Controller, key: ObjectKey) -> Iterator[None]:
-    """Log an error that the object *key* causes, so that the step continues with the other objects."""
+    """Log and suppress an API or selector error raised while a controller processes the object *key*.
+
+    The controller can then continue with the other objects.
+    """
     try:
         yield
     except (ApiError, BadSelector) as error:

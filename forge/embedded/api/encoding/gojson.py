@@ -84,8 +84,9 @@ def _go_message(error: json.JSONDecodeError, text: str) -> str:
 def _literal(text: str, position: int, where: str) -> tuple[int, str]:
     """Locate the error in a misspelled `null`, `true` or `false`, as Go's JSON decoder does.
 
-    Go reads `nope` as `null` with a bad second letter. Returns the position of the bad letter and Go's
-    description of it, or *position* and *where* unchanged if the text starts like none of the three.
+    Go reads `nope` as `null` with a bad second letter. Returns the position of the bad letter and the end of
+    Go's error message, such as `in literal null (expecting 'u')`. If the text starts like none of the three
+    words, *position* and the default message ending *where* are returned unchanged.
     """
     for word in ("null", "true", "false"):
         if text[position] == word[0]:

@@ -82,7 +82,7 @@ def json_type(value: Any) -> str:
 
 
 def go_name(go_type: str) -> str:
-    """Format a type expression as Go prints it, such as `[]v1.Container`."""
+    """Shorten a Go type to the form in Go's error messages, such as `[]v1.Container`. `*` is dropped."""
     for prefix in ("*", "[]", "map[string]"):
         if go_type.startswith(prefix):
             return ("" if prefix == "*" else prefix) + go_name(go_type[len(prefix) :])
@@ -167,7 +167,7 @@ def _map(go_type: str) -> Decoder:
 
 @cache
 def _members(name: str) -> dict[str, tuple[str, bool]]:
-    """Map each field of a struct to its type expression and omitempty flag."""
+    """Map each JSON field of the Go struct *name* to its Go type, and whether it is omitted when empty."""
     return {e["n"]: (e["t"], bool(e.get("o")) and _may_omit(e["t"])) for e in data.fields_of(name)}
 
 

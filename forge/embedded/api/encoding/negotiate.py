@@ -21,7 +21,11 @@ TRANSFORMS = ("Table", "PartialObjectMetadata", "PartialObjectMetadataList")
 
 @dataclass(frozen=True, slots=True)
 class ResponseFormat:
-    """A negotiated media type. `kind` and `version` name an optional meta.k8s.io transform, such as Table."""
+    """The response format chosen from a request's Accept header.
+
+    `media` is JSON or YAML. If the client asked for a Table or for metadata only instead of the object,
+    `kind` and `version` name that meta.k8s.io type.
+    """
 
     media: str = JSON
     kind: str = ""

@@ -56,7 +56,10 @@ def expected_kind(resource: Resource, subresource: str = "") -> ExpectedKind:
 
 
 def raw_value(body: bytes, media: str, expected: ExpectedKind) -> tuple[Any, list[str]]:
-    """Decode a body and return it with its duplicate-field errors. Raises 400."""
+    """Parse a JSON, YAML or protobuf request body without checking it against its kind.
+
+    Returns the value and the error messages for its duplicate keys. Raises 400 if it cannot be parsed.
+    """
     if media == negotiate.PROTOBUF:
         return _from_protobuf(body, expected), []
     if media == negotiate.YAML:
@@ -135,9 +138,9 @@ def read(body: bytes, media: str, expected: ExpectedKind) -> DecodedBody:
 
 
 def check_kind(document: Json, expected: ExpectedKind) -> None:
-    """Raise 400 or 422 if *document* declares a different kind or apiVersion.
+    """Raise 400 or 422 if *document* declares another kind or apiVersion than *expected*.
 
-    For a built-in kind, missing values are filled in.
+    For a built-in kind, missing values are filled in. A custom resource must declare both.
     """
     kind, api_version = document.get("kind"), document.get("apiVersion")
     if expected.custom:

@@ -62,7 +62,10 @@ def check_identity(document: Json, key: ObjectKey, resource: Resource) -> None:
 
 
 def check_namespace(document: Json, namespace: str, resource: Resource) -> None:
-    """Default the namespace from the URL. Raises 400 if the body names another."""
+    """Set the namespace of a request body to *namespace* from the URL. Raises 400 if it names another.
+
+    For a cluster-scoped resource, the body's namespace is removed instead.
+    """
     meta = document["metadata"]
     if not resource.namespaced:
         meta.pop("namespace", None)

@@ -127,9 +127,10 @@ def _aggregated_group(registry: ResourceRegistry, name: str) -> Json:
 
 
 def _response_kind(resource: Resource, kind: str, group_: str, version: str) -> Json:
-    """Build the `responseKind` of a resource in aggregated discovery.
+    """Build the `responseKind` of a resource or subresource in aggregated discovery.
 
-    Like kube-apiserver, it leaves group and version empty for built-in kinds.
+    *group_* and *version* are set only for a subresource of another API group, such as Scale. Otherwise a
+    custom resource reports its own, and a built-in kind leaves both empty, as in kube-apiserver.
     """
     if resource.custom is not None and not group_:
         return {"group": resource.group, "version": resource.version, "kind": kind}

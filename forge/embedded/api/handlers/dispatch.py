@@ -44,7 +44,7 @@ class Dispatcher:
         return user
 
     def handle(self, request: ApiRequest) -> ApiResponse | StreamingResponse:
-        """Handle a request, converting ApiError into an error response."""
+        """Authorize an API request and pass it to its handler. An ApiError becomes an error response."""
         try:
             return self._route(request)
         except status.ApiError as error:

@@ -13,7 +13,10 @@ CHECKS: dict[str, tuple[str, ...]] = {
 
 
 def render(endpoint: str, part: str, query: Mapping[str, str]) -> str | None:
-    """Render a health endpoint or one of its checks. Returns None for an unknown check."""
+    """Return the response text of `/healthz`, `/livez` or `/readyz`, or of its single check *part*.
+
+    Every check always passes. Returns None for an unknown check.
+    """
     checks = CHECKS[endpoint]
     if part:
         return "ok" if part in checks else None

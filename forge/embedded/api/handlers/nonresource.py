@@ -39,7 +39,10 @@ def version() -> Json:
 
 
 def handle(cluster: Cluster, auth: AuthServices, request: ApiRequest) -> ApiResponse:
-    """Route a non-resource request. Raises a plain-text 404."""
+    """Serve a path that is not an API resource, such as `/version`, `/healthz` or discovery.
+
+    Raises 404 for an unknown path.
+    """
     path = request.target.path
     parts = path.strip("/").split("/")
     handler = _HANDLERS.get(parts[0])

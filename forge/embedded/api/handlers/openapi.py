@@ -20,7 +20,7 @@ from forge.embedded.api.resources import Resource
 
 
 class _DocumentCache:
-    """Cached documents and hashes for one registry generation."""
+    """The encoded OpenAPI documents and their hashes, cached until the served resources change."""
 
     def __init__(self) -> None:
         self.generation = -1
@@ -49,7 +49,11 @@ def paths(registry: ResourceRegistry) -> list[str]:
 
 
 def handle(cluster: Cluster, request: ApiRequest, rest: list[str]) -> ApiResponse | None:
-    """Serve an OpenAPI document, or return None for an unknown path. Raises 406."""
+    """Serve `/openapi/v2`, the `/openapi/v3` index, or the v3 document of one API group version.
+
+    *rest* holds the path segments after `/openapi`. An unknown path under v3 gets a 404 response, and any
+    other unknown path returns None. Raises 406 if the client accepts no format of the v2 document.
+    """
     if rest == ["v2"]:
         return _swagger(cluster, request)
     if not rest or rest[0] != "v3":

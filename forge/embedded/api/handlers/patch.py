@@ -42,7 +42,11 @@ def media_of(context: RequestContext) -> str:
 
 
 def patch_options(context: RequestContext, media: str) -> WriteOptions:
-    """Parse PatchOptions. Raises 422 for `force` without apply, or apply without a field manager."""
+    """Parse the query options of a PATCH request whose body has the media type *media*.
+
+    Raises 422 for an invalid option, for `force` on a patch that is not a server-side apply, and for an apply
+    without a field manager.
+    """
     query = context.request.query
     opts = options.write_options(query, context.request.agent, "PatchOptions", patching=True)
     causes = []
@@ -91,7 +95,10 @@ def decode(body: bytes, media: str) -> Any:
 
 
 class _Patcher:
-    """The callback for `writes.update` that applies a patch and validates the result."""
+    """A callable that applies a request's patch to the stored object, for use with `writes.update`.
+
+    It also type-checks and defaults the result, and checks its name, unknown fields and RBAC escalation.
+    """
 
     def __init__(
         self, context: RequestContext, media: str, value: Any, opts: WriteOptions, warnings: list[str]

@@ -41,7 +41,11 @@ class RequestInfo:
 
 @lru_cache(maxsize=4096)
 def parse(method: str, raw_path: str) -> RequestInfo:
-    """Parse *raw_path*, which is percent-encoded and has no query string."""
+    """Parse a request's method and URL path into its RBAC verb, resource, namespace and name.
+
+    *raw_path* is percent-encoded and has no query string. For a non-resource path, such as `/healthz`, only
+    `verb` and `path` are set.
+    """
     path = unquote(raw_path)
     plain = RequestInfo(method.lower(), path)
     segments = path.strip("/").split("/")

@@ -47,7 +47,7 @@ def render_record(
     form: ResponseFormat,
     code: int = 200,
 ) -> ApiResponse:
-    """Render one stored object."""
+    """Build the HTTP response for one stored object, in the negotiated format *form*."""
     if not form.kind and form.media == JSON:
         return ApiResponse(record.body, code)
     return render_document(cluster, request, record.object, table.columns_of(resource), form, code)
@@ -56,7 +56,10 @@ def render_record(
 def render_document(
     cluster: Cluster, request: ApiRequest, found: Json, columns: Any, form: ResponseFormat, code: int = 200
 ) -> ApiResponse:
-    """Render one document, using the given columns if a Table was requested."""
+    """Build the HTTP response for the object *found*: the whole object, a Table or only its metadata.
+
+    *form* is the negotiated format, and *columns* are used for a Table. Raises 500 if *form* asks for a list.
+    """
     if form.kind == "Table":
         include = request.query.get("includeObject", "")
         table.check_include(include)
@@ -141,7 +144,7 @@ def _item_prefix(kind: str, api_version: str) -> bytes:
 
 
 def _encode_list(resource: Resource, found: ListPage, meta: Json) -> bytes:
-    """Build a list by joining the stored JSON, without decoding it."""
+    """Encode a page of objects as a Kubernetes list, such as a PodList, by joining their stored JSON."""
     head = encode({"kind": resource.lists, "apiVersion": resource.api_version, "metadata": meta})
     return head[:-1] + b',"items":[' + b",".join(_items(resource, found.records)) + b"]}"
 

@@ -20,7 +20,7 @@ from forge.embedded.api.operations import deletes, options, reads, strategy, wri
 
 
 def serve(context: RequestContext, verb: str) -> ApiResponse | StreamingResponse:
-    """Call the handler for *verb*. Raises ApiError."""
+    """Serve an authorized request by calling the handler of its subresource or *verb*. Raises ApiError."""
     target = context.request.target
     if target.subresource and context.resource.verbs != ("create",):
         return _subresource(context, verb)

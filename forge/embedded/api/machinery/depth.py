@@ -1,7 +1,7 @@
-"""The nesting limit for documents, checked on all input to prevent stack overflows.
+"""The limit on how deeply a JSON or YAML document may be nested, which prevents stack overflows.
 
-kube-apiserver allows 10,000 levels. Our document code is recursive, so the limit is lower, and Python's
-recursion limit is raised until any accepted document can also be patched and rendered.
+It is checked on all input. kube-apiserver allows 10,000 levels. Our document code is recursive, so the limit
+is lower, and Python's recursion limit is raised until any accepted document can also be patched and rendered.
 """
 
 from __future__ import annotations

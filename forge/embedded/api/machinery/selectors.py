@@ -39,7 +39,7 @@ class Requirement:
     values: tuple[str, ...] = ()
 
     def holds(self, labels: Mapping[str, str]) -> bool:
-        """Return whether *labels* match. A missing label matches `notin` and `!`."""
+        """Return whether *labels* meet this requirement. A missing label meets only `notin` and `!`."""
         value = labels.get(self.key)
         match self.operator:
             case "in":
@@ -86,7 +86,10 @@ def parse_labels(text: str) -> LabelSelector:
 
 
 def label_selector(spec: Mapping[str, Any] | None) -> LabelSelector:
-    """Convert a LabelSelector object. Raises BadSelector for an unknown operator."""
+    """Build a matcher from a Kubernetes selector with `matchLabels` and `matchExpressions`.
+
+    None matches everything. Raises BadSelector for an unknown operator.
+    """
     given = spec or {}
     found = [Requirement(k, "in", (v,)) for k, v in sorted((given.get("matchLabels") or {}).items())]
     for entry in given.get("matchExpressions") or ():
@@ -186,7 +189,10 @@ class _LabelParser:
         return tuple(sorted(self.value_list()))
 
     def value_list(self) -> set[str]:
-        """Parse values up to the closing parenthesis. Adjacent commas yield an empty value."""
+        """Parse the values of `in (a,b)` or `notin (a,b)`, up to and including the closing parenthesis.
+
+        A leading, trailing or doubled comma adds the empty string as a value.
+        """
         found: set[str] = set()
         while True:
             part = self.take()

@@ -60,7 +60,7 @@ SPECIAL: Final[dict[str, Callable[[], Schema]]] = {
 
 
 class LazyProperties(Mapping[str, Schema]):
-    """A struct's properties by JSON name, built lazily."""
+    """A mapping from the JSON field names of a Kubernetes Go struct to their Schemas, built on first use."""
 
     __slots__ = ("_cache", "_entries")
 

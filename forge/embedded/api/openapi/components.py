@@ -170,7 +170,10 @@ def custom_name(group: str, version: str, kind: str) -> str:
 def custom(
     openapi: Mapping[str, Any], group: str, version: str, kind: str, selectable: Iterable[str] = ()
 ) -> JSON:
-    """Build a custom kind's schema, adding type metadata, ObjectMeta and its selectable fields."""
+    """Build the OpenAPI v3 schema to publish for a custom resource, from its CRD's schema *openapi*.
+
+    It adds the properties apiVersion, kind and metadata, and lists the kind's selectable fields.
+    """
     type_meta = docs()[f"{META}.TypeMeta"]
     known: JSON = {
         "apiVersion": {"description": type_meta["apiVersion"], "type": "string"},

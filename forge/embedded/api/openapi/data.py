@@ -67,7 +67,10 @@ def full_name(group: str, version: str, kind: str) -> str:
 
 
 def fields_of(name: str) -> list[dict[str, Any]]:
-    """List the fields of type *name*, flattening inlined structs."""
+    """List the field definitions of a bundled Kubernetes type, such as `io.k8s.api.core.v1.Pod`.
+
+    The fields of inlined Go structs are listed in place of those structs.
+    """
     found: list[dict[str, Any]] = []
     for entry in types()[name]["f"]:
         found += fields_of(entry["t"].removeprefix("*")) if entry.get("i") else [entry]

@@ -101,7 +101,11 @@ class GoSources:
 
 
 def expand(source: GoSources, go_type: str, near: GoType) -> str:
-    """Qualify a type expression and resolve its aliases, as in `[]*k8s.io/api/core/v1.Container`."""
+    """Rewrite a Go field type with its full package path, as in `[]*k8s.io/api/core/v1.Container`.
+
+    Aliases are replaced by their underlying type. *near* is the declaration in which the type is written,
+    whose imports resolve package names.
+    """
     if wrapped := WRAPPED.match(go_type):
         inner = expand(source, go_type[wrapped.end() :], near)
         return ("map[string]" if wrapped[1].startswith("map") else wrapped[1]) + inner
@@ -149,7 +153,10 @@ def _types(source: GoSources, full: str) -> set[str]:
 
 
 def markers(comment: tuple[str, ...]) -> dict[str, list[str]]:
-    """Parse `+key=value` comment markers. A marker without a value yields ""."""
+    """Parse the `+key=value` lines of a Go comment, such as `+listType=map`, into lists of values by key.
+
+    A marker without a value gives "".
+    """
     found: dict[str, list[str]] = {}
     for line in comment:
         if line.startswith("+"):
@@ -246,7 +253,11 @@ def openapi_name(full: str) -> str:
 def build(
     source: GoSources, roots: Mapping[str, str], special: Iterable[str]
 ) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Return type definitions and descriptions by OpenAPI name. *special* types get only a description."""
+    """Return the contents of types.json.gz and docs.json.gz: type definitions and their descriptions.
+
+    Both are keyed by OpenAPI name, and cover the Go structs in *roots* and all that they refer to. The types
+    in *special*, which have custom JSON marshalling, get only a description.
+    """
     shapes, docs = {}, {}
     for declaration in reachable_types(source, roots):
         name = openapi_name(f"{declaration.package}.{declaration.name}")

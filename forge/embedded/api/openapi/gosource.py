@@ -32,7 +32,11 @@ class GoField:
 
 @dataclass(frozen=True, slots=True)
 class GoType:
-    """A Go type declaration. `alias` is empty for a struct; `imports` maps local names to packages."""
+    """A Go type declaration.
+
+    `alias` is the underlying type, as in `type Protocol string`, and is empty for a struct. `imports` maps
+    the import names in its file to package paths.
+    """
 
     package: str
     name: str

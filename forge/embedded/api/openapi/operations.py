@@ -94,7 +94,10 @@ def group_path(group: str, version: str) -> JSON:
 
 
 def _tag_and_stem(domain: str, version: str) -> tuple[str, str]:
-    """Return the OpenAPI tag and operationId stem of an API group version: `demo_v1` and `DemoV1`."""
+    """Return an API group version's OpenAPI tag and its part of each operationId.
+
+    For `demo` and `v1`, these are `demo_v1` and `DemoV1`, as in `listDemoV1Widget`.
+    """
     words = domain.replace("-", ".").split(".")
     tag = words[0] + "".join(w.capitalize() for w in words[1:])
     return f"{tag}_{version}", "".join(w.capitalize() for w in words) + version.capitalize()
@@ -109,7 +112,7 @@ class PathBuilder:
         self.tag, self.stem = _tag_and_stem(domain, version)
 
     def all(self) -> Iterator[tuple[str, JSON]]:
-        """Yield each path with its path item."""
+        """Yield each URL path of the resource, with the OpenAPI path item that describes its operations."""
         scope = "/namespaces/{namespace}" if self.resource.namespaced else ""
         collection = f"{self.prefix}{scope}/{self.resource.plural}"
         yield collection, self._collection()

@@ -78,7 +78,7 @@ def _struct(message: bytes, name: str, depth: int) -> JSON:
 
 
 def _is_zero(value: Any, go_type: str) -> bool:
-    """Return whether omitempty drops the value. A non-nil pointer is always kept."""
+    """Return whether Go's `omitempty` would leave out *value*. A pointer field is always kept."""
     if go_type.startswith("*"):
         return False
     return value in ZERO or value == [] or (value == {} and go_type.startswith("map["))
@@ -161,7 +161,7 @@ def _time(message: dict[int, Values], *, micros: bool) -> str | None:
 
 
 def _duration(nanos: int) -> str:
-    """Format a duration like Go, as in `1h2m3.5s`."""
+    """Format nanoseconds as a Go duration, as in `1h2m3.5s`. The smallest unit used is the second."""
     if nanos == 0:
         return "0s"
     rest = abs(nanos)

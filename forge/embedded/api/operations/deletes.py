@@ -117,7 +117,7 @@ def delete(cluster: Cluster, resource: Resource, key: ObjectKey, opts: DeleteOpt
 
 
 def _final_state(cluster: Cluster, resource: Resource, stored: Record) -> Record:
-    """Return the record to report for a removed object.
+    """Return the record that the response to a DELETE shows for an object that was removed at once.
 
     For a kind with graceful deletion, it has a deletionTimestamp and a grace period of zero.
     """
@@ -169,9 +169,10 @@ def _mark(cluster: Cluster, resource: Resource, document: Json, opts: DeleteOpti
 
 
 def _grace(rules: strategy.Strategy, document: Json, opts: DeleteOptions) -> int:
-    """Return the seconds that an object gets to terminate, or 0 if its kind has no graceful deletion.
+    """Return the seconds that a deleted object gets to terminate.
 
-    A repeated delete can only shorten the grace period, so a period of 0 stays 0.
+    The result is 0 for a kind without graceful deletion, and for a pod that is unscheduled or has finished. A
+    repeated delete can only shorten the grace period, so a period of 0 stays 0.
     """
     if rules.graceful is None:
         return 0
@@ -197,7 +198,10 @@ def _set_deletion_timestamp(cluster: Cluster, meta: Json, grace_s: int) -> None:
 
 
 def _finalizers(present: list[str], policy: str) -> list[str]:
-    """Replace the garbage collector's finalizers according to the propagation policy."""
+    """Return an object's finalizers with `foregroundDeletion` or `orphan` set as the *policy* asks.
+
+    *policy* is the delete's propagation policy. Background removes both, and an empty policy changes nothing.
+    """
     if not policy:
         return list(present)
     kept = [f for f in present if f not in (FOREGROUND, ORPHAN)]

@@ -1,4 +1,8 @@
-"""A facade over schema, patch, server-side apply, selector and OpenAPI code that maps errors to ApiError."""
+"""Helpers that prune, validate, patch, select and describe API objects for the request handlers.
+
+They wrap the schema, patch, server-side apply, selector and OpenAPI packages, and convert patch, apply and
+selector errors to ApiError.
+"""
 
 from __future__ import annotations
 
@@ -155,7 +159,11 @@ def server_side_apply(
     opts: WriteOptions,
     subresource: str,
 ) -> Json:
-    """Return the result of a server-side apply. Raises ApiError, 409 for field conflicts."""
+    """Return the object that results from server-side applying *wanted* to *live*, without storing it.
+
+    *live* is None for a new object. Raises 409 for field conflicts unless *opts* forces the apply, and
+    another ApiError if *wanted* does not match the schema.
+    """
     write = _write_context(cluster, resource, opts, subresource)
     try:
         outcome = ssa.apply(live, wanted, write, force=opts.force)

@@ -48,7 +48,7 @@ class ListOptions:
 
 
 def parse_bool(query: Query, name: str) -> bool:
-    """Parse a query boolean like Kubernetes: any value except `false` and `0` is true."""
+    """Parse a boolean query parameter like Kubernetes: false if absent, `false` or `0`, otherwise true."""
     value = query.get(name)
     return value is not None and value.lower() not in ("false", "0")
 
@@ -72,7 +72,7 @@ def parse_version(value: str | None) -> int:
 
 
 def check_timeout(query: Query) -> None:
-    """Raise 400 unless the `timeout` parameter is a Go duration."""
+    """Raise 400 if the query has a `timeout` parameter that is not a Go duration, such as `30s`."""
     value = query.get("timeout")
     if value and not _DURATION.fullmatch(value):
         message = f"time: invalid duration {status.quote(value)}"

@@ -51,8 +51,8 @@ def matcher(resource: Resource, opts: ListOptions) -> Matches | None:
 def list_page(cluster: Cluster, resource: Resource, namespace: str, opts: ListOptions) -> ListPage:
     """Return one page of the objects that match the list options.
 
-    Raises 400 for a bad selector or continue token, 410 for a resourceVersion that has been compacted, and
-    500 for an exact version that lies in the future.
+    Raises 400 for a bad selector or continue token. A list at an exact resourceVersion raises 410 if that
+    version has been compacted, and 500 if it lies in the future. An expired continue token also raises 410.
     """
     matches = matcher(resource, opts)
     if opts.continue_token:

@@ -83,7 +83,10 @@ def selector_text(selector: Json) -> str:
 
 
 def check(scale: Json, name: str, resource: Resource) -> None:
-    """Validate a Scale. Raises 400 or 422."""
+    """Validate a Scale that is written to the object *name*.
+
+    Raises 400 if the Scale has another name, and 422 if its number of replicas is negative.
+    """
     given = scale.get("metadata") or {}
     if given.get("name") not in (None, "", name):
         raise status.bad_request(

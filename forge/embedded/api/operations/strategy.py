@@ -1,7 +1,7 @@
 """Per-kind hooks for defaulting, preparing and validating objects, like kube-apiserver's REST strategies.
 
-A kind without a strategy is stored as sent. Hooks may modify the new document but never the old one, and
-validators modify nothing.
+A kind without a strategy gets only the checks that apply to all kinds, such as those of its metadata. Hooks
+may modify the new document but never the old one, and validators modify nothing.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ def _no_defaults(document: Json) -> None:
 
 
 def _no_create(cluster: Cluster, document: Json) -> None:
-    """Leave a new object unchanged."""
+    """Do nothing. This is the `create` hook of a kind whose new objects need no preparation."""
 
 
 def _no_update(cluster: Cluster, new: Json, old: Json) -> None:
-    """Leave an updated object unchanged."""
+    """Do nothing. This is the `update` hook of a kind whose changed objects need no preparation."""
 
 
 def _no_causes(_document: Json) -> list[Cause]:

@@ -12,7 +12,11 @@ from forge.embedded.api.resources import Resource
 
 
 def view(record: Record, resource: Resource) -> Record:
-    """Return *record* converted to the API version of *resource*, or unchanged if it already matches."""
+    """Return *record* as it is served in the API version of *resource*.
+
+    A custom resource is also pruned and defaulted with that version's schema. If nothing changes, *record*
+    itself is returned.
+    """
     if resource.custom is None and resource.storage_group is None:
         return record
     kept = record.views.get(resource.api_version) if record.views else None
@@ -36,7 +40,10 @@ def _make(record: Record, resource: Resource) -> Record:
 
 
 def convert(document: Json, resource: Resource) -> Json:
-    """Convert *document* to the version of *resource*. May modify it."""
+    """Convert a stored *document* to the API version of *resource*. The argument may be modified.
+
+    A custom resource is also pruned and defaulted with that version's schema.
+    """
     if resource.storage_group is not None:
         return events.to_events_group(document)
     document["apiVersion"] = resource.api_version

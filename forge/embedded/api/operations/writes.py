@@ -173,7 +173,7 @@ _IMMUTABLE = ("uid", "deletionTimestamp", "deletionGracePeriodSeconds")
 
 
 def _immutable(new: Json, old: Json) -> list[Cause]:
-    """Report changes to immutable metadata fields."""
+    """Return an error for each immutable metadata field, such as `uid`, that *new* sets to another value."""
     after, before = new["metadata"], old["metadata"]
     changed = [f for f in _IMMUTABLE if after.get(f) not in (None, "") and after[f] != before.get(f)]
     return [

@@ -31,7 +31,7 @@ def too_deep() -> PatchRejected:
 
 
 def apply_error() -> PatchRejected:
-    """Build kube-apiserver's generic 422 for an operation that cannot be applied."""
+    """Build kube-apiserver's generic 422 for a JSON Patch operation that cannot be applied."""
     message = "the server rejected our request due to an error in our request"
     return PatchRejected(message, 422, "Invalid", {})
 

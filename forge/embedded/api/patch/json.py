@@ -22,7 +22,7 @@ OP: Final = "handlers.jsonPatchOp"
 
 
 def apply_json(doc: JSON, ops: Any) -> JSON:
-    """Return a patched copy of *doc*. Raises PatchRejected."""
+    """Return a copy of *doc* with the JSON Patch operations *ops* applied. Raises PatchRejected."""
     _decode(ops)
     if len(ops) > MAX_OPERATIONS:
         raise PatchRejected(

@@ -43,7 +43,10 @@ def _positions(items: list[Any], key: str) -> dict[Any, int]:
 
 
 def _identity(item: Any, key: str) -> Any:
-    """Return an item's identity: its merge key value, or the item itself."""
+    """Return the value that identifies a list item in a strategic merge: its field *key*, or the item.
+
+    The item itself is used if it is not a map or there is no merge key.
+    """
     named = item.get(key) if key and isinstance(item, dict) else item
     return named if isinstance(named, (str, int, float, bool, type(None))) else go_str(named)
 

@@ -78,7 +78,10 @@ def _retain(live: JSON, patch: JSON) -> None:
 
 
 def _apply_element_order(live: JSON, patch: JSON, schema: Schema) -> None:
-    """Merge the lists that have a $setElementOrder, removing both list and directive from *patch*."""
+    """Merge into *live* each list for which *patch* has a `$setElementOrder` directive, in that order.
+
+    These lists and their directives are then removed from *patch*, so that they are not merged twice.
+    """
     for marker in [k for k in patch if k.startswith(ORDER)]:
         order = patch.pop(marker)
         key = marker.removeprefix(ORDER)
@@ -155,7 +158,11 @@ def _merge_maps(live: list[Any], patch: list[Any], schema: Schema) -> list[Any]:
 
 
 def _apply_list_directives(live: list[JSON], patch: list[JSON], key: str) -> tuple[list[JSON], list[JSON]]:
-    """Apply a list's $patch directives. Returns the remaining live items and the ordinary patch items."""
+    """Apply the `$patch` directives among the items of a strategic merge patch's list.
+
+    Returns the list to merge into, and the patch items that remain to be merged. `delete` removes the live
+    item with the same merge key. With `replace`, the patch's ordinary items become the list, and none remain.
+    """
     plain, replace = [], False
     for item in patch:
         directive = item.get(DIRECTIVE)

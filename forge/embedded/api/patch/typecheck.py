@@ -11,7 +11,10 @@ TYPES: Final = {"map": "map[string]interface {}", "slice": "[]interface {}"}
 
 
 def check_types(merged: Any, schema: Schema, patch: Any) -> None:
-    """Raise PatchRejected, quoting *patch*, for the first type mismatch."""
+    """Raise PatchRejected if a value in the patched object *merged* has another type than *schema* says.
+
+    The error describes the first mismatch and quotes *patch*.
+    """
     if error := _first_error(merged, schema):
         raise type_error(patch, error)
 

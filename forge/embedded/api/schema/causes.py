@@ -1,4 +1,7 @@
-"""Constructors for schema validation causes, with kube-apiserver's messages and Go value formatting."""
+"""Build the field errors (the `causes` of a Kubernetes Status) that schema validation reports.
+
+Messages are worded as in kube-apiserver, with values formatted as Go prints them.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ def duplicate(field: str, value: Any) -> Cause:
 
 
 def unsupported(field: str, value: Any, allowed: Iterable[str]) -> Cause:
-    """Build a cause for a value outside *allowed*, which is listed in the given order."""
+    """Build the validation error for a field whose value is not in *allowed*, which it lists in order."""
     listed = ", ".join(_quote(a) for a in allowed)
     return Cause(
         field,

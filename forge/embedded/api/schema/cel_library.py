@@ -27,7 +27,10 @@ Impl = Callable[..., Any]
 
 
 def functions(cel: Any) -> list[Any]:
-    """Build the function declarations for cel.NewEnv."""
+    """Return the declarations of Kubernetes' extra CEL functions, such as `isURL` and `quantity`.
+
+    *cel* is the CEL engine's module, whose `NewEnv` takes the result.
+    """
     kinds = cel.Type
     text, boolean, integer, dyn = kinds.STRING, kinds.BOOL, kinds.INT, kinds.DYN
     array, opaque = kinds.List(kinds.DYN), kinds.Map(kinds.STRING, kinds.DYN)

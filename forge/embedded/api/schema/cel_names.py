@@ -33,7 +33,10 @@ def escape(name: str) -> str:
 
 
 def find_field(schema: Schema, spelled: str) -> Schema | None:
-    """Look up a declared field by its escaped name."""
+    """Return the schema of the property that a CEL rule writes as *spelled*, or None if it is undeclared.
+
+    *spelled* is the escaped name, such as `a__dash__b` for `a-b`.
+    """
     direct = schema.properties.get(spelled)
     if direct is not None and escape(spelled) == spelled:
         return direct
@@ -80,6 +83,6 @@ def _map(value: JSON, schema: Schema, *, root: bool) -> JSON:
 
 
 def _visible_metadata(metadata: Any) -> JSON:
-    """Keep only the metadata fields that rules may read."""
+    """Return the part of an object's metadata that CEL rules may read: `name` and `generateName`."""
     given = metadata if isinstance(metadata, dict) else {}
     return {key: given[key] for key in ("name", "generateName") if key in given}

@@ -71,7 +71,11 @@ def compile_rule(expression: str, schema: Schema, optional_old: bool) -> Compile
 
 
 def type_errors(node: CelNode, scope: Scope) -> Iterator[tuple[CelNode, str]]:
-    """Yield an expression's schema type errors, innermost first."""
+    """Yield each node of a CEL expression that does not fit the CRD's schema, with an error message.
+
+    It finds undeclared fields, field access on scalars, and comparisons of different scalar types. Inner
+    nodes come first.
+    """
     for part, inner in _children(node, scope):
         yield from type_errors(part, inner)
     if node.kind == "select":
@@ -166,7 +170,10 @@ def _ident(node: CelNode, text: str) -> Edit:
 
 
 def _apply_edits(expression: str, edits: list[Edit]) -> str:
-    """Wrap each edited span in its template, working from right to left."""
+    """Return a CEL *expression* with parts of its text wrapped, as in `timestamp(self.at)`.
+
+    Each edit is a start offset, an end offset and a format string that receives the text between them.
+    """
     # Each edit makes the expression longer, which would shift the offsets of all edits to its right.
     for start, end, text in sorted(set(edits), reverse=True):
         expression = expression[:start] + text.format(expression[start:end]) + expression[end:]

@@ -46,7 +46,7 @@ class CelNode:
 
 
 def read(serialized: bytes) -> CelNode:
-    """Decode the output of `Expression.serialize()`."""
+    """Decode a CEL syntax tree from the protobuf that a compiled expression's `serialize()` returns."""
     checked = fields(_bytes(fields(serialized).get(ANY_VALUE)))
     source = fields(_bytes(checked.get(SOURCE)))
     places = {}

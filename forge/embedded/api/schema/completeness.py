@@ -117,7 +117,7 @@ def _branch(branch: Level, outside: Level, path: str) -> Iterator[Cause]:
 
 
 def _outer(path: str) -> str:
-    """Return the path of the schema that contains an allOf, anyOf, oneOf or not."""
+    """Strip the last `.allOf[i]`, `.anyOf[i]`, `.oneOf[i]`, `.not` or `.properties[x]` from a schema path."""
     return path.rpartition(".")[0] if path.endswith(("]", ".not")) else path
 
 

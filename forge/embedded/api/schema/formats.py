@@ -36,7 +36,7 @@ SSN: Final = re.compile(r"\d{3}[- ]?\d{2}[- ]?\d{4}", re.ASCII)
 
 
 def is_valid(text: str, name: str) -> bool:
-    """Return whether *text* is valid for the format *name*."""
+    """Return whether *text* fits the OpenAPI string format *name*. An unknown format accepts any text."""
     check = FORMATS.get(name)
     return check is None or check(text)
 

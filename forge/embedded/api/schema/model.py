@@ -95,5 +95,5 @@ class Cause:
     message: str
 
     def as_json(self) -> JSON:
-        """Build the `details.causes` entry."""
+        """Return this error as an entry of `details.causes` in a Kubernetes Status."""
         return {"reason": self.reason, "message": self.message, "field": self.field}

@@ -78,7 +78,10 @@ def _array(value: list[Any], level: Level, location: FieldPath, old: Any) -> Val
 
 
 def _old_items(value: list[Any], level: Level, old: Any) -> list[Any]:
-    """Find each item's old value by its list-map keys, or ABSENT if it has none."""
+    """Return, for each item of the list *value*, the item with the same keys in the *old* list.
+
+    The entry is ABSENT if there is no such item, or if the list's x-kubernetes-list-type is not `map`.
+    """
     keys = level.get("x-kubernetes-list-map-keys") or ()
     if level.get("x-kubernetes-list-type") != "map" or not isinstance(old, list):
         return [ABSENT] * len(value)

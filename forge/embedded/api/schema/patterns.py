@@ -1,6 +1,6 @@
 """Emulate Go's RE2 regular expressions on Python's engine.
 
-Look-around and backreferences are rejected as in RE2, and syntax that differs is translated.
+Syntax that differs is translated. `syntax_error` also rejects look-around and backreferences, as RE2 does.
 """
 
 from __future__ import annotations
@@ -21,7 +21,10 @@ BACKREFERENCE: Final = re.compile(r"(?<!\\)(?:\\\\)*\\[1-9]")
 
 @lru_cache(maxsize=2048)
 def compiled(pattern: str) -> re.Pattern[str] | None:
-    """Compile an RE2 pattern, or return None if it is invalid."""
+    """Translate an RE2 pattern to Python's syntax and compile it, or return None if that fails.
+
+    Look-around and backreferences, which RE2 lacks, are not rejected here.
+    """
     try:
         return re.compile(_translate(pattern), re.ASCII)
     except (re.error, KeyError, OverflowError, RecursionError):
@@ -73,7 +76,11 @@ def _translate(pattern: str) -> str:
 
 
 def _in_brackets(piece: str, before: str) -> str:
-    """Escape characters that Python reserves for set operations in a character class."""
+    """Return the character *piece* of a regex character class, escaped if Python would misread it.
+
+    Python reserves `[` and doubled `&`, `~`, `|` and `-` for set operations. *before* is the preceding
+    character.
+    """
     return f"\\{piece}" if piece == "[" or (piece == before and piece in "&~|-") else piece
 
 

@@ -11,12 +11,18 @@ from forge.embedded.api.schema.model import JSON, Schema
 
 
 def prune(obj: JSON, schema: Schema) -> tuple[JSON, list[str]]:
-    """Return *obj* without unknown fields, and their paths, sorted within each level."""
+    """Return *obj* without the fields that *schema* does not declare, and the paths of the dropped fields.
+
+    The paths are sorted within each level.
+    """
     return prune_value(obj, schema)
 
 
 def prune_value(value: Any, schema: Schema) -> tuple[Any, list[str]]:
-    """Return any JSON value, such as a default, without its unknown fields, and their paths."""
+    """Return a JSON value without the fields that *schema* does not declare, and the paths of those fields.
+
+    The value need not be an object. It may be a default in a CRD, for example.
+    """
     unknown: list[str] = []
     pruned = _value(value, schema, "", unknown)
     return pruned, unknown

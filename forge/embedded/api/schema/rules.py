@@ -116,7 +116,10 @@ def _cause(reason: str, field: str, kind: str, message: str) -> Cause:
 
 
 def _evaluate(rule: ValidationRule, program: CompiledRule, values: RuleInput, schema: Schema) -> str:
-    """Return the rule's failure message, or "" if it passes."""
+    """Run one CEL validation rule, and return "" if it passes or else the message for the client.
+
+    A rule that cannot be evaluated fails with the evaluation error.
+    """
     try:
         if program.evaluate(values.this, values.old, existed=values.existed) is True:
             return ""
@@ -160,8 +163,9 @@ def _resolve_field_path(location: FieldPath, path: str) -> str:
 def validate_rules(schema: Schema, path: str, within: str = "") -> Iterator[Cause]:
     """Yield the errors in the CEL rules at *path* in a CRD, such as a rule that does not yield a boolean.
 
-    *within* is the path of the enclosing list, if any, whose items cannot be correlated with their old
-    values. Without a CEL engine, the rules are not compiled.
+    *within* is the path of an enclosing list that has no map keys, or empty. The items of such a list cannot
+    be matched with their old values, so rules in it may not use `oldSelf`. Without a CEL engine, the rules
+    are not compiled.
     """
     for index, rule in enumerate(schema.rules):
         where = f"{path}.x-kubernetes-validations[{index}]"

@@ -49,7 +49,7 @@ def read_root(openapi: Mapping[str, Any]) -> Schema:
 
 
 def read(openapi: Mapping[str, Any]) -> Schema:
-    """Parse a schema recursively, ignoring unknown keywords."""
+    """Convert an OpenAPI schema and its subschemas to a Schema, without validating them."""
     additional = openapi.get("additionalProperties")
     items = openapi.get("items")
     embedded = openapi.get("x-kubernetes-embedded-resource") is True

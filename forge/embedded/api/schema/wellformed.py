@@ -28,7 +28,7 @@ def check(root: Level, path: str) -> list[Cause]:
     """Return a CRD schema's forbidden keywords, invalid types and invalid patterns, as errors.
 
     This is the first of two validation passes. *path* is the location of the schema *root* in the CRD. If the
-    top level is invalid, the levels below it are not checked.
+    root breaks a rule that is only for the root, such as having the type `object`, nothing else is checked.
     """
     causes = list(_root(root, path))
     return causes or list(_walk(root, path))

@@ -107,7 +107,10 @@ def _apply(
 
 
 def _remove_unowned(merged: JSON, last: FieldSet, managers: Managers, schema: Schema) -> JSON:
-    """Remove previously applied fields that no manager owns any more."""
+    """Return *merged* without the fields that the applier has stopped setting and no one else owns.
+
+    *last* holds the fields of that field manager's previous server-side apply.
+    """
     last = with_named_parents(last, schema)
     pruned: JSON = remove(merged, last, schema)
     everything = with_named_parents(fields(merged, schema), schema)
@@ -126,8 +129,9 @@ def _transfer_ownership(
 ) -> Managers | ApplyConflicts:
     """Return the field managers after the others have lost the fields that *me* changed or removed.
 
-    The entry of *me* is left as it is, and managers with no fields left are dropped. If another manager owns
-    a changed field and *force* is not set, the conflicts are returned instead.
+    *me* is the manager that writes. Its own fields are not changed, and any manager with no fields left is
+    dropped. If another manager owns an added or modified field and *force* is not set, the conflicts are
+    returned instead.
     """
     touched = changed.modified.union(changed.added)
     kept: Managers = {}

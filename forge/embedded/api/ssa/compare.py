@@ -58,7 +58,10 @@ def _compare(old: Any, new: Any, schema: Schema, path: Path, found: FieldDiff) -
 
 
 def _walk(kind: ValueShape, old: Any, new: Any, schema: Schema, path: Path, found: FieldDiff) -> bool:
-    """Record the differences between two values in *found*, and return whether they were leaves."""
+    """Add the fields that were added, removed or modified between *old* and *new* to *found*.
+
+    Returns True if the values were compared as a whole, and False if key by key or item by item.
+    """
     if kind is ValueShape.MAP and (as_map(old) or as_map(new)):
         _maps(as_map(old), as_map(new), schema, path, found)
         return False

@@ -43,7 +43,10 @@ def _annotations(obj: JSON) -> JSON:
 
 
 def _text(applied: JSON) -> str:
-    """Serialize *applied* as kubectl does for the last-applied annotation, leaving that one out."""
+    """Serialize *applied* as the value of kubectl's last-applied-configuration annotation.
+
+    If *applied* has that annotation itself, it is left out.
+    """
     metadata = dict(applied.get("metadata") or {})
     if "annotations" in metadata:
         metadata["annotations"] = {k: v for k, v in _annotations(applied).items() if k != ANNOTATION}

@@ -49,7 +49,11 @@ class ManagerId:
 
 @dataclass(frozen=True, slots=True)
 class OwnedFields:
-    """A manager's fields, their API version, and the RFC 3339 time of its last change, if any."""
+    """The fields of an object that one field manager owns, as recorded in managedFields.
+
+    `version` is the API version in which they were written. `at` is the RFC 3339 time of the manager's last
+    change, or empty.
+    """
 
     fields: FieldSet
     version: str
@@ -153,9 +157,10 @@ def prune(managers: Managers) -> Managers:
 
 
 def cap_updaters(managers: Managers) -> Managers:
-    """Limit the managedFields entries of operation Update to ten, as kube-apiserver does.
+    """Reduce the managedFields entries of operation Update towards ten, as kube-apiserver does.
 
-    The oldest entries are merged into one `ancient-changes` entry per API version.
+    The oldest entries are merged into one `ancient-changes` entry per API version. Entries of different API
+    versions are never merged.
     """
     updaters = sorted(
         (k for k in managers if k.operation == UPDATE), key=lambda k: (_second(managers[k].at), _json(k))
@@ -179,7 +184,7 @@ def cap_updaters(managers: Managers) -> Managers:
 
 
 def _json(key: ManagerId) -> str:
-    """Return the JSON-like text of a manager's id, by which kube-apiserver breaks ties in sorting."""
+    """Return a managedFields entry's sort key for equal timestamps, which imitates kube-apiserver's JSON."""
     return f'{{"manager":"{key.manager}","operation":"Update","apiVersion":"{key.version}"{key.subresource}'
 
 

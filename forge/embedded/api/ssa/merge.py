@@ -22,7 +22,11 @@ from forge.embedded.api.ssa.shapes import (
 
 
 def merge(live: Any, applied: Any, schema: Schema) -> Any:
-    """Merge *applied* into *live* without modifying either. Returns ABSENT if both are absent."""
+    """Return *live* with the values of a server-side apply merged in, without modifying either.
+
+    Maps are merged by key, and sets and list-maps by item. Atomic values are replaced. The result is ABSENT,
+    the marker for a missing value, if both are.
+    """
     if applied is ABSENT:
         return live
     if live is ABSENT:
@@ -71,9 +75,10 @@ def _lists(live: list[Any], applied: list[Any], schema: Schema) -> list[Any]:
 
 
 def _other_first(step: str, right: list[tuple[str, Any]], to: int, shared: list[str]) -> bool:
-    """Return whether a list merge skips the live item *step* for now, because it was moved further back.
+    """Return whether a list merge must postpone the live item *step*, because the apply reorders it.
 
-    That is so if the applied list *right* has another item before it that is also in the live list.
+    That is so if the applied list *right*, from the index *to* on, has another item before it that is also in
+    the live list. *shared* holds the keys of the items in both lists that are not merged yet.
     """
     return to < len(right) and right[to][0] != step and bool(shared) and shared[0] != step
 

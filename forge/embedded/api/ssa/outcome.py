@@ -10,7 +10,10 @@ from forge.embedded.api.ssa.managed import ManagerId
 
 
 class ApplyRejected(Exception):
-    """The applied configuration does not match its schema. `code` is the HTTP status."""
+    """A server-side apply's configuration does not match its schema, or is nested too deeply.
+
+    `code` is the HTTP status of the response.
+    """
 
     def __init__(self, message: str, code: int = 500) -> None:
         super().__init__(message)
@@ -20,20 +23,23 @@ class ApplyRejected(Exception):
 
 @dataclass(frozen=True, slots=True)
 class ApplyResult:
-    """The object to store, with managedFields. It equals the live object after a no-op apply."""
+    """The result of a successful server-side apply: the object to store, with its managedFields.
+
+    It equals the live object if the apply changed nothing.
+    """
 
     object: JSON
 
 
 @dataclass(frozen=True, slots=True)
 class FieldConflict:
-    """A field that another manager owns with a different value."""
+    """A field that a server-side apply would change, and the other field manager that owns it."""
 
     path: Path
     manager: ManagerId
 
     def as_cause(self) -> Cause:
-        """Build the `details.causes` entry."""
+        """Return this conflict as an entry for `details.causes` in the 409 Status."""
         return Cause(format_path(self.path), "FieldManagerConflict", f"conflict with {self.manager}")
 
 

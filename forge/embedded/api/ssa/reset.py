@@ -1,4 +1,7 @@
-"""Fields that a write ignores, and therefore neither owns nor conflicts on."""
+"""The fields that a write ignores, such as `status` in a write to the main resource.
+
+The field manager of that write does not come to own them, and they cause no apply conflicts.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,10 @@ SPEC: Final = of(("f:spec",))
 
 
 def reset_fields(subresource: str, *, has_status: bool) -> FieldSet:
-    """Return the fields ignored by a write to *subresource*, where "" is the main resource."""
+    """Return the fields that a write to *subresource* ignores: `spec` for /status, and otherwise `status`.
+
+    An empty *subresource* is the main resource. A kind without a status subresource ignores no fields.
+    """
     if not has_status:
         return EMPTY
     return SPEC if subresource == "status" else STATUS

@@ -62,7 +62,10 @@ def step_of(item: Any, schema: Schema) -> str:
 
 
 def steps_of(items: list[Any], schema: Schema) -> Iterator[tuple[str, Any]]:
-    """Yield (path element, item) pairs, skipping items without a valid key."""
+    """Yield each list item with the FieldsV1 path element that identifies it, as (element, item).
+
+    Items without a valid key are skipped.
+    """
     for item in items:
         try:
             yield step_of(item, schema), item

@@ -30,7 +30,10 @@ EXPECTED: Final = {
 
 
 def type_errors(obj: Any, schema: Schema) -> list[str]:
-    """Return type errors, each as `.path: reason`."""
+    """Return the ways in which an applied object does not fit *schema*, each as `.path: reason`.
+
+    These are values of the wrong type, undeclared fields, and list items with a missing or duplicate key.
+    """
     return [f"{format_path(path)}: {reason}" if path else reason for path, reason in _check(obj, schema, ())]
 
 

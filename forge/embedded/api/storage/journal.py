@@ -42,7 +42,10 @@ class Journal:
         self._db.executescript(_TABLES)
 
     def write(self, event: Event) -> None:
-        """Commit an object and its event atomically. Raises 500 if SQLite fails, as on a full disk."""
+        """Save a watch event, and store or delete its object, in one transaction.
+
+        Raises 500 if SQLite fails, as on a full disk.
+        """
         try:
             self._commit(event)
         except sqlite3.Error as error:
@@ -65,9 +68,10 @@ class Journal:
             )
 
     def trim(self, oldest: int, version: int) -> None:
-        """Delete events up to and including the resourceVersion *oldest*, and save both counters.
+        """Delete the saved watch events up to and including the resourceVersion *oldest*.
 
-        *version* is the store's current resourceVersion.
+        *oldest* and the store's current resourceVersion *version* are saved too, so that a restart can
+        restore both.
         """
         with self._db:
             self._db.execute("BEGIN IMMEDIATE")
@@ -88,9 +92,10 @@ class Journal:
             yield Event(type_, Record(key, version, body), previous)
 
     def mark(self, name: str) -> int:
-        """Read the saved resourceVersion counter `version` or `compacted`.
+        """Return the resourceVersion saved as *name* when the event history was last trimmed, or 0.
 
-        Returns 0 if it was never saved.
+        `version` is the store's resourceVersion at that time, and `compacted` is the one up to which events
+        were deleted.
         """
         row = self._db.execute("SELECT value FROM marks WHERE name=?", (name,)).fetchone()
         return int(row[0]) if row else 0

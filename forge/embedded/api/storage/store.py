@@ -29,7 +29,10 @@ RETAINED_BYTES = 64 * 1024 * 1024
 
 
 class ObjectStore:
-    """Objects by resource and key. Subscribers receive each event after it is committed."""
+    """The in-memory store of a cluster's Kubernetes objects and their recent changes, in place of etcd.
+
+    Subscribers receive each event after it is committed.
+    """
 
     def __init__(
         self,
@@ -166,7 +169,10 @@ class ObjectStore:
         return events[bisect_right(events, version, key=lambda e: e.version) :]
 
     def at(self, resource: str, version: int, namespace: str = "") -> list[Record]:
-        """List records as of *version* by undoing later events."""
+        """List the objects of *resource* as they were at the resourceVersion *version*, in key order.
+
+        Later events are undone, so *version* must not be older than the retained history.
+        """
         current = dict(self._objects.get(resource, {}))
         for event in reversed(self.since(resource, version)):
             if event.previous is None:

@@ -24,7 +24,10 @@ Sink = Callable[[bytes], bool]
 
 
 class EventEncoder(Protocol):
-    """Encode watch events. Encoders with equal keys must produce equal frames."""
+    """An encoder of watch events into the bytes (frames) that are sent to a client.
+
+    `key` identifies the format. Watchers whose encoders have equal keys share frames, so those must be equal.
+    """
 
     @property
     def key(self) -> Hashable: ...
@@ -67,7 +70,7 @@ class Watcher:
         self._wakeup.set()
 
     def push(self, frame: bytes) -> None:
-        """Queue an encoded frame, ignoring the queue limits."""
+        """Queue an encoded watch event for the client, ignoring the queue limits."""
         self._queue.append(frame)
         self._wakeup.set()
 

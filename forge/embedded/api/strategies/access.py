@@ -66,7 +66,10 @@ def _prepare_create(_cluster: Cluster, document: Json) -> None:
 
 
 def _prepare_update(_cluster: Cluster, new: Json, _old: Json) -> None:
-    """Store empty rules as null, like a nil Go slice. This runs after managedFields are updated."""
+    """Set an updated role's `rules` to null if they are empty, as Go serializes a nil slice.
+
+    This runs after managedFields are updated.
+    """
     new["rules"] = new.get("rules") or None
 
 

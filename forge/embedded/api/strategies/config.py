@@ -1,4 +1,4 @@
-"""Strategies for ConfigMaps, Secrets, Namespaces and ServiceAccounts."""
+"""Defaulting and validation of ConfigMaps, Secrets, Namespaces and ServiceAccounts."""
 
 from __future__ import annotations
 

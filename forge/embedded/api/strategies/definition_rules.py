@@ -177,9 +177,10 @@ def _type_at(schema: Json, path: str) -> str | None:
 
 
 def without_shared_fields(versions: list[Json]) -> list[Json]:
-    """Return a CRD's versions without the fields, such as `schema`, that are equal in all of them.
+    """Return a CRD's versions without the per-version settings that are equal in all of them.
 
-    kube-apiserver moves those fields to the top level, so its error messages show the versions without them.
+    These are `schema`, `subresources`, `additionalPrinterColumns` and `selectableFields`. kube-apiserver
+    moves such fields to the top level, so its error messages show the versions without them.
     """
     shared = ("schema", "subresources", "additionalPrinterColumns", "selectableFields")
     same = [part for part in shared if all(v.get(part) == versions[0].get(part) for v in versions)]

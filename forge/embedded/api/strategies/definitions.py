@@ -47,7 +47,7 @@ def _storage_versions(document: Json) -> list[str]:
 
 
 def _update(_cluster: Cluster, new: Json, _old: Json) -> None:
-    """Add a new storage version to status.storedVersions."""
+    """Add an updated CRD's storage version to `status.storedVersions`, if it is not listed yet."""
     stored = list(dig(new, "status", "storedVersions") or [])
     for name in _storage_versions(new):
         if name not in stored:

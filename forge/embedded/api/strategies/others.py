@@ -1,4 +1,4 @@
-"""Strategies for Leases, Events, Nodes, NetworkPolicies, endpoints and StorageClasses."""
+"""Defaulting and validation of Leases, Events, Nodes, NetworkPolicies, endpoints and StorageClasses."""
 
 from __future__ import annotations
 

@@ -222,7 +222,7 @@ def _immutable_fields(spec: Json) -> Json:
 
 
 def _grace(document: Json) -> int | None:
-    """Return the deletion grace period, or None for an unscheduled or finished pod."""
+    """Return a pod's deletion grace period in seconds, or None if it is unscheduled or has finished."""
     if not dig(document, "spec", "nodeName") or dig(document, "status", "phase") in ("Succeeded", "Failed"):
         return None
     return int(dig(document, "spec", "terminationGracePeriodSeconds") or 0)

@@ -109,7 +109,11 @@ def _other_specs(cluster: Cluster, document: Json) -> Iterator[Json]:
 def _free_addresses(
     network: ipaddress.IPv4Network | ipaddress.IPv6Network, taken: set[str | None]
 ) -> Iterator[str]:
-    """Yield free addresses, upper band first. Kubernetes reserves the lower band for static IPs."""
+    """Yield the cluster IPs in the Service CIDR *network* that are not *taken*.
+
+    The lowest addresses, up to 256 of them, come last, because Kubernetes keeps those for statically chosen
+    IPs.
+    """
     hosts = network.num_addresses - 2
     start = min(max(16, hosts // 16), 256) if hosts > 32 else 1
     for offset in [*range(start, hosts + 1), *range(2, start)]:
@@ -188,8 +192,8 @@ def _keep_address(spec: Json, before: Json) -> None:
 def _drop_exposure(spec: Json, before: Json) -> None:
     """Adjust an updated Service's spec to its type, given the spec *before* the update.
 
-    Fields that the new type does not use, such as node ports, are cleared. For NodePort and LoadBalancer, a
-    port without a nodePort keeps the one that the same port number and protocol had.
+    Fields that only the old type used, such as node ports, are cleared. For NodePort and LoadBalancer, a port
+    without a nodePort keeps the one that the same port number and protocol had.
     """
     if spec["type"] in _EXPOSED:
         known = {(p.get("port"), p.get("protocol")): p.get("nodePort") for p in before.get("ports") or []}

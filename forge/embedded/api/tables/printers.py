@@ -1,4 +1,7 @@
-"""The Column type and generic cell functions. Cells receive `now` because ages are relative."""
+"""The columns of `kubectl get` tables: the Column type, and generic functions that compute cell values.
+
+A cell function takes the object and the current time, which it needs to show an age.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +46,11 @@ class Column:
 
 
 def resolve_description(description: str) -> str:
-    """Return the API documentation for a reference like `core.v1.Secret#type`, or other text unchanged."""
+    """Return a table column's description, looking up a reference such as `core.v1.Secret#type`.
+
+    A reference gives that field's API documentation, or "" if it is unknown. Other text is returned
+    unchanged.
+    """
     location, mark, field = description.partition("#")
     if not mark or " " in location:
         return description
@@ -112,17 +119,20 @@ def created_column() -> Column:
 
 
 def at(*path: str, otherwise: Any = "") -> Cell:
-    """Build a cell that shows the field at *path*, or *otherwise* if it is empty."""
+    """Return a function that gives a table cell the object's field at *path*, or *otherwise* if empty."""
     return lambda o, _: dig(o, *path) or otherwise
 
 
 def count(*path: str) -> Cell:
-    """Build a cell that shows the length of the list or map at *path*."""
+    """Return a function that gives a table cell the length of the object's list or map at *path*."""
     return lambda o, _: len(dig(o, *path) or ())
 
 
 def selector(*path: str) -> Cell:
-    """Build a cell that shows a label selector as `a=b,c=d`. Any matchExpressions are left out."""
+    """Return a function that gives a table cell the label selector at *path*, as in `a=b,c=d`.
+
+    Any matchExpressions are left out.
+    """
 
     def cell(o: Json, _: datetime) -> str:
         chosen = dig(o, *path) or {}

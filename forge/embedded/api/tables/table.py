@@ -42,7 +42,11 @@ def table(
     meta: Json | None = None,
     with_columns: bool = True,
 ) -> Json:
-    """Build a Table. A watch sets *with_columns* only for its first event."""
+    """Build the meta.k8s.io Table that `kubectl get` prints, with one row for each of the *objects*.
+
+    *rendered* holds the columns. Their definitions are included only with *with_columns*, which a watch sets
+    only for its first event.
+    """
     return {
         "kind": "Table",
         "apiVersion": f"meta.k8s.io/{version}",
