@@ -34,7 +34,8 @@ def pod_states(pod: Object, builds: Mapping[str, Collection[str]] | None = None)
     """Convert the status of a pod's containers into input for `readiness.judge`.
 
     The list ends at the first init container that has not completed, other than a sidecar. It has a single
-    entry for the whole pod if the pod was evicted, reports no containers, or is being restarted in place.
+    entry for the whole pod if the pod has failed without a failed container, reports no containers, or is
+    being restarted in place.
 
     Args:
         builds: For each container whose image the lab builds, by name, the image ids that count as current.
