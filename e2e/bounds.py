@@ -29,10 +29,14 @@ class Bound(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class LabTimings:
-    """The lab's configured times, in seconds.
+    """The timeouts and intervals that are configured in the lab, in seconds.
 
-    detection_s: the longest that health checks need to fail a provider. max_age_s: an overlay's validity.
-    stale_after_s: the overlay age at which the edge stops being ready.
+    Attributes:
+        detection_s: The longest that health checks need to fail a provider.
+        hold_down_s: The grid's `recoveryHoldDown`.
+        lease_s: The duration of the operator's leader election Lease.
+        max_age_s: How long an overlay is valid.
+        stale_after_s: The overlay age at which the edge stops being ready.
     """
 
     detection_s: float
@@ -60,6 +64,10 @@ _DEFAULTS: dict[Bound, tuple[float, Callable[[LabTimings], float] | None]] = {
 
 
 def default_bound(name: Bound, timings: LabTimings | None) -> float:
-    """Return a bound's default in seconds. *timings* is None if the lab's could not be read."""
+    """Return the default upper limit, in seconds, of the measured time *name*.
+
+    That is a fixed margin, to which some bounds add one of the lab's configured *timings*. If *timings* is
+    None because they could not be read, only the margin is returned.
+    """
     margin_s, lab_timings = _DEFAULTS[name]
     return margin_s + (lab_timings(timings) if lab_timings is not None and timings is not None else 0.0)

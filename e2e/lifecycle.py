@@ -99,9 +99,10 @@ def _cancel_on_signals(lab: GridLab) -> threading.Event:
 
 
 def bring_up(lab: GridLab, console: Console, cancel: threading.Event, *, quiet: bool) -> tuple[str, ...]:
-    """Run `praxis-forge up` unless the lab is healthy, and return the drift that this repaired.
+    """Run `praxis-forge up`, unless the lab is already up and healthy.
 
-    Raises ForgeCommandFailed.
+    Returns a description of each problem that a running lab had before, such as a changed or unhealthy
+    resource or an active fault. Raises ForgeCommandFailed.
     """
     drift: tuple[str, ...] = ()
     if lab.api.is_up:

@@ -172,7 +172,7 @@ def run(  # noqa: PLR0913 - one for each flag
 ) -> None:
     """Run scenarios and write a report.
 
-    A lab that is not up is created first and removed afterwards.
+    A lab that is not up is created first, and removed afterwards unless --keep is given.
     """
     bounds = _bounds(bound or ())
     chosen = _select_scenarios(",".join(only)) if only else ()
@@ -242,7 +242,7 @@ def bench(  # noqa: PLR0913 - one for each flag
 ) -> None:
     """Send the same load through the grid and through HAProxy, and compare them.
 
-    A lab that is not up is created first and removed afterwards.
+    A lab that is not up is created first, and removed afterwards unless --keep is given.
     """
     from e2e.bench import command
 
@@ -332,7 +332,7 @@ def _select_scenarios(only: str) -> tuple[Scenario, ...]:
 
 
 def _check_is_grid_lab(lab: GridLab) -> None:
-    """Raise LabUnavailable unless the configuration is a grid-edge lab, before anything is created."""
+    """Raise LabUnavailable unless forge.yaml has both edge services of a grid-edge or grid-fleet lab."""
     missing = {f"grid-edge-{edge}" for edge in (US, EU)} - lab.publishers
     if missing:
         raise LabUnavailable(

@@ -41,9 +41,10 @@ def plan(
     arms: Sequence[Arm],
     trace: Sequence[traces.Entry] = (),
 ) -> list[list[Run]]:
-    """Make a run for each workload, seed and arm, and group the runs into batches.
+    """Make a benchmark run for each workload, seed and arm (compared router), and group them into batches.
 
-    A random suffix keeps their names apart from those of other commands.
+    The runs of a batch are measured at the same time. A random suffix keeps their names apart from those of
+    earlier benchmarks.
     """
     batches: dict[int, list[Run]] = {}
     token = secrets.token_hex(2)
@@ -83,7 +84,7 @@ class Batch:
     _peer_kills: dict[str, list[Callable[[], None]]] = field(default_factory=dict)
 
     def measure(self) -> None:
-        """Start the servers, edges and peer routers, send every run's requests, and clean up.
+        """Start the simulators, edges and compared routers, send every run's requests, and clean up.
 
         Raises Interrupted, LabUnavailable, ForgeError or KubeRequestFailed.
         """
@@ -214,7 +215,7 @@ class Batch:
             raise failure
 
     async def _inject_fault(self, began: float) -> ForgeError | None:
-        """Kill the workload's edge or region, if it loses one, when its second phase starts.
+        """Kill an edge or a region when the workload's second phase starts, if its `loses` asks for that.
 
         A ForgeError is returned instead of raised, because the task group would wrap it.
         """

@@ -43,7 +43,7 @@ class Client:
         return time.monotonic() - self.began
 
     async def _ask(self, number: int, request: Request) -> None:
-        """Send one request and record its outcome.
+        """Send one benchmark request and record its outcome, unless it is load that bypasses the edges.
 
         The next edge is tried only if no connection opens. A request that was sent is never repeated.
         """

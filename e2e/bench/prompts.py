@@ -1,7 +1,7 @@
 """Generate the benchmark's long-prompt workloads, for servers that batch and cache as vLLM does.
 
-A step takes 100 ms instead of a GPU's 20, and answers have a fifth of the tokens, so that two cores carry the
-streams. Requests then last as long as they would on a GPU.
+A simulated server takes 100 ms per token instead of a GPU's 20, and answers have a fifth of the tokens, so
+that two CPU cores can handle the streams. Requests then last as long as they would on a GPU.
 """
 
 from __future__ import annotations

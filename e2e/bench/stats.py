@@ -45,9 +45,10 @@ class Outcome:
 
 @dataclass(slots=True)
 class Run:
-    """One seed of a workload, sent through one arm: the grid, HAProxy or the user's router.
+    """One seed of a benchmark workload, sent through one arm: the grid, HAProxy or the user's router.
 
-    `name` is also the run's model name. `kill` has the seconds at which the fault began and was done.
+    `name` is also the run's model name. If the workload kills an edge or a region, `kill` has the start and
+    end of that kill, in seconds into the run.
     """
 
     name: str
@@ -94,7 +95,7 @@ def cache_hits(outcomes: Sequence[Outcome]) -> float | None:
 
 
 def summarize(runs: Sequence[Run]) -> Summary:
-    """Compute the combined figures of runs that have the same workload and arm."""
+    """Compute the combined figures of benchmark runs that have the same workload and router."""
     outcomes = [outcome for run in runs for outcome in run.outcomes]
     errors = Counter(outcome.error for outcome in outcomes if outcome.error)
     served = Counter(outcome.server for outcome in outcomes if not outcome.error)
@@ -141,10 +142,12 @@ def _figures(runs: Sequence[Run], outcomes: Sequence[Outcome]) -> dict[str, floa
 
 
 def failed_not_in_flight(run: Run) -> list[Outcome]:
-    """Return a run's failed requests that were not in flight at the edge or region that was killed.
+    """Return a run's failed requests that the kill of an edge or region does not explain.
 
-    The kill explains a request that was sent before the first victim failed, and that failed during the kill.
-    The request must also have gone to the lost edge, or have had no token from a surviving site.
+    The kill explains a request that was in flight there. Such a request failed during the kill or within a
+    second after it, and was sent before the kill was done and before the first such failure. It also went to
+    the killed edge or, if a region was killed, got no token from a surviving site. Without a kill, all failed
+    requests are returned.
     """
     failed = [outcome for outcome in run.outcomes if outcome.error]
     if run.kill is None:

@@ -113,10 +113,11 @@ def _count(text: str) -> int:
 
 
 def replay(entries: Sequence[Entry], seed: int) -> Schedule:
-    """Build a schedule from a seeded sample of whole conversations, sped up to fit the workload.
+    """Build a benchmark schedule from a seeded sample of up to 1,500 requests of a trace.
 
-    A window of the trace would cut conversations short. A sample with a cache that shrinks alike keeps the
-    hit rates of the whole trace.
+    The times are scaled to the workload's duration, and the tokens are scaled down. The sample takes whole
+    conversations, except that the last may be cut, because a time window would cut many short. The servers'
+    caches shrink with the sample, which keeps the hit rates of the whole trace.
     """
     chance = random.Random(seed)  # noqa: S311 - no secret
     sample = _sample(entries, chance)

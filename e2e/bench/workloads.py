@@ -58,18 +58,19 @@ class Schedule:
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """A load shape and the settings that go with it.
+    """One benchmark workload: how its load changes over time, and the servers and edges that take it.
 
-    batch: workloads of one batch run at the same time, and batches in this order.
-    edges: the lab's services that take its requests.
-    phases: each phase's seconds, and its load as a share of all servers' capacity. The second phase is the
-        burst or the outage.
-    slowness: for each server, how many times slower than normal it is.
-    declares_slots: if true, the InferenceProviders set `maxConcurrency`.
-    outside_load: the share of one server's capacity that other clients use directly.
-    small_share: the share of requests that come from the small tenant.
-    loses: what is killed when the second phase starts.
-    prompts: the generator in `e2e.bench.prompts` that makes its requests; empty for short ones.
+    Attributes:
+        batch: Workloads with the same number run at the same time, and lower numbers first.
+        edges: The lab's services that take its requests.
+        phases: Each phase's seconds, and its load as a share of all servers' capacity. The second phase is
+            the burst or the outage.
+        slowness: For each server, how many times slower than normal it is.
+        declares_slots: If true, the InferenceProviders set `maxConcurrency`.
+        outside_load: The share of one server's capacity that other clients use directly.
+        small_share: The share of requests that come from the small tenant.
+        loses: What is killed when the second phase starts.
+        prompts: The generator in `e2e.bench.prompts` that makes its requests; empty for short ones.
     """
 
     name: str
@@ -185,9 +186,9 @@ def capacity(server: Server) -> float:
 
 
 def generate(workload: Workload, seed: int) -> Schedule:
-    """Return a workload's servers, and requests with Poisson arrivals.
+    """Return the simulated servers and the requests of a short-prompt workload, with Poisson arrivals.
 
-    `local` and `local-declared` get the same requests.
+    The workloads `local` and `local-declared` get the same requests for the same seed.
     """
     chance = random.Random(f"{workload.name.removesuffix('-declared')} {seed}")  # noqa: S311 - no secret
     servers = tuple(

@@ -43,7 +43,10 @@ def set_draining(lab: GridLab, edge: str, *, draining: bool) -> None:
 
 
 def in_rotation(lab: GridLab) -> set[str]:
-    """Return the edges that the traffic manager gives new connections. Raises LabUnavailable."""
+    """Return the edges to which the traffic manager (HAProxy) sends new connections.
+
+    Raises LabUnavailable.
+    """
     page = _request(lab, TRAFFIC_MANAGER, _MANAGER_PORT, "/metrics?scope=server")
     states = _samples(page, "haproxy_server_status")
     return {labels["server"] for labels, value in states if value and labels["state"] == "UP"}
@@ -68,12 +71,15 @@ def prometheus(lab: GridLab, endpoint: str, **parameters: str | float) -> Any:
 
 
 def query(lab: GridLab, expression: str) -> list[dict[str, Any]]:
-    """Evaluate PromQL now."""
+    """Run an instant PromQL query on the lab's Prometheus, and return the resulting series."""
     return list(prometheus(lab, "query", query=expression)["result"])
 
 
 def query_range(lab: GridLab, expression: str, start: float, end: float) -> list[dict[str, Any]]:
-    """Evaluate PromQL at about 500 times between two Unix times, at most once a second."""
+    """Run a PromQL range query between two Unix times, and return the resulting series.
+
+    The step gives about 500 points, and is at least one second.
+    """
     step = max(1, round((end - start) / 500))
     return list(prometheus(lab, "query_range", query=expression, start=start, end=end, step=step)["result"])
 

@@ -1,4 +1,7 @@
-"""Run `praxis-forge` itself, where its output is shown or searched. Everything else uses `forge.api`."""
+"""Run the `praxis-forge` command as a subprocess, for output that is shown to the user or searched.
+
+For everything else, the verifier calls the Python API in `forge.api`.
+"""
 
 from __future__ import annotations
 

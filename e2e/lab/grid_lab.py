@@ -48,7 +48,7 @@ CLUSTERS_BEHIND: Mapping[str, tuple[str, ...]] = {
     EAST: EAST_CLUSTERS,
     WEST: (WEST_CLUSTER,),
 }
-"""Fault target -> the upstream clusters that it takes down."""
+"""Maps each simulator or provider site that a fault can hit to the edge's upstream clusters for it."""
 ADMIN_PORT = 9901
 SYNC_PORT = 9902
 GATEWAY_PORT = 8443
@@ -94,9 +94,8 @@ class GridLab:
     def lock(self) -> Iterator[None]:
         """Lock the lab against other grid-e2e runs, whose faults would corrupt the results.
 
-        Raises LabUnavailable.
-
-        The lock is on forge.yaml itself, or on an empty temporary file for a named copy.
+        The lock is on forge.yaml itself or, for a lab that was selected with `--name`, on an empty temporary
+        file. Raises LabUnavailable if another run holds it.
         """
         try:
             named = Path(
@@ -136,7 +135,7 @@ class GridLab:
         return self.api.secret("demo-api-key").decode().strip()
 
     def public(self, edge: str = US) -> Endpoint:
-        """Return an edge's published client endpoint."""
+        """Return the HTTPS endpoint on this machine's 127.0.0.1 at which clients reach an edge."""
         ca = self.ca_pem("public-ca")
         return Endpoint("127.0.0.1", self.ports[f"grid-edge-{edge}"], PUBLIC_NAME, ca)
 

@@ -86,7 +86,10 @@ class HttpConnection:
 
     @property
     def is_open(self) -> bool:
-        """Whether the next request will use the previous one's connection."""
+        """Whether the last response left the keep-alive connection open for the next request.
+
+        The server may have closed it since. The next request then fails instead of reconnecting.
+        """
         return self._kept_alive
 
     def send(

@@ -1,6 +1,6 @@
 """Split the duration of a failover into stages.
 
-detected     fault -> the revision without the provider is rendered
+detected     fault -> an overlay that sends no new sessions to the site is rendered
 synced       rendered -> overlay-sync has received it
 accepted     received -> written to the file and loaded by the edge
 converged    the sum of these three
@@ -60,7 +60,10 @@ class Percentiles:
 
 
 def measure_failover(record: ScenarioRecord, site: str) -> FailoverTimes | None:
-    """Measure the failover from *site* after the record's first fault; None without a fault."""
+    """Return how long each stage of the failover away from *site* took after a scenario's first fault.
+
+    Returns None if the scenario injected no fault.
+    """
     fault = next((m.at for m in record.marks if m.lane == "fault"), None)
     if fault is None:
         return None
@@ -81,7 +84,11 @@ def measure_failover(record: ScenarioRecord, site: str) -> FailoverTimes | None:
 
 
 def accept_delays(record: ScenarioRecord) -> tuple[float, ...]:
-    """Return the seconds from render to acceptance by the edge, for each revision after the first."""
+    """Return the seconds from the operator's rendering to the edge's acceptance of each new overlay.
+
+    Only revisions that were rendered during the scenario and seen at every stage count, except the first that
+    was recorded.
+    """
     initial = min((event.revision for event in record.revisions), default=0)
     found = deliveries(record.revisions, record.at, lambda overlay: overlay.revision != initial)
     return tuple(delivery.accepted_at - delivery.rendered_at for delivery in found)

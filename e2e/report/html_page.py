@@ -16,7 +16,7 @@ from forge.api import PAGE_STYLE
 
 
 def render_page(result: RunReport) -> str:
-    """Render the page. It loads no external resources."""
+    """Return the report of a `grid-e2e` run as one HTML page, which loads no external resources."""
     when = datetime.fromtimestamp(result.at, UTC).isoformat(timespec="seconds").replace("+00:00", "Z")
     steps = [step for record in result.records for step in record.outcome.results]
     passed, skipped = sum(s.ok and not s.skipped for s in steps), sum(bool(s.skipped) for s in steps)

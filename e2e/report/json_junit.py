@@ -52,7 +52,7 @@ class RunReport:
 
     @property
     def unproved(self) -> str:
-        """The reason why the run fails although no step did; empty if there is none.
+        """Why the run must fail whatever its steps showed, or "" if there is no such reason.
 
         That is when a scenario that `--only` named was skipped or did not run, when the run was interrupted,
         or when no scenario ran.

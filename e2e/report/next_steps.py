@@ -16,7 +16,10 @@ from e2e.lab.grid_lab import MODEL, PUBLIC_NAME, GridLab
 
 
 def forge_command(lab: GridLab) -> str:
-    """Return a Forge command line for the user, with a path if this virtualenv is not active."""
+    """Return the start of a `praxis-forge` command line that selects this lab, to show to the user.
+
+    The program is given with its path unless PATH finds this installation of it.
+    """
     sibling = Path(sys.executable).parent / "praxis-forge"
     found = shutil.which("praxis-forge")
     same = found is not None and Path(found).samefile(sibling) if sibling.exists() else found is not None

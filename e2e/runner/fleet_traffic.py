@@ -53,9 +53,10 @@ def fleet_senders(lab: GridLab) -> list[Sender]:
 
 
 def stream_error(response: HttpResponse) -> str:
-    """Return why a stream failed, or "" if it completed.
+    """Return the error of a streamed chat completion, or "" if it ended cleanly with `[DONE]`.
 
-    An error event takes precedence over the transport error that follows it.
+    If the last server-sent event is an error, the result is its code. Otherwise it is the transport error, or
+    "truncated".
     """
     last = response.body.rstrip().rpartition(b"\n")[2].removeprefix(b"data: ")
     if last == b"[DONE]":

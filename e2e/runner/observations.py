@@ -12,11 +12,15 @@ RENDERED, SYNCED, ACCEPTED = "rendered", "synced", "accepted"
 
 @dataclass(frozen=True, slots=True)
 class TrafficSample:
-    """One background request.
+    """The result of one background request that was sent during a scenario.
 
-    status: 0 without a response. error: the response's error code, or the transport error.
-    cluster, attempts: the provider tried last and how many were tried, from the edge's access log.
-    edge, connected_at: behind a traffic manager, the edge of its connection, if known, and when that opened.
+    Attributes:
+        status: The HTTP status, or 0 if no complete response arrived.
+        error: The response's error code, or the transport error.
+        cluster: The upstream cluster that the edge tried last, from its access log.
+        attempts: How many attempts the edge made, from its access log.
+        edge: Behind a traffic manager, the edge that had the request's connection, if known.
+        connected_at: Behind a traffic manager, the Unix time at which that connection was opened.
     """
 
     at: float
@@ -40,9 +44,10 @@ class TrafficSample:
 
 @dataclass(frozen=True, slots=True)
 class RevisionEvent:
-    """The time at which an overlay revision was rendered, synced or accepted.
+    """The time at which one overlay revision reached one stage on its way to the edge.
 
-    The time is that component's own timestamp. Only a RENDERED event has the overlay.
+    The stages are RENDERED by the operator, SYNCED by overlay-sync and ACCEPTED by the edge. The time is that
+    component's own timestamp. Only a RENDERED event has the overlay.
     """
 
     at: float

@@ -21,11 +21,11 @@ def explain(request: TrafficSample, outages: Sequence[Outage]) -> str:
 
 
 def durations(sent: Sequence[TrafficSample], outages: Sequence[Outage]) -> tuple[list[float], list[float]]:
-    """Return two lists of request durations: the ordinary successes, and the hung requests.
+    """Return two lists of request durations in seconds: the ordinary successes, and the hung requests.
 
-    A request counts as hung if it overlapped a provider's hang before the edges noticed it. Other failed
-    requests are in neither list. Nor are requests at a paused edge, because only the restore or the client
-    can end it.
+    A request counts as hung if it overlapped a provider's pause or partition before the edges noticed it,
+    whichever provider it went to. Other failed requests are in neither list. Nor are requests at a paused
+    edge, because they end only when the edge is resumed or the client gives up.
     """
     ordinary, hung = [], []
     for request in sent:
@@ -37,10 +37,11 @@ def durations(sent: Sequence[TrafficSample], outages: Sequence[Outage]) -> tuple
 
 
 def _is_connected(request: TrafficSample, outage: Outage) -> bool:
-    """Whether a request was on a connection to the killed or paused edge of *outage*.
+    """Whether a request may have been on a connection to the edge that *outage* killed or paused.
 
-    Only connections opened before the traffic manager could notice the fault count. A request whose edge is
-    unknown may count too, since a dead edge logs nothing.
+    For a kill, the request must have got no response, on a connection opened before the kill was done. For a
+    pause, its connection must have been opened before the traffic manager noticed. A request whose edge is
+    unknown counts too, since a dead edge logs nothing.
     """
     if not outage.edge or request.edge not in ("", outage.edge) or request.ended_at < outage.at:
         return False

@@ -118,7 +118,10 @@ def _faults(lab: GridLab, since: float) -> list[FaultSpan]:
 
 
 def _crashes(lab: GridLab) -> str:
-    """Describe the lab's services that exited without an injected fault since the last call; "" if none."""
+    """Describe the lab's services that exited without an injected fault since the last call.
+
+    Returns "" if there are none, and an error message if the lab cannot be read.
+    """
     try:
         lab.api.assert_no_crashes()
     except AssertionError as crashed:

@@ -28,11 +28,17 @@ _OVERTIME_S = 10.0
 
 
 class CheckPending(Exception):
-    """The expected state is not there yet, so `eventually` retries. The message gives the actual state."""
+    """Raised by a check when the lab is not in the expected state. The message gives the actual state.
+
+    `eventually` retries such a check. Without it, the step fails.
+    """
 
 
 class StepSkipped(Exception):
-    """This runtime cannot verify the step. The scenario continues."""
+    """Raised when a scenario step cannot be verified in this lab, for example for lack of network isolation.
+
+    The step is reported as skipped, and the scenario continues.
+    """
 
 
 class CheckFailed(Exception):
@@ -72,10 +78,12 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """Steps that verify one guarantee, stated in *intent*.
+    """An end-to-end test: a sequence of steps that verify one guarantee, stated in `intent`.
 
-    cleanup: restores the lab, even after a failure. skip_reason: returns why the scenario cannot run, or
-    None. on_fleet: it needs the grid-fleet lab, and its traffic goes through the traffic manager.
+    Attributes:
+        cleanup: Restores the lab, even after a failure.
+        skip_reason: Returns why the scenario cannot run, or None.
+        on_fleet: True if it needs the grid-fleet lab. Its traffic then goes through the traffic manager.
     """
 
     name: str
@@ -109,8 +117,9 @@ class StepResult:
 class ScenarioResult:
     """The results of a scenario's steps.
 
-    skipped: why the scenario did not run, or empty. verdicts: the checks of background traffic and measured
-        times.
+    Attributes:
+        skipped: Why the scenario did not run, or empty.
+        verdicts: The checks of the background traffic and of the measured times.
     """
 
     scenario: Scenario
@@ -135,10 +144,12 @@ class ScenarioResult:
 
 @dataclass
 class ScenarioContext:
-    """The state of one run of a scenario.
+    """The state of one run of a scenario, which every action and check receives.
 
-    memory: values that steps pass to each other, by name. bounds: the user's overrides of the time bounds.
-        timings: the lab's configured times, which the first step reads.
+    Attributes:
+        memory: Values that steps pass to each other, by name.
+        bounds: The user's overrides of the time bounds.
+        timings: The lab's configured times, which the first step reads.
     """
 
     lab: GridLab
@@ -186,10 +197,11 @@ class ScenarioContext:
 
 
 def eventually(check: Check, within: float | Bound) -> Check:
-    """Wrap *check* so that it is retried until it passes, or fails with what was seen last.
+    """Wrap *check* so that it is retried until it passes or the time limit *within* is over.
 
-    *within* is the time limit: a number of seconds, or a Bound, to which 10 seconds are added. CheckFailed is
-    never retried.
+    *within* is a number of seconds, or a Bound, to which 10 seconds are added. The check is retried if it
+    raises CheckPending or the lab cannot be read, and the last such error is reported at the end. Other
+    errors, such as CheckFailed, are never retried.
     """
 
     def retry(run: ScenarioContext) -> Evidence:

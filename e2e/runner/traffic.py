@@ -18,7 +18,7 @@ CONNECTIONS, RATE = 4, 40.0
 
 @dataclass
 class Sender:
-    """Sends one request at a time on its connection."""
+    """A client that sends a scenario's background chat requests, one at a time, on one connection."""
 
     client: ChatClient
 

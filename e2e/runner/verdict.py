@@ -74,9 +74,10 @@ def judge_traffic(
     at: float,
     outages: Sequence[Outage] | None = None,
 ) -> StepResult:
-    """Return a verdict that fails without traffic, or if no fault explains a failed request.
+    """Return the verdict on a scenario's background requests, with *at* as its Unix time.
 
-    *outages* is None unless the lab is a fleet.
+    It fails if none was sent, or if a request failed that no injected fault explains. *outages* is None
+    unless the lab is a grid-fleet lab.
     """
     failed = failed_requests(sent, kills, outages or ())
     evidence = [Evidence("background requests", f"{len(sent)} sent, {len(failed)} failed")]
@@ -92,15 +93,15 @@ def judge_traffic(
 def with_evidence(
     served: StepResult, sent: Sequence[TrafficSample], faults: Sequence[FaultSpan], crashes: str, due: float
 ) -> StepResult:
-    """Return the traffic verdict *served*, failed if the run proves nothing or a service crashed.
+    """Return the verdict *served* on the background traffic, with further reasons to fail it added.
 
-    A run proves nothing if no request succeeded, or if a fault met no request or lost its effect.
+    It also fails if a service crashed, if no request succeeded, if no request was sent during one of the
+    *faults*, or if a fault never took effect, ended early by itself or had nothing to act on.
 
     Args:
         crashes: A description of the crashed services, or "".
         due: How many background requests the configured rate asked for. A shortfall is only reported, because
-            each connection waits
-            for its response.
+            each connection waits for its response.
     """
     problems = [served.fault, crashes]
     if served.ok and not any(request.ok for request in sent):

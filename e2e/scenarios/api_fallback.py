@@ -1,4 +1,7 @@
-"""Fall back to third-party APIs, played by simulators, when no owned capacity is left."""
+"""The `api_fallback` scenario: third-party APIs get requests only when no own model server is left.
+
+Simulators play the APIs.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Check the security boundary, pairing each rejection with a success on the same address."""
+"""The `boundary` scenario: check that providers can be used only through an edge, and no secret leaks.
+
+A check that a provider gateway rejects a certificate is paired with one that it accepts the edge's.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Kill one edge of a fleet and bring it back."""
+"""The `edge_loss` scenario: kill one edge of a grid-fleet lab, and check that the other takes over."""
 
 from __future__ import annotations
 

@@ -34,7 +34,8 @@ def _document(lab: GridLab) -> dict[str, Any]:
 def _next_revision(lab: GridLab, **fields: Any) -> str:
     """Return the current overlay as JSON, with the next revision number and *fields* replaced.
 
-    Its digest is recomputed, so that only those fields can make the edge reject it.
+    Its digest is recomputed, so that only those fields can make the edge reject it. *fields* may also
+    override the revision.
     """
     current = _document(lab)
     document = {**current, "revision": current["revision"] + 1, **fields}

@@ -1,4 +1,7 @@
-"""Follow one customer's key and budget across a fleet, while an edge and then the store are killed."""
+"""The `one_service` scenario: a key, its budget and its revocation must hold at both edges of a fleet.
+
+The scenario kills an edge and the shared store along the way.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ def _config_file(run: ScenarioContext) -> Path:
 
 
 def _create_key(run: ScenarioContext) -> None:
-    """Turn on shared keys, give the tenant a budget, and create its key."""
+    """Make the edges share API keys through the store, and create a key for a tenant with a budget."""
     file = _config_file(run)
     run.memory["config"] = file.read_text("utf-8")
     config = yaml.safe_load(run.memory["config"])

@@ -63,10 +63,10 @@ def _overlay_is_renewed(run: ScenarioContext) -> Evidence:
 
 
 def _same_routes(run: ScenarioContext) -> Evidence:
-    """Check that no revision since the fault dropped a provider or changed its admission.
+    """Check that every overlay since the operator's deletion has the same providers and admissions.
 
-    The revision number must also not go back, or advance without a change of content. Ranks may differ,
-    because they follow the providers' load.
+    The revision number must also not go back, and the next revision must differ in content from the one
+    before the deletion. Ranks may differ, because they follow the providers' load.
     """
     before = run.recall("overlay")
     routes = {(c.cluster, c.admission) for c in before.candidates}

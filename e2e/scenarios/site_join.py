@@ -47,7 +47,10 @@ def _pin(run: ScenarioContext) -> None:
 
 
 def _restore_site(run: ScenarioContext) -> None:
-    """Have Forge apply the site again. It would otherwise report the recreated object as drift."""
+    """Have Forge apply provider-west's GridSite again, if the scenario has deleted it.
+
+    Forge would otherwise report the object that the scenario recreated as drift.
+    """
     if "site" in run.memory:
         run.lab.api.apply(CONTROL, "base")
 

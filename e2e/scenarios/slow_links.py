@@ -35,7 +35,10 @@ So all requests cross a slow link.
 
 
 def _mesh(lab: GridLab, cluster: str) -> dict[str, float]:
-    """Read the gossip metrics of a site's operator, by outcome, event or name. Raises LabUnavailable."""
+    """Return the `grid_mesh_*` gossip metrics of a cluster's leading operator. Raises LabUnavailable.
+
+    Each value's key is its `outcome` or `event` label, or else the metric's name.
+    """
     pods = lab.kube(cluster).pods(_LEADER)
     if len(pods) != 1:
         raise LabUnavailable(f"{len(pods)} operators of {cluster} gossip")

@@ -1,4 +1,7 @@
-"""Freeze a fleet's store, then kill it."""
+"""The `store_outage` scenario: pause and then kill the store in which a fleet's edges share state.
+
+The edges must keep serving, and share sessions and quotas again once it is back.
+"""
 
 from __future__ import annotations
 

@@ -126,9 +126,10 @@ def _agree_on_spend(*clusters: str) -> Check:
 
 
 def _edge_refuses_tenant(edge: str) -> tuple[Check, ...]:
-    """Return checks that *edge* refuses the tenant with `budget_exhausted`.
+    """Return checks that *edge* refuses the test tenant with 429 `budget_exhausted`.
 
-    They wait for the overlay first, so that the tenant spends nothing at this edge.
+    They first wait until the edge's overlay lists a tenant as over budget, so that no request succeeds and
+    adds to the spend.
     """
 
     def mismatch(found: Overlay) -> str | None:
@@ -160,7 +161,8 @@ def _raise_cap(run: ScenarioContext) -> None:
 def _restore(run: ScenarioContext) -> None:
     """Undo the scenario's changes to the edges' files, the trust settings and the budget.
 
-    The certificates are pinned again before the CA goes, so that no site is ever without trust.
+    Each site's pinned certificate is restored before the CA bundle is removed, so that the sites always trust
+    each other.
     """
     if "changed" not in run.memory:
         return

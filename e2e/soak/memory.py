@@ -51,7 +51,10 @@ def _never_restarted(edge: str, since: float) -> Check:
 
 
 def scenario(edge: str, since: float) -> Scenario:
-    """Return a scenario that checks that *edge* has not restarted or grown since the Unix time *since*."""
+    """Return a scenario that checks *edge* for leaks since the Unix time *since*.
+
+    It fails if the edge restarted, or grew by more than 4 MiB of resident memory or 32 file descriptors.
+    """
     checks = (
         _never_restarted(edge, since),
         _stays_flat(edge, since, f"praxis_process_resident_bytes{{}} / {_MIB}", "MiB", MAX_GROWTH_MIB),

@@ -73,9 +73,10 @@ def remember_workloads(workloads: Collection[tuple[str, str]]) -> Action:
 
 
 def fault(how: str, *names: str) -> Action:
-    """Return an action that stops or kills (*how*) workloads, services or clusters.
+    """Return an action that stops or kills (*how*) the fault targets *names*.
 
-    It marks the timeline with the time that Forge recorded for the last of them, and measurements start
+    `stop` takes workloads, services or clusters, and `kill` only the two simulators of provider-east. The
+    action marks the timeline with the time that Forge recorded for the last target, and measurements start
     there.
     """
 

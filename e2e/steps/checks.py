@@ -107,7 +107,11 @@ def closed_to_new(site: str, *, names: Collection[str] = ()) -> OverlayCondition
 
 
 def open_to_new(site: str, *, names: Collection[str] = ()) -> OverlayCondition:
-    """Return an overlay condition: *site* admits new sessions on each cluster in *names*, or else on any."""
+    """Return an overlay condition that passes if *site* admits new sessions.
+
+    With *names*, each of those upstream clusters must admit them. Otherwise one candidate of the site is
+    enough.
+    """
 
     def mismatch(found: Overlay) -> str | None:
         open_now = {
@@ -193,9 +197,10 @@ def edge_has_revision(edge: str = US) -> Check:
 
 
 def serves_last_good(run: ScenarioContext) -> Evidence:
-    """Check that the edge serves the remembered overlay, or a newer one from the operator.
+    """Check that the us-east edge still serves a valid overlay, after it was given a corrupt one.
 
-    A newer one is allowed because load can reorder the ranks.
+    That is the overlay that `remember_overlay` recorded, or a newer one from the operator. A newer one is
+    allowed because load can reorder the ranks.
     """
     before = run.recall("revision_before")
     good = {(n.revision, n.overlay.digest) for n in run.revisions if n.overlay and n.revision > before}
@@ -213,8 +218,9 @@ def edge_rejected(
 ) -> Check:
     """Return a check that the edge has rejected an overlay since `remember_overlay` ran.
 
-    With *reason*, its last rejection must have that reason. The action *repeat* runs every second until then,
-    because overlay-sync may repair the file before the edge reads it.
+    With *reason*, its last rejection must have that reason. *repeat* is an action that corrupts the overlay
+    file again. It runs about once a second while the check is retried, because overlay-sync may repair the
+    file before the edge reads it.
     """
 
     def check(run: ScenarioContext) -> Evidence:
@@ -325,7 +331,7 @@ def error_code(name: str, code: str) -> Check:
 
 
 def ready(edge: str, *, wanted: bool) -> Check:
-    """Check that the edge's readiness is *wanted*."""
+    """Return a check that *edge* reports itself as ready or, if *wanted* is false, as not ready."""
 
     def check(run: ScenarioContext) -> Evidence:
         status = run.lab.edge_status(edge)

@@ -55,7 +55,7 @@ def fault(how: str, target: str) -> Action:
 
 
 def restore(run: ScenarioContext) -> None:
-    """End the latest fault."""
+    """End the fault that was last injected into the grid-fleet lab, and record when it ended."""
     actions.restore(run.outages[-1].target)(run)
     run.outages[-1] = replace(run.outages[-1], restored_by=time.time())
 
@@ -102,9 +102,11 @@ def leaves_rotation(edge: str) -> Check:
 
 
 def edges_avoid(target: str, bound: Bound) -> Check:
-    """Return a check that waits until both edges' overlays avoid *target*, and records the time.
+    """Return a check that waits until neither edge may route to *target*, and records how long that took.
 
-    The time runs from the latest fault, and is compared with *bound*.
+    *target* is a simulator or a provider site. Each edge must serve an overlay in which its candidates are
+    absent, stale or closed to all requests. The time runs from the latest fault, and is compared with
+    *bound*.
     """
 
     def check(run: ScenarioContext) -> Evidence:
@@ -138,7 +140,7 @@ def store_is(*, up: bool) -> Check:
 
 
 def alert_raised(name: str) -> Check:
-    """Wait until Prometheus has the alert pending or firing."""
+    """Return a check that waits up to a minute until the Prometheus alert *name* is pending or firing."""
 
     def check(run: ScenarioContext) -> Evidence:
         found = fleet.query(run.lab, f'ALERTS{{alertname="{name}"}}')

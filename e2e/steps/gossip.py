@@ -26,7 +26,11 @@ revert_providers = actions.set_drain(None, *_PROVIDERS)
 
 
 def change_received(run: ScenarioContext) -> Evidence:
-    """Check that the drain of `change_providers` reaches the overlay, then undo it and check again."""
+    """Check that edge-control's operator receives gossip from both provider sites.
+
+    The action `change_providers` must have drained one provider in each site. This waits until the overlay
+    shows the drains, undoes them, and waits until the overlay shows that too.
+    """
     _wait_for(_DRAINED)(run)
     revert_providers(run)
     return _wait_for(_REOPENED)(run)

@@ -108,7 +108,10 @@ def answered_by(site: str, app: str, model: str = MODEL) -> Check:
 
 
 def in_simulator_log(site: str, selector: str, request_id: str) -> Check:
-    """Wait until one of the selected simulators has logged a request."""
+    """Return a check that waits until a simulator pod in *site* has logged the request *request_id*.
+
+    *selector* is the label selector of the pods to search.
+    """
 
     def check(run: ScenarioContext) -> Evidence:
         for line in run.lab.pod_log(site, selector):
@@ -122,9 +125,10 @@ def in_simulator_log(site: str, selector: str, request_id: str) -> Check:
 
 
 def answered_by_site(site: str, cluster: str = "") -> Check:
-    """Check that *site*, or its *cluster*, serves at least one of eight new sessions.
+    """Return a check that at least one of eight new sessions is served by *site*.
 
-    After a timeout, an edge avoids a provider for a while even if its overlay has it open.
+    With *cluster*, that upstream cluster must serve one. Real requests are needed because, after a timeout,
+    an edge avoids a provider for a while even if its overlay has it open.
     """
 
     def check(run: ScenarioContext) -> Evidence:

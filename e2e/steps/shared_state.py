@@ -22,9 +22,10 @@ _BATCHES = "praxis_store_round_trip_seconds_count"
 
 
 def quota_holds(*, shared: bool) -> Check:
-    """Check that the edges admit the metered tenant's quota and then refuse its requests.
+    """Return a check that the edges serve the `metered` tenant up to its request quota, and then send 429.
 
-    With *shared*, both edges together admit one quota. Otherwise each admits a full one.
+    With *shared*, both edges together admit one quota, plus the configured overshoot. Otherwise each admits a
+    full one.
     """
 
     def check(run: ScenarioContext) -> Evidence:
@@ -90,9 +91,10 @@ def session_follows(name: str, first: str) -> Check:
 
 
 def _has_written(edge: str, batches: float) -> Check:
-    """Check that *edge* has sent two more batches to the store since it had sent *batches*.
+    """Return a check that *edge* has exchanged at least *batches* + 2 command batches with the store.
 
-    Bindings are written in the background, and only the second batch is sure to have begun after the request.
+    *batches* is the count just after a session's first request. An edge writes the session's provider to the
+    store in the background, and only the second batch is sure to have begun after that request.
     """
 
     def check(run: ScenarioContext) -> Evidence:

@@ -1,4 +1,4 @@
-"""Wait for the lab's steady state, with both edges ready and every provider open.
+"""Wait for the lab's steady state: both edges are ready, and every provider admits new sessions.
 
 Every scenario starts from that state and returns the lab to it.
 """
@@ -18,10 +18,10 @@ _WAIT_S = 120.0
 
 
 def _open_revision(run: ScenarioContext, edge: str) -> tuple[int | None, float]:
-    """Return the overlay revision that *edge* serves, and when it accepted that revision.
+    """Return the overlay revision that *edge* serves, and the Unix time at which it accepted it.
 
-    Raises CheckPending unless it is the operator's latest, every provider in it is open, and the edge is
-    ready.
+    Raises CheckPending unless that is the operator's latest revision, all three providers in it are fresh and
+    admit new sessions, and the edge is ready.
     """
     try:
         overlay = run.lab.read_overlay(edge)
@@ -57,7 +57,10 @@ def _stable(run: ScenarioContext) -> Evidence:
 
 
 def restore(run: ScenarioContext) -> None:
-    """End the run's faults and wait until the next scenario can start."""
+    """End the scenario's faults, and wait until both edges are ready and every provider takes new sessions.
+
+    The wait is skipped if the scenario failed before it first saw the lab in that state.
+    """
     actions.restore_all(run)
     if run.timings is not None:  # otherwise the lab was not steady to begin with
         eventually(all_open, _WAIT_S)(run)

@@ -23,7 +23,7 @@ COLLECTIONS = {
 
 
 def needs_topology(lab: GridLab) -> str | None:
-    """Return why to skip a scenario if the lab's gateways have hand-written clusters, or else None.
+    """Return a reason to skip the scenario if the gateways' upstream clusters are hand-written, or None.
 
     Such gateways do not load the topology that the operator renders, so they miss new providers.
     """
@@ -37,9 +37,9 @@ def create(run: ScenarioContext, cluster: str, manifest: Object) -> None:
 
 
 def remove_all(run: ScenarioContext) -> None:
-    """Delete all temporary objects and end the faults.
+    """Delete all temporary Kubernetes objects of this and earlier runs, and end the scenario's faults.
 
-    The providers go first, and their pods only once no edge routes to them.
+    The InferenceProviders go first. Their pods follow after a wait until no edge routes to them.
     """
     _delete(run, COLLECTIONS["InferenceProvider"])
     try:
@@ -122,4 +122,7 @@ def add_provider(run: ScenarioContext, cluster: str, name: str, models: Sequence
 
 
 FIRST_STEP = replace(steady_state.STEP, action=remove_all)
-"""A first step that removes what a killed run left behind, and waits for the steady state."""
+"""A scenario's first step, which deletes the temporary objects that an interrupted run left behind.
+
+It then waits until every provider admits new sessions and the overlay is stable.
+"""

@@ -27,7 +27,11 @@ def models_are_internal(run: ScenarioContext) -> Evidence:
 
 
 def only_edges_publish_ports(run: ScenarioContext) -> Evidence:
-    """Check that only the edges publish host ports, and no cluster or other service does."""
+    """Check that in forge.yaml no cluster and no service other than the edges publishes a host port.
+
+    If that holds on the embedded runtime, the step is skipped, because the host can reach every pod there
+    anyway.
+    """
     mapped = {c.name for c in run.lab.api.spec().clusters if "extraPortMappings" in str(c.kind_config)}
     publishers = run.lab.publishers | mapped
     if others := publishers - {f"grid-edge-{edge}" for edge in (US, EU)}:

@@ -14,10 +14,11 @@ _HOPS = 3
 
 
 def no_secret_visible(request: str) -> Check:
-    """Return a check that no secret appears in the lab's logs, configuration or status pages.
+    """Return a check that no credential appears in the lab's logs, configuration or status pages.
 
-    Of the edges, only us-east is searched. As a positive control, the search must find the ID of the response
-    stored as *request* in three places, one for each hop.
+    It searches for the client's API key, the provider's token, the affinity key and any secrets that the
+    scenario made. Of the edges, only us-east is searched. As a positive control, the search must find the ID
+    of the response stored as *request* in three places, one for each hop.
     """
 
     def check(run: ScenarioContext) -> Evidence:
@@ -37,7 +38,7 @@ def no_secret_visible(request: str) -> Check:
 
 
 def _texts(lab: GridLab) -> dict[str, str]:
-    """Collect the texts to search, by where they came from."""
+    """Return the logs, configuration and status output to search for secrets, by their origin."""
     texts = {
         "forge status": lab.forge("status", "--output", "json", codes=(0, 6)),
         "forge plan": lab.forge("plan", "--output", "json"),

@@ -1,8 +1,9 @@
-"""Probe pod addresses from two temporary pods in provider-east.
+"""Test authentication and NetworkPolicies by connecting to pod IPs from two temporary pods.
 
-The insider is let through to the model server by a temporary NetworkPolicy and tests authentication. It
-also listens on two ports, of which a second policy allows one. The outsider has no privileges: those two
-ports tell it whether policies are enforced, and then it tries the gateway and the model server.
+Both run in provider-east. A temporary NetworkPolicy lets the first, the insider, through to the model server,
+and it tests authentication. It also listens on two ports, of which a second policy allows one. The other pod,
+the outsider, has no privileges: those two ports tell it whether policies are enforced, and then it tries the
+gateway and the model server.
 """
 
 from __future__ import annotations
@@ -22,7 +23,11 @@ _WAIT_S = 120.0
 
 
 def run_probes(run: ScenarioContext) -> None:
-    """Run the insider and outsider probe pods, store their results in the run's memory, and clean up."""
+    """Run two temporary pods that try to reach provider-east's gateway and model server directly.
+
+    One pod tests authentication and the other NetworkPolicies. Their results are stored as `probes` in the
+    run's memory for later checks, and the pods are then deleted.
+    """
     kube = run.lab.kube(EAST)
     model_pod = _running_pod(kube, "app=sim-a")
     image = model_pod["spec"]["containers"][0]["image"]

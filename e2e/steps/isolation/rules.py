@@ -9,7 +9,10 @@ from e2e.runner.scenario import CheckFailed, Evidence, StepSkipped
 from e2e.steps.rejections import is_tls_rejection
 
 ProbeResults = Mapping[str, str]
-"""Probe name -> "connected", an HTTP status, or an error."""
+"""The result of each connection attempt of a probe pod, by name.
+
+A result is "connected", an HTTP status code, or an error message.
+"""
 
 
 def external_routes(pods: Sequence[Object], services: Sequence[Object]) -> list[str]:

@@ -164,7 +164,11 @@ class Supervisor:
             self._clear(recovered.status.id, recovered.root)
 
     def command(self, name: str, argv: Sequence[str]) -> ResolvedCommand:
-        """Resolve *argv* with a process's environment and mounts. Raises OperationFailed if it is unknown."""
+        """Return the argv, environment and working directory for running *argv* as the process *name*.
+
+        Raises OperationFailed if the process is unknown, or has not been started since the supervisor
+        restarted.
+        """
         if name not in self._live:
             raise unknown_process(name)
         return self._live[name].command(argv)

@@ -1,9 +1,9 @@
-"""Links and network faults between the services of one supervisor.
+"""Apply network delays, packet loss and partitions between the services of one supervisor.
 
-All processes share the loopback interface, so the kernel cannot tell whose a packet is. Instead, a service
-asks before it connects or sends to an address (network.py). A TCP connection to another service always goes
-through a relay, so that a later fault reaches it. A datagram for an impaired peer is dropped, or sent later
-on its behalf. Both come from the sender's own address.
+All processes share the loopback interface, so the kernel cannot tell which service sent a packet. Instead,
+the supervisor intercepts a service's `connect` and send calls (network.py). A TCP connection to another
+service always goes through a relay, so that a later fault reaches it. A datagram for an impaired peer is
+dropped, or sent later on the service's behalf. The peer still sees the sender's own address.
 """
 
 from __future__ import annotations
@@ -92,7 +92,8 @@ class Switch:
         """Return the traffic between a service and this machine that a fault would not affect.
 
         That is the result of `HostLink.survey`, plus `reached`: the machine's ports to which the service has
-        connected.
+        connected. If the supervisor cannot intercept all of the service's socket calls, the result has only
+        `error`, with the reason.
         """
         member = self._members.get(name)
         if member is not None and member.unseen:
@@ -117,7 +118,8 @@ class Switch:
     def note_unseen(self, name: str, why: str, *, is_command: bool) -> None:
         """Record that some traffic of a service bypasses its links and faults, for the reason *why*.
 
-        *is_command* means that a command or probe in the service sent it, not the service's program.
+        *is_command* means that a command or probe in the service sent it, not the service's program. That is
+        recorded only while a delay, loss or cut applies to the service.
         """
         if not is_command and name in self._members:
             self._members[name].unseen = why
@@ -154,9 +156,10 @@ class Switch:
             self._host_links.pop(name).follow(DIRECT)
 
     def reload(self) -> None:
-        """Reread the file of impairments, and apply it to new and open connections.
+        """Reread the JSON file of delays, loss and cuts, and apply it to new and open connections.
 
-        An unchanged impairment keeps its queue. An invalid file is logged and ignored.
+        A link whose settings are unchanged keeps its queue of delayed traffic. An invalid file is logged and
+        ignored.
         """
         try:
             paths = json.loads(procfs.read(str(self._wanted)) or b"{}")
@@ -182,7 +185,13 @@ class Switch:
             link.follow(self._route(HOST, name))
 
     def report(self) -> dict[str, object]:
-        """Return the impairments in effect, when each route was last used, and what bypasses them."""
+        """Return the delays, loss and cuts in effect between services, and the traffic that escapes them.
+
+        `paths` has their settings, and `used` the time at which each pair of services last had traffic.
+        `unseen` says, by service, why some traffic is not intercepted. `localhost` lists the connections
+        between services that went through the machine's localhost. `host` says, by service, why traffic from
+        this machine escapes a fault.
+        """
         unseen = {name: member.unseen for name, member in self._members.items() if member.unseen}
         return {
             "paths": self._paths,

@@ -43,8 +43,9 @@ class UdpNat:
         self._asked: dict[int, dict[Address, Address]] = {}  # by a socket's inode, and by who really replies
 
     def name_server(self, host: Host, own: socket.socket, wanted: Address) -> Address | None:
-        """Return the address of the lab's name server if *wanted* is the machine's, and otherwise None.
+        """Return the address of the lab's DNS server, to which a query for *wanted* is redirected.
 
+        Returns None unless *wanted* is port 53 of a name server in resolv.conf, or of Docker's 127.0.0.11.
         The lab's server is started on first use.
         """
         if wanted[1] != DNS_PORT:
@@ -85,9 +86,10 @@ class UdpNat:
             del self._asked[next(iter(self._asked))]
 
     def receive(self, call: SocketCall) -> bool:
-        """Answer a receive call on a socket whose datagrams were redirected, translating the source.
+        """Answer a receive call on a socket whose datagrams were redirected, translating the source address.
 
-        A blocking call is held until a datagram arrives. Returns False to leave the call to the kernel.
+        A reply then seems to come from the address to which the program sent its request. A blocking call is
+        held until a datagram arrives. Returns False to leave the call to the kernel.
         """
         asked = self._asked.get(call.inode()) if self._asked else None
         if asked is None or call.receive_flags & socket.MSG_ERRQUEUE:
@@ -132,7 +134,8 @@ def _hand_over(call: SocketCall, asked: dict[Address, Address], own: socket.sock
 def _is_of_glibc(own: socket.socket) -> bool:
     """Whether a UDP socket belongs to glibc's DNS resolver, recognized by its IP_RECVERR option.
 
-    Only glibc obeys the option that makes it ask for `db` first. The resolvers of Go and musl ask for
-    `db.SEARCH-DOMAIN` first, which must not lead a lab to a real database.
+    Only glibc obeys the `ndots:0` that Forge sets in RES_OPTIONS, and looks up a name such as `db` as it is.
+    The resolvers of Go and musl append a search domain first. The lab's DNS server must answer that name too,
+    or it could resolve to a real server outside the lab.
     """
     return bool(own.getsockopt(*_RECVERR[own.family]))

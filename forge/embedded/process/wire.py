@@ -100,7 +100,10 @@ def listener_pid(files: SupervisorPaths) -> int | None:
 
 
 def peer_of(peer: socket.socket) -> tuple[int, int]:
-    """Return the peer's PID and UID. For a client, the peer is the listener's creator."""
+    """Return the PID and UID of the process at the other end of a Unix socket.
+
+    For a client's socket, that is the process that began to listen on the server's socket.
+    """
     pid, uid, _gid = struct.unpack("3i", peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
     return int(pid), int(uid)
 
