@@ -79,9 +79,10 @@ class ActiveRequest(ResponseWriter):
         self._proceed(outcome)
 
     def _count_body(self, size: int) -> bool:
-        """Count this request's body as *size* bytes of the process's body memory, and return True.
+        """Set this request's count in the process's body memory to *size* bytes, and return True.
 
-        Returns False, and changes nothing, if its whole body would not fit.
+        Returns False, and changes nothing, if there is no room for *size* bytes or, if that is larger, for
+        the declared Content-Length.
         """
         if size == 0 and self.request.declared_length <= 0:
             return True
@@ -97,7 +98,7 @@ class ActiveRequest(ResponseWriter):
         return True
 
     def refuse(self, fault: LocalFault) -> None:
-        """Answer the request with the error *fault*, while its body is being read."""
+        """Answer the request with the error response for *fault*, such as a 408 for a body that is late."""
         self.respond(self.handler.refuse(fault))
 
     def refuse_if_unsent(self, *, only_waiting: bool) -> bool:

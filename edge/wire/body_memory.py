@@ -24,9 +24,10 @@ _MOST_SPARE_PERCENT: Final = 15
 _SHARE_PERCENT: Final = 80
 _SPARE_PERCENT_OF_SHARE: Final = 5
 _FEW_PERCENT: Final = 1
-"""A tenant holding at most this percentage of request body memory may exceed its share by one body.
+"""The percentage of the request body memory up to which a tenant counts as a light user.
 
-That body must leave room for several more of its size, up to the same percentage.
+A light user's next body is exempt from the per-tenant limit. It only has to fit in the free memory, and leave
+room for several more of its size, up to this same percentage.
 """
 
 
@@ -58,7 +59,7 @@ class BodyMemory:
         return own + size + _spare(size, share, _SPARE_PERCENT_OF_SHARE) <= share
 
     def add(self, count: int, tenant: str | None) -> None:
-        """Count more bytes as held, or fewer if *count* is negative."""
+        """Add *count* bytes, which may be negative, to the body memory held in total and by *tenant*."""
         self.held += count
         if tenant is not None:
             own = self._by_tenant.pop(tenant, 0) + count

@@ -68,9 +68,9 @@ class ClientConnection(Timer):
 
 
 class AbsentClient(ClientConnection):
-    """Takes the place of a client that has left, and discards the rest of its response.
+    """A stand-in for the connection of a client that has left, which discards the rest of the response.
 
-    cancel: a callback that ends the request.
+    It lets the gateway read the upstream's response to its end. *cancel* is a callback that ends the request.
     """
 
     __slots__ = ("_cancel",)

@@ -36,7 +36,7 @@ class ConnectCallbacks(Protocol):
         """Record how many seconds the connection attempt took. It is called before success or failure."""
 
     def on_connected(self, upstream: UpstreamConnection) -> None:
-        """Use the new connection, whose TLS handshake is complete."""
+        """Take over the newly opened upstream connection. If it uses TLS, the handshake is complete."""
 
     def on_connect_failed(self, cause: Cause) -> None:
         """Handle a failed connection attempt; nothing was sent."""

@@ -16,7 +16,7 @@ _PAUSE_S: Final = 0.5
 class Dispatcher:
     """The running event loop with its timer wheel.
 
-    bodies: counts the request bodies of all listeners.
+    bodies: counts the bytes of the request bodies that all listeners hold in memory.
     reads: counts socket reads, to detect traffic.
     busy_polling: poll instead of sleeping while there is traffic; may be changed at any time.
     is_polling: true while the event loop is busy-polling.

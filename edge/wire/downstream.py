@@ -112,7 +112,7 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
         return SCRATCH if parser.large is None else parser.room()
 
     def buffer_updated(self, nbytes: int) -> None:
-        """Handle bytes that TLS or a large-body read placed in `get_buffer`."""
+        """Parse the *nbytes* of client input that were just read into the buffer from `get_buffer`."""
         parser = self._parser
         if parser.large is None or self._closing:
             self.data_received(SCRATCH[:nbytes].tobytes())
@@ -176,7 +176,11 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
 
     @property
     def is_idle(self) -> bool:
-        """Whether no request has started and no response is pending."""
+        """Whether the connection is only waiting for the first byte of the client's next request.
+
+        It is False while the connection is closing, or while writing is paused because the client reads
+        slowly.
+        """
         return self._active is None and not (self.paused or self._closing or self._parser.head_bytes)
 
     @property
@@ -343,7 +347,10 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
 
     @property
     def _idle_s(self) -> float:
-        """The timeout for the next request to start, or for the last response to be read."""
+        """The seconds that the connection may wait between requests.
+
+        That is `keepalive_s`, or `stall_s` while the client is too slow to read the last response.
+        """
         limits = self.listener.limits
         return limits.stall_s if self.paused else limits.keepalive_s
 
@@ -394,14 +401,19 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
 
     @property
     def _linger_s(self) -> float:
-        """How long to wait for more input to discard. A large upload may pause under load."""
+        """The seconds for which a closing connection waits for more client input to discard.
+
+        It is longer while much of a rejected upload is still to come, since a large upload may pause under
+        load.
+        """
         is_large = self._upload_bytes - self._lingered > _MAX_LINGER_BYTES
         return _UPLOAD_PAUSE_S if is_large else self.listener.limits.linger_s
 
     def _let_upload_finish(self, request: IncomingRequest) -> None:
-        """Keep discarding the rest of a rejected request's body for up to 30 s before closing.
+        """Allow up to 30 s for discarding the rest of a rejected request's body while the connection closes.
 
         Many clients send their whole body before they read, and would see a broken pipe instead of the error.
+        A body that is declared larger than 256 MiB, or is chunked and malformed, gets no extra time.
         """
         length = request.declared_length
         if length < 0 and request.fault is None:  # chunked

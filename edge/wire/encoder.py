@@ -22,7 +22,11 @@ _BODILESS: Final = frozenset((b"GET", b"HEAD", b"OPTIONS", b"DELETE"))
 
 
 def host_line(authority: str) -> bytes:
-    """Encode the per-cluster part of a request head: version, Host and Via, without the final CRLF."""
+    """Encode the part of a request head that is the same for all requests to one upstream cluster.
+
+    That is the HTTP version which ends the request line, and the Host and Via headers, without the final
+    CRLF.
+    """
     return f" HTTP/1.1\r\nhost: {authority}\r\nvia: 1.1 praxis".encode("ascii")
 
 

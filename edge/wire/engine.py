@@ -28,7 +28,10 @@ BACKLOG: Final = 4096
 
 
 class Engine(Dispatcher):
-    """A dispatcher with its open listeners and its upstream connector."""
+    """The HTTP proxy engine, which owns the listeners, upstream connections and timers of one event loop.
+
+    Use it with `async with`. Leaving the block closes everything that is still open.
+    """
 
     def __init__(self) -> None:
         super().__init__()

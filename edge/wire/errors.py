@@ -48,7 +48,10 @@ MESSAGES: Final = {
     "upstream_total_timeout": "The request took longer than allowed.",
     "upstream_unsent": "No upstream is available. Try again later.",
 }
-"""Default messages by error code. An unlisted code is used as its own message."""
+"""The default message of an error response, by error code.
+
+An unlisted code is turned into a sentence: `no_model` gives "No model."
+"""
 
 TYPES: Final = {
     401: "authentication_error",

@@ -12,13 +12,13 @@ from enum import StrEnum
 
 @dataclass(frozen=True, slots=True)
 class LocalFault:
-    """A rejected client request.
+    """The reason why the gateway rejects a client's request, with the data for its error response.
 
     code: the error code in snake_case, for error bodies and metric labels.
     why: a one-sentence message.
     param: the offending field, as in OpenAI errors.
     retry_after_s: the seconds for the Retry-After header of a 429 or 503.
-    may_retry: false tells SDKs to give up at once, and keeps `retry_after_s` from clients that would sleep.
+    may_retry: if false, the response tells SDKs not to retry, and has no Retry-After header to sleep on.
     error_type: the `type` in the body, if not the usual one for the status.
     fields: further headers.
     """

@@ -32,9 +32,10 @@ _SAFE: Final = frozenset((b"GET", b"HEAD", b"OPTIONS"))
 EXCERPT_BYTES: Final = 4096
 
 _MAX_ATTEMPTS: Final = 16
-"""The most attempts of one request across all clusters, so that many candidates cause no retry storm.
+"""The most upstream attempts of one request across all clusters, which prevents a retry storm.
 
-Only a route that allows more clusters than this raises it.
+The limit is higher only for a route that allows more clusters than this. The count starts again after a wait
+in a queue, or a refusal by a busy server.
 """
 
 
@@ -123,7 +124,7 @@ class Forwarder(UpstreamRequest):
         self._writer.on_internal_error()
 
     def cancel(self) -> None:
-        """Abort the connection attempt or upstream request, because the client is gone."""
+        """Abort the connection attempt or upstream request, as when the client has left."""
         if self._dial is not None:
             self._dial.cancel()
             self._dial = None
@@ -182,8 +183,8 @@ class Forwarder(UpstreamRequest):
     def on_lost(self, cause: Cause) -> None:
         """Handle an upstream connection that closed before its response was complete.
 
-        A GET, HEAD or OPTIONS request is retried if its pooled connection closed without a response byte. Any
-        other request fails.
+        A GET, HEAD or OPTIONS request is retried if its pooled connection closed without a response byte, and
+        it has attempts and time left. Any other request fails.
         """
         upstream = self._upstream
         endpoint = self._endpoint
@@ -219,7 +220,10 @@ class Forwarder(UpstreamRequest):
             self._fail(Cause.IDLE_TIMEOUT if self._replying else Cause.FIRST_BYTE_TIMEOUT)
 
     def _pass_body(self, reader: ResponseParser) -> bool:
-        """Let the handler read and change the new body data. Return False if its buffer is full."""
+        """Pass new response body data through the handler's API key mask, observer and rewriter.
+
+        Returns False if the rewriter would have to buffer too much, and otherwise True.
+        """
         handler = self._writer.handler
         if handler.upstream_key is not None:
             self._key_mask = hide_key(handler.upstream_key, self._key_mask, reader)
@@ -229,9 +233,11 @@ class Forwarder(UpstreamRequest):
         return True
 
     def _holds_reply(self, reader: ResponseParser) -> bool:
-        """Hold back a response while the handler needs more of its body, or drop it for another attempt.
+        """Return True if the upstream's response must not be forwarded to the client now.
 
-        Returns whether the response must not be forwarded now.
+        Either more of the body is needed to judge the response, or this method has already disposed of it. It
+        discards a refusal and lets the handler choose another upstream. Or it sends the response as an SSE
+        error event, because the client already has a 200 stream head.
         """
         reply, writer = reader.reply, self._writer
         if reply is None:
@@ -314,7 +320,7 @@ class Forwarder(UpstreamRequest):
         wheel.arm(upstream, in_s)
 
     def _next(self, cause: Cause) -> None:
-        """Try another endpoint of this cluster, if the limits allow it."""
+        """Try another endpoint of this cluster, or give up on the cluster if no attempts or time remain."""
         if self._attempts < self._max_attempts and not self._is_exhausted():
             self.attempt(cause)
         else:
@@ -360,9 +366,10 @@ class Forwarder(UpstreamRequest):
         self._start_over(handler.on_unsent(RemoteFault(Cause.BUSY, unsent=True, endpoint=endpoint)))
 
     def _end_refused(self, reader: ResponseParser) -> None:
-        """End an attempt whose response is not passed on; pool its connection if that response is whole.
+        """End an upstream attempt whose response, such as a refusal by a full server, is not forwarded.
 
-        Such refusals are routine, so reusing the connection saves the next handshake.
+        The connection goes back to the pool if the whole response has arrived, and is closed otherwise. Such
+        refusals are routine, so reusing the connection saves the next handshake.
         """
         if self._upstream is not None and reader.complete:
             reader.raw, reader.pieces = None, []

@@ -28,10 +28,14 @@ _MAX_LENGTH_DIGITS: Final = 18
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """A framing rule.
+    """One validity check on the head of an HTTP request.
 
-    source: the RFC section.
+    source: the RFC section that the check comes from.
+
+    fault: the error that the client gets if the check fails.
+
     breaks: returns True if the request must be rejected.
+
     field: the rule applies only to requests with this header; None applies it to all.
     """
 
@@ -169,7 +173,7 @@ def use_origin_form(request: Request) -> None:
 
 
 def validate_head(request: Request, limits: Limits) -> LocalFault | None:
-    """Return the fault of the first rule that the request head breaks, or None."""
+    """Return the error for the first HTTP rule in `RULES` that the request head breaks, or None."""
     for rule in RULES:
         if (rule.field is None or rule.field in request.fields) and rule.breaks(request, limits):
             return rule.fault

@@ -46,7 +46,10 @@ class BodyRewriter(Protocol):
         """Return whether this response is to be rewritten."""
 
     def rewrite(self, data: bytes, *, last: bool) -> bytes | None:
-        """Return the bytes to send now, or None if too much would have to be buffered."""
+        """Rewrite the next piece of the response body, and return the bytes to send to the client now.
+
+        *last* marks the final piece. Returns None if too much of the body would have to be buffered.
+        """
 
 
 class BodyObserver:
@@ -65,7 +68,9 @@ class BodyObserver:
 
 
 class Handler:
-    """Callbacks that decide one request. A base class, not a Protocol, so that mypyc calls them directly.
+    """The callbacks by which the HTTP engine has one request admitted, routed and recorded.
+
+    This is a base class, not a Protocol, so that mypyc calls the methods directly.
 
     body_limit: the most request body bytes; more get 413. After `on_head` the engine lowers it to the
         listener's limit.
@@ -87,11 +92,14 @@ class Handler:
     upstream_key: bytes | None
 
     def on_head(self) -> Response | None:
-        """Inspect the request before its body is read. Return a Response to end it."""
+        """Inspect the request's headers before its body is read, and return None to continue.
+
+        Return a Response to answer the request at once, or WAIT to pause it.
+        """
         raise NotImplementedError
 
     def on_body(self) -> Response | Cluster:
-        """Return the upstream cluster or a local response, once `request.body` is complete."""
+        """Route the request once its body is complete: return an upstream cluster, a response or WAIT."""
         raise NotImplementedError
 
     def on_wait(self, proceed: Callable[[Response | Cluster], None]) -> None:
@@ -132,11 +140,18 @@ class Handler:
         return 0
 
     def failover_limit_s(self) -> float:
-        """Return for how long the route lets this request fail over; 0 if it states no limit."""
+        """Return the seconds within which the route lets this request start another upstream attempt.
+
+        The engine uses this or the cluster's `attempts_s`, whichever is longer. It is 0 if the route sets no
+        limit.
+        """
         return 0.0
 
     def on_failed(self, fault: RemoteFault) -> Response:
-        """Return the response to a final upstream failure. Mid-stream, it becomes an SSE error event."""
+        """Return the error response for an upstream failure that will not be retried.
+
+        If an event stream has already begun, the engine sends the response's body as an SSE error event.
+        """
         raise NotImplementedError
 
     def says_unsent(self, reply: Reply) -> bool:

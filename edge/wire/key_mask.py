@@ -18,7 +18,11 @@ _ERROR_MARK: Final = re.compile(rb'(?<!\\)"error"(?!\s*:\s*null)|^event: ?error|
 
 
 class KeyMask:
-    """A BodyRewriter that hides one key in one response, also if it is escaped or arrives in two pieces."""
+    """A BodyRewriter that overwrites a provider's API key with asterisks in one response.
+
+    It also finds the key if it is JSON- or URL-escaped, or arrives in two pieces. A key shorter than six
+    bytes is not masked.
+    """
 
     def __init__(self, key: bytes) -> None:
         self._spellings: list[bytes] = []
@@ -47,8 +51,9 @@ class KeyMask:
 
 
 def shows_error(piece: bytes) -> bool:
-    """Return whether a piece of a response body has a JSON error object or an SSE error event.
+    """Return whether a piece of a response body seems to report an error.
 
-    An upstream can report an error, and echo the API key in it, under status 200.
+    The signs are an SSE error event, or the JSON string `"error"` unless it is a key whose value is null. An
+    upstream can report an error, and echo the API key in it, under status 200.
     """
     return piece.find(b"error") >= 0 and _ERROR_MARK.search(piece) is not None

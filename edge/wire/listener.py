@@ -88,7 +88,11 @@ class Listener(ListenerContext):
         self._check_drained()
 
     def _serve(self, client: Peer | None) -> asyncio.BaseProtocol:
-        """Create the HTTP protocol. A TLS connection is counted after its handshake."""
+        """Create the asyncio protocol that serves HTTP on a new connection, wrapped in TLS if configured.
+
+        *client* is the address from a PROXY protocol header, if any. A TLS connection counts towards the
+        connection limit only after its handshake.
+        """
         connection = DownstreamConnection(listener=self, tracker=self)
         if client is not None:
             connection.peer = client
@@ -103,7 +107,11 @@ class Listener(ListenerContext):
         self._check_drained()
 
     def add_connection(self, connection: DownstreamConnection, tls: ssl.SSLObject | None) -> bool:
-        """Register a connection. Return False if it is far over the limit or fails TLS session checks."""
+        """Register a new client connection, and return False if it must be closed at once.
+
+        That is so if its TLS session fails verification, or if it is more than 64 connections over the limit.
+        One that is less far over the limit is kept, and marked so that its request gets a 503.
+        """
         self.connections.add(connection)
         count = self._count()
         if tls is not None and self._verify_session is not None and not self._verify_session(tls):

@@ -41,7 +41,10 @@ class Strategy(Protocol[E]):
 
 @dataclass(frozen=True, slots=True)
 class KeyFrom:
-    """The source of a request's hash key, with the lower-case header name if the source is `header`."""
+    """The part of a request that consistent hashing uses to choose an endpoint.
+
+    `header` is the lower-case header name, if `source` is `header`.
+    """
 
     source: Literal["header", "path", "client_address", "session"]
     header: bytes = b""
@@ -102,15 +105,20 @@ class TwoChoices:
 
 
 _CYCLE: Final = 1 << 40
-"""The length of one cycle in weighted round robin's virtual time.
+"""The units of virtual time in one round of weighted round robin.
 
-It is long enough that stride rounding shifts a pick only once in 2**24 cycles.
+An endpoint's picks are this number divided by its weight apart. It is large enough that rounding in that
+division shifts a pick only once in 2**24 rounds.
 """
 
 
 @dataclass(slots=True)
 class _Schedule:
-    """An endpoint's next pick time and interval. `offset` staggers first picks to interleave endpoints."""
+    """When weighted round robin picks one endpoint, in virtual time.
+
+    `due` is the next pick and `stride` the interval between picks. `offset` delays the first pick, so that
+    endpoints interleave.
+    """
 
     due: int
     stride: int
@@ -187,7 +195,7 @@ class WeightedTwoChoices:
 
 
 def _pick_by_weight(endpoints: Sequence[E], at: float) -> E:
-    """Map *at*, in [0, 1), to an endpoint by cumulative weight."""
+    """Pick an endpoint with a probability proportional to its weight, from the random *at* in [0, 1)."""
     left = at * sum(endpoint.weight for endpoint in endpoints)
     for endpoint in endpoints:
         left -= endpoint.weight

@@ -17,7 +17,7 @@ _TOKEN: Final = re.compile(rb"[a-z0-9!#$%&'*+.^_`|~-]+")
 FRAMING_FIELDS: Final = frozenset(
     (b"content-length", b"transfer-encoding", b"connection", b"host", b"trailer", b"te")
 )
-"""Headers that only the engine may write."""
+"""The framing and connection headers, which only the HTTP engine may write, and filters may not."""
 
 
 _MAX_SETS: Final = 256  # distinct sets of header names; real upstreams have a handful

@@ -25,7 +25,11 @@ offset.
 
 Fields = dict[bytes, bytes] | list[tuple[bytes, bytes]]
 EncodeHead = Callable[[bytes, Fields, bytes], bytes | None]
-"""The type of the C extension's HTTP head encoder, which returns the same as `encoder.join_head`."""
+"""The type of the C extension's HTTP head encoder.
+
+It returns the same bytes as `encoder.join_head`, or None for unusual input, which that function must then
+handle.
+"""
 
 
 def _load(name: str) -> Any:

@@ -16,7 +16,10 @@ from edge.wire.upstream import UpstreamConnection, UpstreamRequest
 _KEPT_BYTES: Final = 4096
 
 OnOutcome = Callable[[int | Cause, bytes], None]
-"""A callback that gets the status and the start of the body, or the Cause if there is no response."""
+"""The callback for the result of a request that the gateway sends itself, such as a probe.
+
+It gets the HTTP status and the first 4 KiB of the body, or the Cause of the failure and an empty body.
+"""
 
 
 class OwnRequest(UpstreamRequest):
@@ -102,7 +105,10 @@ class OwnRequest(UpstreamRequest):
 
 
 class Outbound:
-    """Holds the connector for the gateway's own requests. It is set only while the server runs."""
+    """Holds the Connector through which the gateway sends its own upstream requests, such as probes.
+
+    `connector` is None while the server is not running.
+    """
 
     def __init__(self) -> None:
         self.connector: Connector | None = None

@@ -138,7 +138,8 @@ class Cluster:
     """A named group of upstream endpoints.
 
     authority: the Host header sent upstream.
-    watchers: called with (endpoint, ok) when a request ends, unless its client left. Ok means a complete
+    watchers: called with (endpoint, ok) when an attempt ends, unless the outcome says nothing about the
+        endpoint, as when the client left. Ok means a complete
         response below 500.
     connected: called with the seconds each new connection took.
     """
@@ -186,7 +187,7 @@ class Cluster:
 
     @property
     def open(self) -> int:
-        """Connections open to all endpoints."""
+        """The number of connections to all endpoints, including idle ones and those being opened."""
         return sum(endpoint.open for endpoint in self.endpoints)
 
     @property
@@ -196,9 +197,11 @@ class Cluster:
         return panics(healthy, len(self.endpoints), self.panic_percent)
 
     def take(self, tried: Collection[Endpoint] = (), key: bytes = b"") -> Connection | Endpoint | Cause:
-        """Reserve a pooled connection or an endpoint to dial, avoiding *tried*. *key* is the hash key.
+        """Choose an endpoint that is not in *tried*, and reserve a connection slot there for one request.
 
-        If nothing is available, return NO_ENDPOINT or FULL and reserve nothing.
+        Returns a pooled idle connection if the endpoint has one, and otherwise the Endpoint, to which the
+        caller must connect. If nothing is available, this returns the Cause NO_ENDPOINT or FULL and reserves
+        nothing. *key* is the request's key for consistent hashing.
         """
         endpoints = self.endpoints
         if len(endpoints) > 1 or tried or not endpoints[0].healthy:

@@ -24,9 +24,11 @@ MOST_BYTES: Final = 2048
 
 
 class HeadPattern:
-    """The bytes of a head before and after its Content-Length digits.
+    """A pattern that matches a repeated HTTP message head, whatever its Content-Length value.
 
-    Without that header, *before* is the whole head. With *in_chunks*, anything may follow the head.
+    *before* and *after* are the head's bytes on either side of the Content-Length digits. Without that
+    header, *before* is the whole head. With *in_chunks*, the body is chunked, so anything may follow the
+    head.
     """
 
     __slots__ = ("_after", "_before", "_in_chunks", "_start")
@@ -37,7 +39,10 @@ class HeadPattern:
         self._in_chunks = in_chunks
 
     def body_at(self, read: bytes) -> int:
-        """Return the body offset if *read* matches this head and its framing; otherwise 0."""
+        """Return the offset of the body in *read* if *read* starts with this HTTP head, and otherwise 0.
+
+        Unless the body is chunked, *read* must also hold exactly the declared number of body bytes.
+        """
         start, after, whole = self._start, self._after, len(read)
         if read[:start] != self._before:
             return 0
@@ -56,7 +61,11 @@ class HeadPattern:
 
 
 def fixed_length_pattern(read: bytes, body_bytes: int) -> HeadPattern | None:
-    """Build a pattern from one complete, parsed, unchunked message; None if too long or ambiguous."""
+    """Return a HeadPattern that matches the head of the complete, unchunked HTTP message in *read*.
+
+    Returns None if the head is over 2 KiB, or if the body or its Content-Length disagrees with *body_bytes*,
+    the size that the parser found.
+    """
     head = read[: read.find(_END) + len(_END)]
     if len(head) > MOST_BYTES or len(read) - len(head) != body_bytes:
         return None
@@ -69,10 +78,10 @@ def fixed_length_pattern(read: bytes, body_bytes: int) -> HeadPattern | None:
 
 
 def chunked_pattern(read: bytes, data_bytes: int, *, is_whole: bool) -> HeadPattern | None:
-    """Build a pattern from the parsed start of a chunked response; None if too long or ambiguous.
+    """Return a HeadPattern that matches the head of the chunked HTTP response that starts in *read*.
 
-    data_bytes: the payload size that the parser found.
-    is_whole: the read includes the final chunk.
+    Returns None if the head is over 2 KiB, or is not followed by only complete chunks with *data_bytes* of
+    payload, the size that the parser found. *is_whole* says that *read* includes the final chunk.
     """
     body_at = read.find(_END) + len(_END)
     end, found = scan_chunks(read, body_at)
@@ -82,9 +91,10 @@ def chunked_pattern(read: bytes, data_bytes: int, *, is_whole: bool) -> HeadPatt
 
 
 class RequestHeaderCache:
-    """The encoded leading headers of a request that repeats on one connection.
+    """Caches the wire encoding of the first headers of a request, for reuse by the next request.
 
-    Names and values are compared by identity, in order. `is_new` means that nothing is cached yet.
+    It serves one connection. Callers compare names and values by identity, in order. `is_new` means that
+    nothing is cached yet.
     """
 
     __slots__ = ("is_new", "names", "text", "values")
@@ -103,7 +113,10 @@ class RequestHeaderCache:
 
 
 class ResponseHeaderCache:
-    """The encoded leading headers of a repeating upstream response, compared by identity."""
+    """Caches the wire encoding (`text`) of the first headers (`pairs`) of an upstream response.
+
+    A caller may reuse `text` for a later response whose headers are the identical objects.
+    """
 
     __slots__ = ("pairs", "text")
 

@@ -38,15 +38,16 @@ _GROWTH: Final = bytes(1024 * 1024)
 
 _OVERHEAD_BYTES: Final = 16 * 1024
 _OVERHEAD_RATIO: Final = 8
-"""Allowed chunk overhead (sizes, extensions, trailers): a fixed part plus a ratio per body byte.
+"""The bytes of chunk framing (sizes, extensions, trailers) allowed per byte of a request body.
 
-One-byte chunks need a ratio of five. Node and Go also limit extensions to 16 KiB.
+`_OVERHEAD_BYTES` more are allowed per request. One-byte chunks need a ratio of five. Node and Go also limit
+extensions to 16 KiB.
 """
 
 _STRIPPED_FIELDS: Final = 3
-"""The number of headers that the C extension leaves out, but that count towards the limit.
+"""The number of request headers that the C extension's parser omits from its result.
 
-They are Host, Content-Length and Connection.
+They are Host, Content-Length and Connection, which still count towards the limit on a request's headers.
 """
 
 BAD_REQUEST: Final = LocalFault(400, "bad_request", "The bytes received are not a valid HTTP/1.1 request.")
@@ -172,8 +173,9 @@ class RequestParser:
     def _take_head(self, native: ParseRequest, data: bytes) -> bytes:
         """Parse a request head with the C extension, queue the request, and return the bytes for llhttp.
 
-        If the extension declines the head, or it is over a limit or has an invalid Host, all of *data* is
-        returned.
+        That is nothing if *data* is exactly one whole request, and otherwise the bytes after the head, behind
+        a dummy head with the body's length. If the extension declines the head, or it is over a limit or has
+        an invalid Host, nothing is queued and all of *data* is returned.
         """
         limits = self._limits
         head = native(data, limits.head_bytes)
@@ -289,7 +291,10 @@ class RequestParser:
     def _validate(
         self, request: IncomingRequest, parser: httptools.HttpRequestParser, head_bytes: int
     ) -> None:
-        """Check a head against all framing rules."""
+        """Check a parsed request head, and set `request.fault` and stop parsing if it is invalid.
+
+        A valid head has its framing and hop-by-hop headers removed.
+        """
         version = parser.get_http_version()
         if version != "1.1":
             request.minor = 0 if version == "1.0" else -1
@@ -316,7 +321,10 @@ class RequestParser:
         self._repeated.add(name)
 
     def _enforce_limits(self) -> None:
-        """Check an incomplete request's head size and chunk overhead, or start a large-body read."""
+        """Reject an incomplete request whose head is too large, or whose chunks have too much overhead.
+
+        If its body has a large declared length, switch to reading that body directly into its own buffer.
+        """
         request = self._request
         if self._in_head or not self.requests or self.requests[-1] is not request:
             self.head_bytes += _head_size(request) if self._head_completed else self._read_bytes
@@ -353,11 +361,17 @@ class RequestParser:
 
 
 def _dummy_head(length: int) -> bytes:
-    """A head that makes llhttp expect a body of *length*, so that it is not mistaken for another request."""
+    """Return a fake request head that makes llhttp expect a body of *length*, or chunks if negative.
+
+    It stands in for a head that was parsed elsewhere, so that the body is not mistaken for another request.
+    """
     framing = b"transfer-encoding: chunked" if length < 0 else b"content-length: %d" % length
     return b"POST / HTTP/1.1\r\n%b\r\n\r\n" % framing
 
 
 def _head_size(request: IncomingRequest) -> int:
-    """Estimate a head's size on the wire. Needed only when its reads exceeded the limit."""
+    """Estimate the size of a request head on the wire, from its target and parsed headers.
+
+    The sizes of the socket reads can overstate it, since a read may also hold a body or another request.
+    """
     return len(request.target) + sum(len(name) + len(value) + 4 for name, value in request.fields.items())

@@ -20,7 +20,10 @@ from edge.wire.messages import Reply
 from edge.wire.native import PARSE_RESPONSE, ParseResponse
 
 _MAX_HEAD_BYTES: Final = 64 * 1024
-"""The response head limit, including 1xx heads. nginx allows 4-8 KiB and Envoy 60 KiB."""
+"""The most bytes in the head of an upstream response, including any 1xx heads before it.
+
+nginx allows 4-8 KiB and Envoy 60 KiB.
+"""
 
 
 # On Python 3.11 an Enum member lookup costs as much as a call.
@@ -116,7 +119,10 @@ class ResponseParser:
         return b"".join(self.pieces)
 
     def feed(self, data: bytes) -> None:
-        """Parse *data*, setting `faulty` or `excess` if it is invalid."""
+        """Parse the next bytes from the upstream into `reply`, `pieces` or `raw`, and `complete`.
+
+        An invalid response sets `faulty`, and bytes after the end of the response set `excess`.
+        """
         if self._between_chunks:
             end, data_bytes = scan_chunks(data, 0)
             if end == len(data):

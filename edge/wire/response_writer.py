@@ -104,7 +104,10 @@ class ResponseWriter:
             self._body_bytes = 0
 
     def watch_for_silence(self) -> None:
-        """Start sending SSE keep-alive comments while the stream is silent, if the listener enables them."""
+        """Start the timer that sends SSE keep-alive comments during silence, if the listener enables them.
+
+        If the response has not begun when the timer fires, the client is first sent a 200 event stream head.
+        """
         listener = self._downstream.listener
         interval_s = listener.limits.stream_keepalive_s
         if interval_s > 0 and self._silence is None:
@@ -163,7 +166,10 @@ class ResponseWriter:
         self._finish(end)
 
     def _go_on_alone(self, end: End) -> None:
-        """Release the client's connection, and keep reading the upstream's response."""
+        """Detach the request from its departed client, and keep reading the upstream's response.
+
+        The rest of the response is discarded, and the request is later reported as having ended with *end*.
+        """
         client = self._downstream
         self._downstream = AbsentClient(client.listener, self._give_up)
         self._left_as = end
@@ -256,7 +262,10 @@ class ResponseWriter:
         self._finish(_COMPLETE)
 
     def _track(self, piece: bytes) -> None:
-        """Count a piece of the body and keep its tail."""
+        """Add a piece of the response body to the bytes sent, and remember its last 1 KiB.
+
+        The first piece of an event stream also calls the handler's `on_first_event`.
+        """
         if self._streams_events and not self._sent:
             self.handler.on_first_event()
         self._sent += len(piece)
@@ -264,7 +273,11 @@ class ResponseWriter:
         self._last, self._last_framed = piece if len(piece) <= _TAIL_BYTES else piece[-_TAIL_BYTES:], False
 
     def _track_chunks(self, chunks: bytes, data_bytes: int) -> None:
-        """Count framed chunks and keep their tail, decoding it only when needed."""
+        """Add the payload of whole HTTP chunks to the bytes sent, and remember its last 1 KiB.
+
+        Short input is kept with its chunk framing, and decoded only if it is needed. The first piece of an
+        event stream also calls the handler's `on_first_event`.
+        """
         if len(chunks) > _TAIL_BYTES:
             self._track(b"".join(chunk_payloads(chunks)))
             return
@@ -316,7 +329,11 @@ class ResponseWriter:
             self._downstream.write(b"".join(out))
 
     def _begin_open_ended(self, reply: Reply) -> bytes:
-        """Frame a body of unknown length: chunked, or close-delimited for HTTP/1.0."""
+        """Choose the framing of a response body of unknown length, and return its header line.
+
+        The body is chunked. For HTTP/1.0 it ends when the connection closes, and the line is empty. This also
+        records whether the body is an event stream, and whether it is compressed.
+        """
         self._chunked = self.request.minor > 0
         self._ends_by_close = not self._chunked
         self._keep_alive = self._keep_alive and self._chunked

@@ -52,7 +52,10 @@ def _is_stream_true(text: bytes | bytearray) -> bool:
 
 
 def _parse_leniently(body: bytes | bytearray) -> dict[str, object]:
-    """Parse JSON that msgspec rejects for a lone surrogate. Anything but an object counts as empty."""
+    """Parse a JSON object with the standard library, which unlike msgspec accepts a lone surrogate.
+
+    Returns an empty dict if *body* is invalid, or is not an object.
+    """
     try:
         found = json.loads(body, strict=False)
     except (ValueError, RecursionError):
@@ -68,7 +71,7 @@ def is_between_events(tail: bytes) -> bool:
 def as_error_event(status: int, body: bytes) -> bytes:
     """Encode a response as an SSE error event, for a client that already got a 200 stream head.
 
-    A body that is not a JSON error is replaced by an error in OpenAI's form.
+    Unless *status* is at least 400 and *body* is a JSON error, an error in OpenAI's form replaces the body.
     """
     line = b" ".join(body.splitlines()).strip()
     if status < 400 or not line.startswith(b"{") or not line.endswith(b"}") or b'"error"' not in line:

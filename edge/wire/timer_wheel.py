@@ -28,12 +28,15 @@ class Timer:
         self._bucket = 0
 
     def expire(self) -> None:
-        """Handle the deadline, which has already been cleared."""
+        """Act on the timeout. The timer wheel calls this when `deadline` passes, after resetting it."""
         raise NotImplementedError
 
 
 class TimerWheel:
-    """Timers grouped in buckets. `now` runs one tick ahead, so that no timer fires early."""
+    """A scheduler for many timeouts, which groups timers into 50 ms buckets by deadline.
+
+    `now` runs one such tick ahead of the clock, so that no timer fires early.
+    """
 
     __slots__ = ("_buckets", "_next", "now")
 

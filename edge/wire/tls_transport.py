@@ -41,7 +41,10 @@ _MAX_DISCARDED_BYTES: Final = 1024 * 1024
 """The most input bytes to discard while closing. A peer that sends more is not awaiting a response."""
 
 _RECORD_BYTES: Final = 16 * 1024
-"""Maximum plaintext per record (RFC 8446, 5.1). A memory BIO never shrinks, so feed it no more at once."""
+"""The most plaintext bytes in one TLS record (RFC 8446, 5.1).
+
+Data is passed to OpenSSL in pieces of this size, because its memory buffers (BIOs) never shrink.
+"""
 
 _CIPHER: Final = memoryview(bytearray(64 * 1024))
 """The buffer for TLS ciphertext that all connections share. Each read is consumed before the next."""
@@ -56,9 +59,10 @@ _ENDED: Final = 4
 
 
 class TlsTransport(Timer):
-    """TLS for one connection.
+    """The TLS layer of one connection, between its socket transport and its HTTP protocol, `inner`.
 
-    Calls `on_handshake` once: with the error, or with None after connecting `inner`.
+    It calls `on_handshake` once: with the handshake's error, or with None after calling
+    `inner.connection_made`.
     """
 
     __slots__ = (
@@ -136,7 +140,10 @@ class TlsTransport(Timer):
                 self._process_input()
 
     def data_received(self, data: bytes) -> None:
-        """Accept data from the asyncio loop, which uses buffers only for BufferedProtocol subclasses."""
+        """Process ciphertext from the socket, by copying it to the shared buffer for `buffer_updated`.
+
+        The standard asyncio loop calls this, since it uses `get_buffer` only for BufferedProtocol subclasses.
+        """
         view = memoryview(data)
         for begin in range(0, len(view), len(_CIPHER)):
             piece = view[begin : begin + len(_CIPHER)]
@@ -321,7 +328,10 @@ class TlsTransport(Timer):
         return have
 
     def _discard(self) -> None:
-        """Discard input until the peer's close_notify."""
+        """Discard decrypted input while closing, and end the connection at the peer's close_notify.
+
+        The connection is aborted if the peer sends more than 1 MiB first.
+        """
         try:
             while count := self._read(_RECORD_BYTES, _DISCARD_BUFFER):
                 self._discarded += count

@@ -63,7 +63,10 @@ class DirectReadProtocol(asyncio.BufferedProtocol):
 
 
 def reset_on_close(transport: asyncio.Transport) -> None:
-    """Make closing send a TCP reset, since a clean close would imply a complete body."""
+    """Set SO_LINGER so that closing *transport* sends a TCP reset instead of a FIN.
+
+    A client could take a clean close for the end of a complete response body.
+    """
     with suppress(OSError):
         sock = transport.get_extra_info("socket")
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))

@@ -14,7 +14,7 @@ _MAX_HEAD_BYTES: Final = 16 * 1024
 
 
 async def open_socket(port: int, address: str) -> socket.socket:
-    """Connect a bare socket. Raises OSError."""
+    """Open a non-blocking TCP socket to the IP *address*, without a transport. Raises OSError."""
     sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
     try:
         sock.settimeout(0)

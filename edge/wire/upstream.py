@@ -124,8 +124,9 @@ class UpstreamConnection(asyncio.Protocol, Timer):
     def release(self) -> bool:
         """Return the connection to its pool after a complete response, and return whether it was kept.
 
-        It is closed instead if the next response boundary is uncertain, the request is not fully sent, the
-        pool is full, or the connection was retired or its DNS name is due to be resolved again.
+        It is closed instead if the server will not keep it alive or sent extra bytes, or if the request is
+        not fully sent. It is also closed if the pool is full or closed, the connection was retired, or its
+        DNS name is due to be resolved again.
         """
         reader, cluster = self.reader, self.cluster
         is_sure = reader.reusable and not reader.excess and not self._holds_more
@@ -238,7 +239,7 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         return SCRATCH
 
     def buffer_updated(self, nbytes: int) -> None:
-        """Handle bytes that TLS placed in `get_buffer`."""
+        """Parse the *nbytes* of response data that the TLS layer decrypted into the shared read buffer."""
         self.data_received(SCRATCH[:nbytes].tobytes())
 
     def eof_received(self) -> bool:
