@@ -1,6 +1,7 @@
-"""Build filter chains, clusters and TLS contexts from a loaded configuration, for `-t`, start and reload.
+"""Build filter chains, clusters and TLS contexts from a loaded configuration.
 
-Certificates and secrets are read here. Live traffic is unaffected until the server activates the result.
+This runs for `praxis-edge -t`, which only validates, at start-up and on each reload. Certificates and secrets
+are read here. Live traffic is unaffected until the server activates the result.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
-"""Render the redacted effective configuration and each listener's resolved chain as YAML, for `-T`.
+"""Render the gateway's configuration as YAML, for `praxis-edge -T` and `--expand`.
 
-Also render the expansion of a short form, for `--expand`.
+`-T` prints the effective configuration with its secrets redacted, and each listener's filter chain.
+`--expand` prints the full configuration that a short-form file stands for.
 """
 
 from __future__ import annotations

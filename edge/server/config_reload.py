@@ -168,7 +168,11 @@ class ConfigReloader:
             log.warning("API keys revoked", extra={"filter": auth.filter_id, "count": len(digests)})
 
     async def _reject(self, rejection: RejectedReload) -> None:
-        """Revoke removed API keys, and report the rejection unless it repeats the last one."""
+        """Record a rejected reload, and revoke the API keys that were removed from the files on disk.
+
+        The rejection is logged and counted, unless it only comes from an automatic retry that failed in the
+        same way as before.
+        """
         await self._revoke_removed_keys()
         before, watched_before = self._rejected, self._files
         self._rejected = rejection
@@ -193,7 +197,10 @@ class ConfigReloader:
         return self.config.files | self._rejected.files
 
     async def _read_digests(self) -> tuple[str, str]:
-        """Hash the active configuration's files, and all watched files."""
+        """Return two hashes of file contents: of the active configuration's files, and of all watched files.
+
+        The watched files include those of the last rejected configuration.
+        """
         active_digest = await asyncio.to_thread(digest, self.config.files)
         return active_digest, active_digest if self._files == self.config.files else await asyncio.to_thread(
             digest, self._files

@@ -1,4 +1,4 @@
-"""The effective configuration, including the defaults of every filter option."""
+"""Compute the effective configuration: the loaded one with all defaults, also of filter options."""
 
 from __future__ import annotations
 

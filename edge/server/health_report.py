@@ -1,4 +1,4 @@
-"""Feed health checks to the health registry, and report the registry's states in the log and the metrics."""
+"""Pass health check results to the server health registry, and log and count its state changes."""
 
 from __future__ import annotations
 
@@ -65,7 +65,10 @@ class HealthReport:
             self._registry.mark_down(cluster.name, "failed its health checks", self._now())
 
     def states(self) -> dict[tuple[str, ...], float]:
-        """Return the gauge's samples: how many of each cluster's models are busy, failing or down."""
+        """Return how many servers are in each state other than serving, by (cluster, state).
+
+        These are the samples of a gauge. A server here is one model of a cluster, or the whole cluster.
+        """
         counts: dict[tuple[str, ...], float] = {}
         for server in self._registry.troubled.values():
             if server.state is not State.SERVING:

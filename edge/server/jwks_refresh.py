@@ -99,7 +99,10 @@ async def _fetch(issuer: Issuer) -> bytes:
 
 
 def _proxy_for(url: str, issuer: Issuer) -> tuple[str | None, dict[str, str] | None]:
-    """Return the proxy's URL and headers. The password stays out of the URL, which errors quote."""
+    """Return the URL and headers of the HTTP proxy for fetching *url*, or (None, None) to go direct.
+
+    Only HTTPS URLs use a proxy. The proxy's password goes in a header, because error messages quote the URL.
+    """
     parts = urlsplit(url)
     if parts.scheme != "https":
         return None, None

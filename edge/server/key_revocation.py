@@ -61,7 +61,11 @@ def removed_keys(config: RuntimeConfig) -> list[tuple[ApiKeyAuth, set[bytes]]]:
 
 
 def _options(loaded: LoadedConfig, filter_id: str) -> Mapping[str, object]:
-    """Return the unvalidated `keys` and `file` options of the filter with ID *filter_id*, if readable."""
+    """Return the unvalidated options of the `api_key_auth` filter *filter_id*, or {} if it is not found.
+
+    An omitted `keys` or `file` is filled in as empty, unless the filter has no options or an unknown one,
+    which may be a misspelling.
+    """
     for chain in loaded.gateway.filter_chains:
         for entry in chain.filters:
             if entry.filter == "api_key_auth" and filter_id.startswith(f"{chain.name}/"):
@@ -75,7 +79,10 @@ def _options(loaded: LoadedConfig, filter_id: str) -> Mapping[str, object]:
 
 
 def _file_digests(file: object, load_context: LoadContext) -> set[bytes] | None:
-    """Return the digests in a key file, or None if it is unreadable or has no list of keys."""
+    """Return the API key hashes in a key file, or None if it is unreadable or has no list of keys.
+
+    If *file* is None, no file is configured, and the result is the empty set.
+    """
     if file is None:
         return set()
     try:

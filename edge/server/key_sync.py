@@ -1,4 +1,7 @@
-"""Run `edge.keys.sharing` in a gateway's background. New keys take effect when the key file is reloaded."""
+"""The background task that keeps a gateway's API key file in sync with the Redis or Valkey store.
+
+`edge.keys.sharing` does the merging. New keys take effect when the key file is reloaded.
+"""
 
 from __future__ import annotations
 
@@ -42,10 +45,11 @@ class KeySync:
         self._awaits_reload = False
 
     def await_shared_keys(self, config: RuntimeConfig, *, has_never_served: bool) -> None:
-        """At start-up, decide whether the gateway is new, and so is not ready until it has the store's keys.
+        """At start-up, decide whether readiness must wait until the store's API keys have been fetched.
 
-        It is new if its shared key file is missing or has never been synced. It is also new if it has never
-        served, and the file has only the one named key that a new site starts with.
+        It must if the shared key file is missing, or its first sync was still pending at the last stop. It
+        must also if the gateway has never served, and the file has only the one named key that a new site
+        starts with. This method itself does not wait.
         """
         file = _shared_file(config)
         if file is not None:
@@ -73,10 +77,11 @@ class KeySync:
                 await self._sync(current())
 
     async def prepare(self, config: RuntimeConfig, in_force: RuntimeConfig | None) -> None:
-        """Merge the key file with the store before *config* takes effect, if that file was not shared before.
+        """Merge *config*'s API key file with the store before *config* takes effect.
 
-        The file's keys may have been revoked at another gateway. Or the file may not exist yet, which would
-        fail readiness. *in_force* is the active configuration, or None at start.
+        This does nothing if *in_force*, the active configuration (None at start), already shares the same
+        file. The merge cannot wait, because the file's keys may have been revoked at another gateway. Or the
+        file may not exist yet, which would fail readiness.
         """
         if in_force is None or _shared_file(config) != _shared_file(in_force):
             async with self._lock:
@@ -159,7 +164,7 @@ def _shared_file(config: RuntimeConfig) -> str | None:
 
 
 def _key_ids(keys_file: Path) -> set[str]:
-    """Return the IDs in a key file. An unusable one has none, and the merge reports why."""
+    """Return the IDs of the API keys in *keys_file*, or an empty set if the file is unreadable or invalid."""
     try:
         return {key.id for key in list_keys(keys_file)}
     except KeysUnchanged:

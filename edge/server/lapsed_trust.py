@@ -14,9 +14,9 @@ from edge.wire.upstream import UpstreamConnection
 
 
 def retire_clients(listener: Listener, tls: ListenerTls, now: float) -> int:
-    """Close a listener's connections whose client certificate is no longer trusted.
+    """Close a listener's connections whose client certificate is no longer trusted; return how many.
 
-    Returns how many were retired.
+    A connection with a request in progress closes after its response.
     """
     count = 0
     for connection in tuple(listener.connections):
@@ -32,9 +32,10 @@ def retire_clients(listener: Listener, tls: ListenerTls, now: float) -> int:
 def retire_upstreams(
     connections: Iterable[UpstreamConnection], clusters: Mapping[str, ManagedCluster], now: float
 ) -> int:
-    """Close the connections to servers whose certificate their cluster no longer trusts.
+    """Close the upstream connections whose server certificate is no longer trusted; return how many.
 
-    Returns how many were retired.
+    Each is checked against its cluster's current TLS settings. A connection with a request in progress closes
+    after its response.
     """
     count = 0
     for connection in tuple(connections):

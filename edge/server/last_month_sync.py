@@ -23,7 +23,7 @@ _INTERVAL_S: Final = 10.0
 
 
 async def share_past_month(file: Path, plan: StorePlan, month: str) -> None:
-    """Sync a past *month* with the store every ten seconds, until cancelled.
+    """Sync a past *month*'s spend in the usage *file* with the store every 10 s, until cancelled.
 
     Failures are ignored here, because the usage saver gets the same ones and reports them.
     """

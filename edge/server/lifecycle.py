@@ -120,7 +120,10 @@ class Server:
             raise
 
     async def apply(self, config: RuntimeConfig) -> None:
-        """Activate *config*. If a new address cannot be bound, raise OSError and change nothing."""
+        """Activate *config*: open, update and drain listeners, and switch filter chains and clusters.
+
+        If a new address cannot be bound, this raises OSError and the old configuration stays active.
+        """
         await self._key_sync.prepare(config, self.config)
         metrics = self.process.metrics
         metrics.listener.admit(config.chains)
@@ -225,7 +228,10 @@ class Server:
         return opened
 
     def _listener_at(self, model: ListenerModel) -> Listener | None:
-        """Find the open listener on this address. With port 0, the name must match too."""
+        """Return the open listener that has *model*'s configured address, or None.
+
+        With port 0, which picks a free port, the listener's name must match too.
+        """
         any_port = split_address(model.address)[1] == 0
         for name, now in self.open.items():
             if now.model.address == model.address and (name == model.name or not any_port):
@@ -258,7 +264,10 @@ class Server:
         return ActiveListener(model, listener, service, tls)
 
     def _refresh(self, kept: ActiveListener, model: ListenerModel, config: RuntimeConfig) -> None:
-        """Update an open listener's chain, limits and certificates."""
+        """Apply *config*'s filter chain and limits to a listener that stays open across a reload.
+
+        Its certificates are read again too, if its TLS settings have `hot_reload`.
+        """
         kept.service.chain = config.chains[model.name]
         kept.listener.limits = _limits(model, config)
         kept.listener.max_connections = model.max_connections
@@ -329,7 +338,7 @@ class Server:
             self.process.state.health.restore(name, "reconfigured")
 
     def _close_idle(self, descriptors: int) -> None:
-        """Close up to *descriptors* idle client connections, which must not lock out new clients."""
+        """Close up to *descriptors* idle client connections, to free file descriptors for new clients."""
         for opened in self.open.values():
             descriptors -= opened.listener.close_idle(descriptors)
 

@@ -42,7 +42,11 @@ class ResourceLimits:
 
 
 def resource_limits(runtime: Runtime) -> ResourceLimits:
-    """Derive the thresholds from the configuration and the process's file descriptor limit."""
+    """Return the memory, file descriptor and connection levels above which new requests get 503.
+
+    They come from the `runtime` settings. The descriptor level is a little below the process's limit, or None
+    unless `shed_on_fd_pressure` is set.
+    """
     allowed = _fd_limit() if runtime.max_open_files is None else min(runtime.max_open_files, _fd_limit())
     descriptors = (
         max(1, min(int(allowed * 0.95), allowed - _FD_RESERVE)) if runtime.shed_on_fd_pressure else None
@@ -89,9 +93,10 @@ def _fd_limit() -> int:
 
 
 def _descriptors() -> int:
-    """Count open file descriptors.
+    """Return the number of this process's open file descriptors.
 
-    Linux 6.2+ reports the count as the directory size. Listing 10,000 entries stalls all streams for 10 ms.
+    Linux 6.2+ reports it as the size of /proc/self/fd. That directory is listed only on older kernels,
+    because listing 10,000 entries stalls all streams for 10 ms.
     """
     counted = os.stat(_FD_DIR).st_size  # noqa: PTH116 - called four times a second
     return counted or len(os.listdir(_FD_DIR))  # noqa: PTH208 - half the cost of iterdir
@@ -100,7 +105,8 @@ def _descriptors() -> int:
 def raise_descriptor_limit() -> None:
     """Raise the soft limit of open files to 65,536, or to the hard limit if that is lower.
 
-    A batch of 500 requests would use up the usual limit of 1024.
+    A higher soft limit is kept, and a refusal by the system is ignored. A batch of 500 requests would use up
+    the usual limit of 1024.
     """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = _WANTED_DESCRIPTORS if hard == resource.RLIM_INFINITY else min(hard, _WANTED_DESCRIPTORS)

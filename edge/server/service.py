@@ -1,4 +1,8 @@
-"""Create an Exchange for each request on a listener. Requests in flight keep their chain across reloads."""
+"""Connect a listener to its filter chain, by creating an Exchange for each request.
+
+An Exchange runs one request through the filters. While the gateway is overloaded, new requests get 503
+instead.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +60,11 @@ class ChainService:
         return Exchange(self.chain, request, peer, self.now)
 
     def refuse(self, fault: LocalFault, peer: Peer) -> Response:
-        """Log, count and respond to unparsable input or a connection over the limit."""
+        """Return the error response for a request that is refused before any filter runs.
+
+        Its head is invalid or timed out, or its connection is over the listener's limit. The refusal is
+        counted in the metrics, and passed to the chain's hooks, such as the access log.
+        """
         exchange = Exchange(self.chain, Request(), peer, self.now)
         exchange.status, exchange.refusal = fault.status, fault.code
         exchange.ended_at, exchange.end = exchange.started_at, End.COMPLETE

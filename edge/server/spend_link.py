@@ -75,7 +75,11 @@ return cjson.encode({{cursor, news, others}})
 """
 
 _Held = list[tuple[Item, NonNegativeFloat, NonNegativeFloat]]
-"""A list of reservations: each spend item, its reserved USD, and the part that is already charged."""
+"""Money reserved for unfinished requests, in the form that is sent to the store.
+
+Each entry has the Item (what the money counts against, and the day), the reserved USD, and the USD already
+charged.
+"""
 _RUNNING_AND_CLAIMED: Final = TypeAdapter(tuple[_Held, _Held])
 _SHARE: Final = TypeAdapter(Share)
 _BREAKDOWN: Final = TypeAdapter(Breakdown)
@@ -148,7 +152,11 @@ class SpendLink:
         await self._connection.close()
 
     async def _exchange_page(self, held: str) -> bool:
-        """Exchange one page of spend records with the store, and return whether another is needed."""
+        """Send and fetch up to 1,000 spend records in one store call; return whether another is needed.
+
+        *held* is the JSON of this process's reservations and claims, which replaces its entry in the store.
+        Raises StoreFailure, or ValueError for a malformed reply.
+        """
         command: list[bytes | str | int] = ["EVAL", _SCRIPT, len(self._keys), *self._keys]
         command += self._session, self._exchanges, self._cursor, self._process, held
         page = list(islice(self._unsent.items(), _PAGE))

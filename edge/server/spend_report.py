@@ -1,4 +1,4 @@
-"""Show how much of each spending cap is used, and warn when a cap forgets what was spent."""
+"""Export spend and spending caps as gauges, and warn when the usage file has lost earlier spend."""
 
 from __future__ import annotations
 
@@ -20,9 +20,10 @@ Samples = dict[tuple[str, ...], float]
 
 
 class SpendReporter:
-    """Provides the spending and cap gauges, and warns about lost spend.
+    """Supplies the Prometheus gauges of spend and spending caps, and warns about lost spend.
 
-    *journals* is a live list, to which the caller may add.
+    *journals* are the `usage` filters' in-memory records of spend. The list is not copied, so journals that
+    the caller adds later are reported too.
     """
 
     def __init__(self, journals: Sequence[Journal], metrics: EdgeMetrics) -> None:

@@ -5,7 +5,7 @@ reservations and claims in the same step. Of two processes that want the same mo
 sees the earlier one. Afterwards it replaces its claims by the reservations that it granted. If further
 requests have arrived by then, one exchange does that and announces them.
 
-The oldest request that waits for a cap keeps its place in the store too, so that gateways take turns.
+The arrival time of the oldest request waiting under a cap is stored too, so that gateways take turns.
 """
 
 from __future__ import annotations
@@ -32,7 +32,9 @@ _CHECK_BOOKS_S: Final = 10.0
 
 
 class SpendSync:
-    """One process's link between a usage file and the store, for one month.
+    """Keeps one month's spend and reservations in a usage file in sync with the shared store.
+
+    Each gateway process has its own, and calls `before` and `after` around each transaction on the file.
 
     Attributes:
         plan: The store's settings.
@@ -152,10 +154,10 @@ class SpendSync:
         await self._link.close()
 
     def _follow_copy(self, earlier: EarlierSpend) -> None:
-        """Queue the corrections of `praxis-edge mark-copy` for the store, and warn of a possible copy.
+        """Queue the spend corrections made by `praxis-edge mark-copy` to be sent to the store.
 
-        A usage file that is a copy of another counts its earlier spend twice, and only the operator knows
-        whether it is one.
+        Also warn once if the usage file may be a copy of another gateway's. The spend from before the copy
+        would then count twice, and only the operator knows whether it is a copy.
         """
         declared = earlier.declared()
         if declared != self._declared:
@@ -170,9 +172,10 @@ class SpendSync:
             log.warning("earlier spend may count twice", extra={"reason": reason})
 
     async def _exchange(self, claimed: list[Reservation]) -> None:
-        """Exchange shares and reservations with the store, and record any failure.
+        """Exchange spend records and reservations with the store, and record any failure.
 
-        After a failure, this returns at once until the `Store` client finds the store usable again.
+        *claimed* are the reservations that waiting requests ask for. After a failure, this does nothing until
+        half a second has passed and the `Store` client finds the store usable.
         """
         if not self._is_up and not (self._store.is_usable and time.monotonic() >= self._refresh_at):
             return

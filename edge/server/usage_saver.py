@@ -43,7 +43,8 @@ _WAITING_INTERVAL_S = 0.1
 class UsageSaver:
     """The background task that writes recorded usage and spend to the usage files and the store.
 
-    It saves every journal that any configuration has used, since requests outlive a reload.
+    Each `usage` filter records into an in-memory journal. The journals of replaced configurations are still
+    saved, since requests outlive a reload.
     """
 
     def __init__(self, wall: Callable[[], float], metrics: EdgeMetrics) -> None:
@@ -82,7 +83,11 @@ class UsageSaver:
                 self._journals.append(usage.journal)
 
     def await_shared_spend(self) -> None:
-        """At start-up, note which usage files with a cap are new, and so must wait for the store's spend."""
+        """At start-up, mark each new usage file that has a spending cap as awaiting the store's spend.
+
+        The gateway is not ready until those files have been synced. This does nothing without a store, and
+        does not itself wait.
+        """
         for journal in self._journals:
             if self._store and journal.file is not None and any(each.has_cap for each in journal.tariffs):
                 self._first_syncs[journal] = FirstSync(journal.file)
@@ -111,7 +116,10 @@ class UsageSaver:
         self._logged = {*warnings, *prices}
 
     async def run(self) -> None:
-        """Save usage every second, at once when a paid request waits, and a last time after `stop`."""
+        """Save usage every second, and a last time after `stop`.
+
+        A paid request that waits for money to be reserved under a spending cap triggers a save at once.
+        """
         try:
             async with self._group:
                 await self._save_until_stopped()
@@ -183,8 +191,8 @@ class UsageSaver:
     async def _publish(self, journal: Journal, sync: SpendSync, statement: CommitResult | None) -> None:
         """Send the result of a usage file transaction to the store.
 
-        If more requests already wait for a reservation, the next save is started instead, and sends both
-        together.
+        If new requests wait for a reservation and this transaction told none to keep waiting, the next save
+        is started instead, and sends both results together. That shortcut is not taken at shutdown.
         """
         verdicts = statement.verdicts.values() if statement else ()
         must_retry = Admission.WAIT in verdicts or Admission.WAIT_FOR_BUDGET in verdicts
@@ -197,7 +205,11 @@ class UsageSaver:
             await asyncio.sleep(random.SystemRandom().uniform(0, _WAITING_INTERVAL_S))
 
     async def _sync_for(self, journal: Journal, file: Path, month: str) -> SpendSync | None:
-        """Return the journal's SpendSync for the current store and *month*; None without a store."""
+        """Return the SpendSync that syncs the journal's *month* with the store; None without a store.
+
+        If the month or the store's settings have changed, the old one is closed. Creating one also starts a
+        task that syncs the previous month.
+        """
         sync = self._syncs.get(journal)
         if sync is not None:
             if self._store and sync.plan.settings == self._store[1].settings and sync.month == month:
@@ -230,7 +242,10 @@ def restore_usage(config: RuntimeConfig, ledger: UsageLedger) -> None:
 
 
 def published_prices(config: RuntimeConfig, wall: float) -> list[str]:
-    """Describe the prices that are taken from `genai-prices`, in a line for each model and upstream."""
+    """Return a line of text for each model and upstream that is priced by the `genai-prices` package.
+
+    Each line gives the prices per million tokens at the Unix time *wall*.
+    """
     lines = []
     for usage in _usage_filters(config):
         for tariff in usage.tariffs.values():

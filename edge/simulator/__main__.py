@@ -7,7 +7,11 @@ import sys
 
 
 def main() -> int:
-    """Run the simulator. Ctrl-C kills the process until the simulator installs its signal handlers."""
+    """Run the inference simulator, and return its exit code.
+
+    During the imports, before the simulator installs its signal handlers, Ctrl-C kills the process without a
+    traceback.
+    """
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     from edge.simulator.main import main as run
 

@@ -24,7 +24,11 @@ class Step:
 
 @dataclass(slots=True)
 class BatchModel:
-    """The requests in a simulated server's batch, by number. `budget` is the most tokens in one step."""
+    """The state of a simulated server's continuous batch: which requests prefill and which decode.
+
+    Requests are identified by integers. `budget` is the target number of tokens per step. A step exceeds it
+    only when the decoding requests alone fill it.
+    """
 
     budget: int
     _prefilling: dict[int, int] = field(default_factory=dict)

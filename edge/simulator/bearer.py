@@ -9,9 +9,10 @@ from pathlib import Path
 
 @dataclass(slots=True)
 class BearerAuth:
-    """Check bearer tokens; with neither token nor path, allow everyone.
+    """Checks a request's bearer token against `token`, or against the content of the file `path`.
 
-    A deleted file keeps its last token. An empty file denies everyone.
+    With neither, every request is allowed. If the file is deleted, its last token stays valid. An empty file
+    denies everyone.
     """
 
     token: str | None
@@ -27,7 +28,10 @@ class BearerAuth:
         return scheme.lower() == "bearer" and bool(expected) and hmac.compare_digest(presented, expected)
 
     def expected(self) -> bytes | None:
-        """Return the token, rereading the file when it changes. Raises OSError if it was never readable."""
+        """Return the bearer token that clients must send, or None if authentication is off.
+
+        A token file is read again when it changes. Raises OSError if that file has never been readable.
+        """
         if self.path is None:
             return None if self.token is None else self.token.encode()
         try:

@@ -23,7 +23,10 @@ class MetricOverrides:
 
 @dataclass(slots=True)
 class LoadModel:
-    """Running and queued requests. `capacity` run at once, and `room` more can wait; None is no limit."""
+    """The simulated server's running and queued requests, and their use of the KV cache.
+
+    `capacity` requests run at once, and `room` more can wait. A `room` of None means no limit.
+    """
 
     capacity: int
     room: int | None
@@ -46,7 +49,7 @@ class LoadModel:
 
     @property
     def kv(self) -> float:
-        """Share of KV blocks in use by running requests, 0..1."""
+        """The fraction of KV cache blocks that running requests use, 0..1, or its override if one is set."""
         if self.pins.kv is not None:
             return self.pins.kv
         return min(1.0, sum(self._running.values()) / self.kv_blocks)

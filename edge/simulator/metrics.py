@@ -107,7 +107,7 @@ class SimMetrics:
         )
 
     def record_request(self, seconds: float, *, failed: bool) -> None:
-        """Record a finished request's duration and whether it was a server failure."""
+        """Record a finished request's duration and outcome, for the p99 latency and error ratio gauges."""
         self._latencies.append(seconds)
         self._failures.append(failed)
 

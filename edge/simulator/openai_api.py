@@ -87,7 +87,7 @@ class EmbeddingRequest(msgspec.Struct):
 
     @property
     def length(self) -> int:
-        """The number of dimensions per vector."""
+        """The number of dimensions of each embedding vector: `dimensions`, or 16 by default."""
         return 16 if self.dimensions is None else self.dimensions
 
     def texts(self) -> list[str]:
@@ -134,7 +134,10 @@ def _read(decoder: msgspec.json.Decoder[T], body: bytes) -> T:
 
 @dataclass(frozen=True, slots=True)
 class ResponseMetadata:
-    """Fields shared by all chunks of a response. `number` counts requests; `created` is Unix seconds."""
+    """The fields that all chunks of one simulated completion share, such as the parts of its ID.
+
+    `number` is the request's serial number at this simulator, and `created` is in Unix seconds.
+    """
 
     api: Api
     model: str

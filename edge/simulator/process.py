@@ -91,7 +91,11 @@ class SimulatorProcess:
             response.force_close()
 
     async def _follow_faults(self) -> None:
-        """Reopen the listener and restore capacity when faults are disabled or expire."""
+        """Keep the API listener and the capacity in line with the active faults, until cancelled.
+
+        While the `down` fault is on, open connections are reset. When it is disabled or expires, the listener
+        is reopened. The `capacity` fault is applied and undone likewise.
+        """
         while True:
             end = self.simulator.faults.next_end()
             wait = None if end is None else max(0.0, end - self.simulator.now())

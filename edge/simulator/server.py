@@ -101,7 +101,10 @@ class Simulator:
         return web.Response(body=self.metrics.metrics.scrape(), headers={"Content-Type": CONTENT_TYPE})
 
     async def _global_fault(self) -> Fault | None:
-        """Apply faults with `scope: all`: hang, or return the error fault to respond with."""
+        """Apply the injected faults that also affect `/health` and `/metrics`, those with `scope: all`.
+
+        With such a `hang` fault this never returns. Otherwise it returns such an `error` fault, or None.
+        """
         hang, error = self.faults.active("hang", self.now()), self.faults.active("error", self.now())
         if hang is not None and hang.scope == "all":
             await asyncio.Event().wait()
@@ -222,7 +225,10 @@ class Simulator:
 
 
 def _request_id(request: web.Request) -> str:
-    """Return the sanitized end-to-end request ID, else the last hop's, else `-`."""
+    """Return the `x-request-id` header, or else `x-ai-provider-request-id`, or else `-`.
+
+    Unprintable characters become `?`, and the ID is cut to 128 characters.
+    """
     given = request.headers.get("x-request-id") or request.headers.get("x-ai-provider-request-id") or "-"
     return _UNPRINTABLE.sub("?", given)[:128]
 

@@ -107,7 +107,7 @@ _BOUNDS: Mapping[str, tuple[float, float]] = {
     "block_tokens": (1, 1_000_000),
     "tokens": (1, 1_000_000),
 }
-"""The smallest and largest allowed value of each numeric simulator setting."""
+"""The smallest and largest allowed value of each numeric simulator setting, except `seed`."""
 
 
 def parse(argv: Sequence[str], environ: Mapping[str, str]) -> Settings:
@@ -173,6 +173,10 @@ def queue_length(text: str) -> int | None:
 
 
 def _variable(environ: Mapping[str, str], name: str, otherwise: object) -> object:
-    """Read a setting's variable, ignoring the `tcp://` values that a Service named praxis-sim injects."""
+    """Return the environment variable `PRAXIS_SIM_<NAME>`, or *otherwise* if it is unset.
+
+    A `tcp://` or `udp://` value counts as unset, because Kubernetes injects those for a Service named
+    praxis-sim.
+    """
     found = environ.get(f"PRAXIS_SIM_{name.upper()}")
     return otherwise if found is None or found.startswith(("tcp://", "udp://")) else found

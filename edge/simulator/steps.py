@@ -23,7 +23,10 @@ class StepRunner:
     _is_running: bool = False
 
     async def prefill(self, request: int, uncached_tokens: int) -> None:
-        """Join the batch, and wait for the first token. The request stays in it until `leave`."""
+        """Add *request* to the simulated batch, and wait until its prompt has been processed.
+
+        That step also produces its first token. The request stays in the batch until `leave` is called.
+        """
         first_token = asyncio.Event()
         self._first_tokens[request] = first_token
         self.batch.add(request, uncached_tokens)
@@ -40,9 +43,9 @@ class StepRunner:
         self.batch.remove(request)
 
     def _begin_step(self, at: float) -> None:
-        """Plan a step that starts at loop time *at*, and schedule its end.
+        """Advance the simulated batch by a step that starts at loop time *at*, and schedule the step's end.
 
-        *at* is the previous step's planned end, so that late timers do not add up.
+        Unless the batch was idle, *at* is the previous step's planned end, so that late timers do not add up.
         """
         self._is_running = True
         step = self.batch.step()

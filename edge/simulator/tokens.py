@@ -1,7 +1,7 @@
-"""A toy tokenizer, with seeded text and embeddings.
+"""A toy tokenizer, and deterministic text and embeddings generated from a seed.
 
-A token is up to 4 characters with any following space. That is close enough for counting, and joining the
-tokens restores the text exactly.
+A token is up to 4 characters with one following whitespace character, or a run of whitespace. That is close
+enough for counting, and joining the tokens restores the text exactly.
 """
 
 from __future__ import annotations
@@ -25,7 +25,10 @@ def split(text: str) -> list[str]:
 
 
 def rng(seed: int, *parts: str) -> random.Random:
-    """Return a generator seeded by *seed* and *parts*, independent of concurrent requests."""
+    """Return a new random number generator that is seeded by *seed* and *parts*.
+
+    Equal arguments give the same numbers, whatever other requests are running.
+    """
     digest = hashlib.sha256("\x1f".join((str(seed), *parts)).encode(errors="surrogatepass")).digest()
     return random.Random(digest)  # noqa: S311  # a repeatable simulation, not a secret
 
@@ -45,7 +48,11 @@ def embed(seed: int, model: str, text: str, dimensions: int) -> list[float]:
 
 
 def blocks(tokens: list[str], size: int, model: str = "") -> list[int]:
-    """Hash each full block of *size* tokens with its prefix, so that a model's equal prefixes hash alike."""
+    """Return the prefix cache key of each full block of *size* tokens.
+
+    A key hashes *model*, the block and all blocks before it, so prompts with a common prefix share their
+    first keys.
+    """
     edges = range(0, len(tokens) + 1, size)
     found, chain = [], 0
     for start, end in pairwise(edges):

@@ -66,7 +66,11 @@ class CompletionWriter:
         return self._stream
 
     async def stream(self, params: GenerationRequest, completion: Completion) -> web.StreamResponse:
-        """Send one event per token. Raises ConnectionAborted, or ConnectionError if the client left."""
+        """Send the completion as server-sent events, one per token, then the finish reason and [DONE].
+
+        Raises ConnectionAborted if an injected fault breaks the connection, or ConnectionError if the client
+        left.
+        """
         reset, malformed = self._trigger("reset"), self._trigger("malformed")
         response = await self.open_stream()
         wants_usage = params.wants_usage

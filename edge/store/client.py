@@ -1,4 +1,4 @@
-"""Exchange batches with the store in the background, and track whether it is up.
+"""The Redis or Valkey client, which sends batched commands in the background and tracks outages.
 
 One batch is in flight at a time, so work that arrives meanwhile joins the next and nothing queues without
 bound. A request that needs an answer waits under a deadline. While the store is down, none waits.
@@ -49,7 +49,10 @@ class Waiter:
         self._timer = asyncio.get_running_loop().call_later(timeout_s, self.finish, "timeout")
 
     def finish(self, outcome: str) -> None:
-        """End the wait as `answered`, `timeout` or `failed`, unless it has ended."""
+        """End the wait for the store, and schedule its callback. Later calls do nothing.
+
+        *outcome* is `answered`, `timeout` or `failed`, and is counted in the metrics.
+        """
         then, self._then = self._then, None
         if then is not None:
             self._timer.cancel()
@@ -83,9 +86,9 @@ class Store:
         self._following: asyncio.Task[None] | None = None
 
     def activate(self, plan: StorePlan | None, group: asyncio.TaskGroup) -> None:
-        """Switch to a configuration's store settings and users, or disconnect if *plan* is None.
+        """Switch the client to a configuration's store settings and filters, or disconnect without *plan*.
 
-        The connections are kept if the settings are the same.
+        The connections are kept if the settings are the same. The background tasks run in *group*.
         """
         before, self._plan = self._plan, plan
         if plan is None or before is None or plan.settings != before.settings:
@@ -145,9 +148,10 @@ class Store:
             self._refusals.discard(user)
 
     def note_write(self) -> None:
-        """Postpone the health probe, because a scripted write on another connection has just succeeded.
+        """Postpone the store's health probe, because a write on another connection has just succeeded.
 
-        This client's connection can break alone, so its own probe is not put off for long.
+        This client's own connection can break alone, so the probe is postponed only within 2 s of the last
+        one.
         """
         if time.monotonic() - self._probed_at < _OWN_PROBE_S:
             self._schedule_probe()

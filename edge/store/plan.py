@@ -21,9 +21,10 @@ class StoreConfigError(Exception):
 
 
 def plan_store(options: StoreOptions, read: Callable[[str, str], bytes]) -> StorePlan:
-    """Read the store's secret and TLS files, and return a StorePlan that has no users yet.
+    """Read and check the Redis store's secret and TLS files, and return a new StorePlan.
 
-    *read* takes a path and the name of its option. Blocks, and raises StoreConfigError.
+    The filters that use the store register in that plan later. *read* takes a path and the name of its
+    option. Blocks, and raises StoreConfigError.
     """
     importlib.import_module("edge.store.connection")  # slow, so keep it off the event loop
     password = None
