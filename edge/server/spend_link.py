@@ -122,7 +122,11 @@ class SpendLink:
         return bool(self._unsent)
 
     def on_saved(self, news: Iterable[Share | Breakdown]) -> None:
-        """Note that the usage file has saved the received spend records, and queue *news* to be sent."""
+        """Clear `received`, which the usage file has saved, and queue *news* to be sent to the store.
+
+        *news* are spend records from the usage file. On the first sync, those just received from the store
+        are not sent back.
+        """
         in_store = set(self.received) if self.needs_all and not self._is_refill else set()
         for each in news:
             if each not in in_store:

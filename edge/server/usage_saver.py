@@ -104,7 +104,10 @@ class UsageSaver:
         return bool(files) and not any(map(os.path.lexists, files))
 
     def _log_news(self, config: RuntimeConfig) -> None:
-        """Log the warnings and the `genai-prices` prices that the previous configuration did not have."""
+        """Log the configuration's warnings, and the model prices that it takes from `genai-prices`.
+
+        Lines that were already logged for the previous configuration are skipped.
+        """
         warnings = [str(warning) for warning in config.loaded.warnings]
         prices = published_prices(config, self._wall())
         for warning in warnings:

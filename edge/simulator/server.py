@@ -82,7 +82,7 @@ class Simulator:
             return _json(error.status, body, self._identity_headers(_request_id(request)) | allow)
 
     def apply_capacity_fault(self) -> None:
-        """Resize the queue to match the `capacity` fault, if any."""
+        """Set how many requests run at once, from the `capacity` fault or else from the settings."""
         fault = self.faults.active("capacity", self.now())
         self.queue.resize(self.settings.running if fault is None else fault.running)
 

@@ -1,1 +1,1 @@
-"""Metrics, the log writer, request IDs and token counts."""
+"""The gateway's metrics, log writer, request IDs and trace export, and a test for model calls."""

@@ -1,6 +1,6 @@
 """Write the access log and process log in batches, off the request path.
 
-Records are formatted 64 at a time, which keeps the CPU cache warm, and buffered for at most 0.2 s. A thread
+Records are formatted 64 at a time, which keeps the CPU cache warm, and flushed every 0.2 s. A thread
 writes them, so a slow or stuck reader blocks neither requests nor shutdown. Lines that overflow the buffer or
 fail to be written are dropped and counted.
 """
@@ -25,7 +25,7 @@ _MAX_LOG_LINES: Final = 10_000  # process log lines, at most a few KiB each
 
 
 class AccessRecord(Protocol):
-    """An access log entry that is formatted later."""
+    """One request's access log entry, which the log writer formats later, together with others."""
 
     def line(self) -> str:
         """Format the log line, including its newline."""

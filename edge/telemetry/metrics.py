@@ -1,7 +1,8 @@
 """The gateway's Prometheus metrics and their allowed label values.
 
-Names follow Praxis AI. There is no `route` label, since a route is its cluster, and no
-`endpoint` label, since addresses do not belong in series. Unknown label values become `other`.
+The metric names follow those of the Praxis AI gateway. There is no `route` label, because the `cluster` label
+already identifies a route. There is no `endpoint` label, because each address would add time series. Unknown
+label values become `other`.
 """
 
 from __future__ import annotations

@@ -53,7 +53,11 @@ def api_path(request: Request) -> bytes:
 
 
 def is_free(request: Request) -> bool:
-    """Return whether a request runs no model: it only lists, gets, deletes, cancels or counts tokens."""
+    """Return whether a request is known by its method or path to run no model, and so to cost nothing.
+
+    That is any GET, HEAD, OPTIONS or DELETE, and a call that cancels, tokenizes, counts tokens or applies a
+    chat template. Such a call's path must already be normalised.
+    """
     path = request.path
     if request.method in _READS:
         return True

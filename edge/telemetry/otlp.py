@@ -23,7 +23,10 @@ logging.getLogger("opentelemetry.trace.span").disabled = True  # it would quote 
 
 
 class _RecordedIds(IdGenerator):
-    """Give the SDK the IDs that the gateway has already sent upstream."""
+    """Makes the OpenTelemetry SDK use preset trace and span IDs instead of generating new ones.
+
+    The gateway has already sent those IDs upstream by the time it exports the span.
+    """
 
     trace_id = span_id = 0
 

@@ -8,7 +8,10 @@ _LOW: Final = tuple(f"{n:02x}" for n in range(256))
 
 
 class RequestIdGenerator:
-    """Unique IDs made of a random per-process prefix and a counter, 16 hex digits each."""
+    """Generates unique request IDs: *prefix*, followed by a counter of 16 hex digits.
+
+    The caller supplies 16 random hex digits as the prefix, different in each process.
+    """
 
     __slots__ = ("_count", "_high_digits", "_prefix")
 

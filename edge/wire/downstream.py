@@ -38,7 +38,10 @@ _UPLOAD_PAUSE_S: Final = 5.0  # nginx's lingering_timeout
 
 
 class ConnectionTracker(Protocol):
-    """Counts open connections, and rejects a new one by returning False."""
+    """The interface through which client connections register with their listener and leave it.
+
+    `add_connection` returns False if the new connection must be closed.
+    """
 
     def add_connection(self, connection: DownstreamConnection, tls: ssl.SSLObject | None) -> bool: ...
     def remove_connection(self, connection: DownstreamConnection) -> None: ...

@@ -31,11 +31,8 @@ class Rule:
     """One validity check on the head of an HTTP request.
 
     source: the RFC section that the check comes from.
-
     fault: the error that the client gets if the check fails.
-
     breaks: returns True if the request must be rejected.
-
     field: the rule applies only to requests with this header; None applies it to all.
     """
 

@@ -1,7 +1,7 @@
 """Hide the provider's key in the errors of an upstream that echoes it.
 
-The key is overwritten by as many asterisks, so every length and chunk size stays valid. Good answers are left
-alone, because a placeholder key such as `not-needed` may well occur in generated text.
+The key is overwritten by as many asterisks, so every length and chunk size stays valid. Successful responses
+are left alone, because a placeholder key such as `not-needed` may well occur in generated text.
 """
 
 from __future__ import annotations

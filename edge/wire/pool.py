@@ -139,8 +139,7 @@ class Cluster:
 
     authority: the Host header sent upstream.
     watchers: called with (endpoint, ok) when an attempt ends, unless the outcome says nothing about the
-        endpoint, as when the client left. Ok means a complete
-        response below 500.
+        endpoint, as when the client left. Ok means a complete response below 500.
     connected: called with the seconds each new connection took.
     """
 

@@ -172,10 +172,10 @@ class ResponseParser:
         return b""
 
     def _is_between_chunks(self, last_byte: int) -> bool:
-        """Return whether llhttp is exactly at a chunk boundary.
+        """Return whether the llhttp parser has stopped exactly between two chunks of a chunked body.
 
-        Its last callback must have ended the head or a chunk. Any further input ending in LF would have
-        triggered another callback.
+        That is so if its last callback ended the head or a chunk, and *last_byte*, the last byte parsed, is
+        LF. Any further input that ended in LF would have triggered another callback.
         """
         return self._chunk_is_over and last_byte == _LF and not self.complete and not self.faulty
 

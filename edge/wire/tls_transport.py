@@ -29,7 +29,10 @@ from edge.wire.timer_wheel import Timer, TimerWheel
 from edge.wire.transports import BufferedConnection
 
 HANDSHAKE_S: Final = 10.0
-"""The server-side handshake timeout. Outbound connections use the connect timeout."""
+"""The seconds that a client has to complete its TLS handshake with the gateway.
+
+Upstream connections use their connect timeout instead.
+"""
 
 _SHUTDOWN_S: Final = 30.0
 """The seconds that a peer has to answer a TLS close_notify, as in asyncio and uvloop."""

@@ -91,9 +91,10 @@ def _run_child(run: Callable[[], None], keep: Collection[int], stdout: int, mask
 
 
 def _disconnect(keep: Collection[int]) -> None:
-    """Point the inherited sockets and pipes, except *keep*, at /dev/null.
+    """In a forked worker, point the inherited sockets, pipes and devices at /dev/null.
 
-    They are not closed, because the supervisor's objects could later close a reused descriptor number.
+    The standard streams, regular files and the descriptors in *keep* are left alone. The others are not
+    closed, because the supervisor's objects could later close a reused descriptor number.
     """
     null = os.open(os.devnull, os.O_RDWR)
     for fd in map(int, os.listdir("/dev/fd")):  # noqa: PTH208 - only the names are needed

@@ -17,9 +17,9 @@ _EXIT_TIMEOUT_S = 2.0
 
 
 class LogRelay:
-    """A log output that several threads can write lines to.
+    """Copies the workers' log lines from their pipes to one output, without interleaving within a line.
 
-    `dropped` counts the lines that could not be written.
+    Each pipe is read by its own thread. `dropped` counts the lines that could not be written.
     """
 
     def __init__(self, output: Output) -> None:

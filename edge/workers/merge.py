@@ -56,7 +56,8 @@ def to_metric(family: Family) -> Metric:
 def merge_families(families: Iterable[Family]) -> list[Family]:
     """Merge the workers' Prometheus metric families into one family for each name.
 
-    Counters, histograms and gauges of amounts are summed. Other gauges take the worst worker's value.
+    Counters, histograms and additive gauges, such as open streams, are summed. Any other gauge takes the
+    worst value: the lowest for a few, such as `praxis_ready`, and otherwise the highest.
     """
     merged: dict[str, tuple[Family, dict[Any, float]]] = {}
     for family in families:
@@ -78,7 +79,11 @@ def _combiner(family: Family) -> Callable[[float, float], float]:
 
 
 def merge_status(statuses: Sequence[GatewayStatus], *, with_outcomes: bool = False) -> GatewayStatus:
-    """Combine the workers' statuses, with the oldest overlay and every reason for not being ready."""
+    """Combine the workers' `/status` reports into one, which is ready only if every worker is.
+
+    It shows the oldest routing overlay that any worker uses, and every reason for not being ready. The
+    `outcomes` field is filled only with *with_outcomes*.
+    """
     behind = min(statuses, key=lambda status: status.accepted.accepted_at if status.accepted else 0)
     reasons = tuple(reason for reason in NotReady if any(reason in status.not_ready for status in statuses))
     stores = [status.store for status in statuses if status.store is not UNSET]
@@ -97,7 +102,11 @@ def merge_status(statuses: Sequence[GatewayStatus], *, with_outcomes: bool = Fal
 
 
 def merge_details(first: Any, second: Any, key: str = "") -> Any:
-    """Merge two workers' `/details`: sum connections and requests in flight, keep the worse health."""
+    """Merge two workers' `/details` JSON recursively. *key* is the name of the field being merged.
+
+    `connections` and `in_flight` are summed, and `healthy` takes the worse value. Any other field keeps the
+    first worker's value, unless that is missing.
+    """
     if isinstance(first, dict) and isinstance(second, dict):
         return first | {name: merge_details(first.get(name), value, name) for name, value in second.items()}
     if first is None or second is None:

@@ -62,9 +62,9 @@ class TakeUsage(Struct, tag=True):
 
 
 Change = Prepare | Commit | Revoke | OfferOverlay | Stop
-"""The supervisor's commands that change a worker's state and may take time.
+"""The commands that a worker queues and runs one at a time, in order, since they may take time.
 
-A worker runs them in order, and answers the other commands meanwhile.
+The worker answers the supervisor's other commands, such as GetState, at once.
 """
 Command = Change | SetDraining | GetState | GetMetrics | TakeUsage
 
@@ -80,7 +80,7 @@ class Prepared(Struct, tag=True):
 
 
 class State(Struct, tag=True):
-    """A worker's `/status` and `/details`."""
+    """A worker's answer to GetState: its data for the `/status` and `/details` admin endpoints."""
 
     status: GatewayStatus
     details: dict[str, Any]

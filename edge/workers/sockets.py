@@ -14,7 +14,7 @@ from edge.wire.engine import BACKLOG
 
 @dataclass(frozen=True, slots=True)
 class BoundSocket:
-    """A socket and its configured address, whose port may be 0."""
+    """A listening socket, with its address as configured, where port 0 stands for any free port."""
 
     address: str
     socket: socket.socket
@@ -23,7 +23,8 @@ class BoundSocket:
 def bind(listeners: Iterable[Listener], before: Mapping[str, BoundSocket]) -> dict[str, BoundSocket]:
     """Return a listening socket for each listener, by name. Raises OSError if one cannot be bound.
 
-    An address that is already in *before* reuses that socket, so a reload refuses no connection.
+    An address that is already in *before* gets a duplicate of that socket, so a reload refuses no connection.
+    With port 0, the listener's name must match too.
     """
     bound: dict[str, BoundSocket] = {}
     with ExitStack() as opened:

@@ -1,4 +1,7 @@
-"""A worker's side of the channel: it follows the supervisor's commands instead of files and signals."""
+"""The worker's side of its connection to the supervisor, where it runs the supervisor's commands.
+
+A worker watches no files and handles no signals. The supervisor tells it when to reload and stop.
+"""
 
 from __future__ import annotations
 
@@ -52,7 +55,11 @@ class SupervisorLink:
     _changes: asyncio.Queue[tuple[int, messages.Change]] = field(default_factory=asyncio.Queue)
 
     async def run(self) -> None:
-        """Serve commands until cancelled. If the supervisor is killed, exit as abruptly as it did."""
+        """Receive and run the supervisor's commands until cancelled.
+
+        If the channel closes because the supervisor has died, the worker process exits at once with code 1,
+        without draining.
+        """
         reader, writer = await asyncio.open_connection(sock=self.end.messages)
         async with asyncio.TaskGroup() as group:
             group.create_task(self._run_changes(writer))
