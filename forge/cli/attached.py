@@ -1,6 +1,7 @@
 """Decide which commands work in a folder that is attached to a Compose project or kind cluster.
 
-Any other command is refused, with a hint at the user's own tool.
+Any other command is refused. For a Compose project, the error suggests the matching `docker compose` command
+if there is one.
 """
 
 from __future__ import annotations
@@ -31,9 +32,10 @@ _COMPOSE_VERBS = {
 
 
 def admit(lab: LocatedLab, command: str) -> None:
-    """Check that a command may run in an attached folder, and refresh the attachment if needed.
+    """Check that a CLI command may run in a folder that is attached to a Compose project or kind cluster.
 
-    Raises UsageError FG0971 for a command that may not.
+    For a command that needs them, the attached containers are looked up again. Raises UsageError FG0971 for a
+    command that may not run, such as `up`.
     """
     if command in _WITHOUT_LOOKUP:
         return

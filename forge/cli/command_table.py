@@ -52,7 +52,7 @@ _MODULES = {
 }
 """A mapping from each top-level command to the module whose typer `app` defines it."""
 _GROUPS = ("service", "cluster", "stack", "config", "fault", "evidence", "export", "cache")
-"""The commands that have subcommands. Each is the whole `app` of its module."""
+"""The top-level commands that have subcommands. For these, the module's typer `app` is the group itself."""
 
 
 class CommandTable(Mapping[str, Any]):

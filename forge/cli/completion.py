@@ -30,7 +30,10 @@ def completion(
 
 
 def names_of(*kinds: str) -> Callable[[typer.Context], list[str]]:
-    """Build a completion callback for names of the given kinds. It never prints an error."""
+    """Return a shell completion callback that lists the lab's names of these kinds, such as `service`.
+
+    After a ForgeError, as when there is no lab, the callback lists nothing.
+    """
 
     def complete(context: typer.Context) -> list[str]:
         from forge.app.names import known_names

@@ -20,7 +20,11 @@ _COMMAND = re.compile(
 
 
 def complete_commands(text: str, lab: LocatedLab | None) -> str:
-    """Add the lab's flags to each command in *text*, and the program's path if it is not on PATH."""
+    """Rewrite the `praxis-forge` commands in a message, so that the user can paste them as they are.
+
+    Commands that act on a lab get the flags that selected *lab*, such as `--config`. If the program is not on
+    PATH, its name is replaced by the path that it was started with.
+    """
     if _PROGRAM not in text:
         return text
     off_path = Path(sys.argv[0]).name == _PROGRAM and shutil.which(_PROGRAM) is None

@@ -67,9 +67,10 @@ class LabOutput:
         return replace(listener, plan=on_plan)
 
     def follow(self, *, with_logs: bool) -> None:
-        """Start reporting crashes, and optionally logs, between the runs of `up --watch`.
+        """Start printing the crashes of pods and services, and optionally their logs, for `up --watch`.
 
-        A run itself reports the crashes of the services that it starts.
+        The background threads print until the `with` block ends. Each `up` itself reports the crashes of the
+        services that it starts.
         """
         self._start(self._watch_pods)
         self._start(self._watch_services)
@@ -100,9 +101,9 @@ class LabOutput:
             self._print_line(line)
 
     def _learn_secrets(self, lines: list[LogLine]) -> None:
-        """Reload the secrets to mask if a line comes from a program run that has not been seen yet.
+        """Reload the secrets to mask if a log line comes from a newly started container or process.
 
-        A program that has just started may have been given new secrets.
+        It may have been given new secrets.
         """
         runs = {(line.service, line.run) for line in lines}
         if runs <= self._known_runs:

@@ -65,8 +65,9 @@ class LabTest:
     def run(self) -> int:
         """Run the test command in the lab, clean up, and return the exit code.
 
-        That is the command's code, or Forge's own if the lab did not come up or cannot be removed, or if the
-        test may have reached another program or outlasted its fault.
+        That is normally the command's code. Forge returns an error code of its own if the lab does not come
+        up or the command cannot be started. It also does so if the test passed but the lab cannot be removed,
+        a program outside the lab holds one of its ports, or a fault in an attached project ended early.
         """
         if isinstance(self.command, OneOff):
             self.lab.refuse_attachment("run a service once")

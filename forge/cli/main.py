@@ -21,9 +21,9 @@ _EXIT_CODES: Final = (
     "129/130/143 stopped by a signal after saving the state."
 )
 _STDOUT_ERRORS: Final = (errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EIO)
-"""The error numbers that are taken to mean that writing to stdout failed.
+"""The errno values with which an uncaught OSError is taken to be a failed write to stdout.
 
-Every other writer converts its errors to ForgeError.
+Code that writes anything else converts its OSError to a ForgeError.
 """
 
 app = typer.Typer(

@@ -199,7 +199,7 @@ def always_so(*flags: str) -> Any:
 PARALLEL = 8
 TIMEOUT_S = 600.0
 PASS_THROUGH = {"ignore_unknown_options": True, "allow_interspersed_args": False}
-"""Context settings of a command that hands its trailing arguments to another program."""
+"""typer context settings for a command that passes its trailing arguments on to another program."""
 
 
 def global_flags(*names: str, read_only: bool = False) -> Callable[[Command], Command]:

@@ -24,7 +24,7 @@ _POLL_S = 0.5
 
 
 class Detail(Enum):
-    """How much a run prints. Warnings, failures and losses of data are always printed."""
+    """How much a command such as `up` prints. Warnings, failures and losses of data are always printed."""
 
     VERBOSE = auto()
     NORMAL = auto()
@@ -33,9 +33,10 @@ class Detail(Enum):
 
 
 class ProgressDisplay:
-    """Shows a run's progress: call it with each event.
+    """Shows the progress of a command such as `up` on stderr. Call it with each action's event.
 
-    On a terminal, a live table opens on the first event and stays on screen afterwards.
+    On a terminal, a live table opens on the first event and stays on screen afterwards. Otherwise, or with
+    verbose or quiet output, events are printed as lines.
     """
 
     def __init__(self, console: Console, detail: Detail = Detail.NORMAL) -> None:

@@ -37,7 +37,8 @@ def run_plan(
 ) -> None:
     """Call a function that plans and applies changes, such as `up`, and print its progress and outcome.
 
-    *if_nothing* is printed if *call* returns None. Raises Exit if the run failed or was interrupted.
+    *if_nothing* is printed if *call* returns None. Raises Exit if an action failed or a signal interrupted
+    the run.
     """
     started = time.monotonic()
     progress = ProgressDisplay(console, detail)
@@ -133,7 +134,11 @@ def _print_outcome(
 
 
 def _exit_code(outcome: RunOutcome, signal_number: int) -> int:
-    """Return the exit code of an incomplete run: 128 plus the signal, or its errors' commonest code."""
+    """Return the exit code of a run that failed or was interrupted.
+
+    It is 128 plus the signal's number after a signal. Otherwise it is the most frequent exit code among the
+    failed actions, or 1 if none failed.
+    """
     if signal_number:
         return 128 + signal_number
     codes = [exit_code(error) for error in outcome.failed.values()]

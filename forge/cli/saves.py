@@ -21,13 +21,16 @@ WATCHING = "watching for changes"
 _FIRST_REMINDER_S = 6.0
 _REMINDER_S = 30.0
 _REASONS = ("building in full", "cannot copy", "warning", "keeping")
-"""Prefixes of the progress messages that say why an edit is slow, or what it leaves undone."""
+"""Prefixes of the progress messages that `up --watch` prints besides its one-line result.
+
+They explain why applying an edit is slow, as with a full image build, or why a part of it is not applied.
+"""
 
 
 class SaveReport:
-    """Runs the `up` for one save under `--watch`, and prints its result as one line.
+    """Runs `up` after the user has saved a file under `up --watch`, and prints the result as one line.
 
-    The line is printed as soon as the edit is applied. A program that does not stay up adds an error later.
+    The line is printed as soon as the edit is applied. If a restarted program then crashes, an error follows.
     """
 
     def __init__(self, console: Console, paths: Sequence[str], note: Callable[[str], None]) -> None:

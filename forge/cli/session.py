@@ -36,7 +36,8 @@ def find_lab(flags: GlobalFlags) -> LocatedLab:
 def _absolute(files: list[Path] | None) -> tuple[str, ...]:
     """Return the files as absolute paths, with symlinks resolved in their folders only.
 
-    As for forge.yaml, a linked file stays in the folder that has the link.
+    A file that is itself a symlink is not followed, so that it counts as being in the link's folder, as
+    forge.yaml does.
     """
     return tuple(str(file.parent.resolve() / file.name) for file in map(Path, files or ()))
 
@@ -73,9 +74,9 @@ def session(
 
 
 def _check_project_variable(flags: GlobalFlags, lab: LocatedLab, console: Console) -> None:
-    """Refuse to change a lab if COMPOSE_PROJECT_NAME names another project.
+    """Raise an error if COMPOSE_PROJECT_NAME names another Compose project than the lab's.
 
-    A read-only command only gets a warning.
+    A read-only command only gets a warning, and an attached folder is not checked.
     """
     from forge.app.compose_project import refuse_project_variable
 

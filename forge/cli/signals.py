@@ -72,7 +72,8 @@ class SignalInterrupt(KeyboardInterrupt):
 def raise_on_signal(note: Callable[[str], None]) -> Iterator[None]:
     """Turn the first signal during the block into a SignalInterrupt in the main thread.
 
-    A second signal exits at once. This is for a command that is built on forge.api.
+    It handles SIGINT, SIGTERM and SIGHUP. A second signal kills the child processes and exits at once. This
+    is for a command that is built on forge.api.
     """
     received: list[int] = []
 
@@ -116,7 +117,10 @@ def _handled_by(handle: Callable[[int, FrameType | None], None]) -> Iterator[Non
 
 
 def _kill_children(spared: Collection[int] = ()) -> None:
-    """SIGKILL each child process, and its whole process group if it leads one, as a health check does."""
+    """SIGKILL each child process whose pid is not in *spared*.
+
+    If a child leads a process group, as the command of a health check does, the whole group is killed.
+    """
     for child in psutil.Process().children():
         if child.pid in spared:
             continue

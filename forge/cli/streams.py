@@ -78,7 +78,10 @@ def on_reader_closed(stream: TextIO, then: Callable[[], None]) -> None:
 
 
 def report_write_error(error: OSError) -> int:
-    """Report a failed write of help or version text, and return the exit code."""
+    """Handle a failure to write help or version text to stdout, and return the exit code.
+
+    A closed pipe is silent and gives 0. Any other error is printed on stderr.
+    """
     _silence(sys.stdout)
     if isinstance(error, BrokenPipeError):
         return 0

@@ -1,4 +1,4 @@
-"""Run `fault sweep`: show its progress and rows, write its files, and restore the lab after a signal."""
+"""Run `fault sweep`: print its progress and results, write its report, and end its faults after a signal."""
 
 from __future__ import annotations
 
@@ -119,7 +119,11 @@ def _sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
 
 
 def _bring_up(rounds: Rounds, console: Console, options: SweepOptions) -> None:
-    """Start the lab for a sweep, and refuse a URL or command that reaches another copy of it."""
+    """Start the lab for a sweep, and wait for its first jobs.
+
+    Raises Unhealthy FG0942 if `--url` or `--command` names a localhost port that belongs to another lab, or
+    to a container outside this lab.
+    """
 
     def show(plan: Plan) -> None:
         for line in () if plan.is_empty else plan_lines(plan, console.err, with_kept=False):
@@ -143,7 +147,7 @@ def _bring_up(rounds: Rounds, console: Console, options: SweepOptions) -> None:
 def _read_edits(
     rounds: Rounds, console: Console, options: SweepOptions, probe: probes.Probe, result: SweepResult
 ) -> None:
-    """Before a sweep, restart the services whose files were edited after they started, where safe.
+    """Before a sweep, restart the services whose code or mounted files changed after they started.
 
     A service is restarted only if the sweep will kill or restart it anyway. The other outdated services are
     listed in *result*. Raises Unhealthy FG0945 if one of those runs old code, unless `--ignore-edits` was
@@ -177,9 +181,10 @@ def _read_edits(
 def _probe_opener(
     lab: Lab, options: SweepOptions, landing: probes.Landing
 ) -> Callable[[], AbstractContextManager[probes.Probe]]:
-    """Check `--url` and `--command`, and return a function that opens the probe.
+    """Check the flags `--url` and `--command`, and return a function that opens the sweep's probe.
 
-    The probe is opened later, because a URL's address is known only once the lab is up.
+    The probe sends one request or runs the command once. It is opened later, because a URL's address is known
+    only once the lab is up.
     """
     if options.url and not options.command:
         url = probes.parse_url(options.url)
@@ -202,7 +207,7 @@ def _run_rounds(
     landing: probes.Landing,
     result: SweepResult,
 ) -> None:
-    """Send traffic, run each experiment and print its row.
+    """Inject each fault of the sweep in turn while sending requests, and print a table row for each.
 
     *result* is filled as the rows are printed, so that it is usable after an interrupt too.
     """
@@ -275,7 +280,11 @@ def _choose_experiments(
 
 
 def _command_line(options: SweepOptions, more: Sequence[str]) -> str:
-    """Return the sweep's command with further arguments, and without headers, which may be secret."""
+    """Return a `fault sweep` command line to suggest to the user: the current one, plus the targets *more*.
+
+    Only the targets, `--url` or `--command`, `--skip` and `--expect` are repeated. Headers and request bodies
+    are left out, because they may be secret.
+    """
     request = ("--url", options.url) if options.url else ("--command", options.command or "")
     words = ["praxis-forge", "fault", "sweep", *(options.only or ["*"]), *more, *request]
     for flag, patterns in (("--skip", options.skipped), ("--expect", options.expected)):
@@ -285,7 +294,11 @@ def _command_line(options: SweepOptions, more: Sequence[str]) -> str:
 
 
 class _StatusLine:
-    """A line on stderr that shows the sweep's progress. On a terminal, the next row replaces it."""
+    """Shows on stderr what the sweep is doing.
+
+    On a terminal it is one line, which is updated in place and erased by `close`. Otherwise each text is
+    printed as a line.
+    """
 
     def __init__(self, console: Console) -> None:
         self._console = console
@@ -305,7 +318,7 @@ class _StatusLine:
 
 @contextmanager
 def _warnings_shown(console: Console) -> Iterator[None]:
-    """Print each of the API's warnings once."""
+    """During the block, print each distinct warning that the `forge` logger emits, once."""
     shown: set[str] = set()
 
     def show(record: logging.LogRecord) -> bool:
@@ -340,7 +353,10 @@ def _clear_report(folder: Path) -> None:
 def _write_report(
     rounds: Rounds, console: Console, options: SweepOptions, result: SweepResult
 ) -> dict[str, Any]:
-    """Print the summary and write the files. Returns the result for `--output json`."""
+    """Print a sweep's summary, and write its JSON, JUnit XML, HTML timeline and logs to the report folder.
+
+    Returns the result for `--output json`.
+    """
     for line in ("", *report.summary_lines(result, options.timing.hold_s)):
         console.line(console.hint(line))
     # The default folder is not beside forge.yaml, because that is often a build context, and new files there

@@ -1,4 +1,4 @@
-"""The messages about processes that run code from before an edit."""
+"""Format the warnings about services that may run old code, because files were edited after their start."""
 
 from __future__ import annotations
 

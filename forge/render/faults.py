@@ -28,7 +28,7 @@ def faults_lines(
 
 
 def injected_lines(faults: Sequence[Fault], now: float) -> list[str]:
-    """Return a line for each new fault, which also says when a timed one ends."""
+    """Return a line that confirms each newly injected fault, and says when it ends if it has a time limit."""
     return [", ".join(filter(None, (str(f).removeprefix("fault "), ending(f, now)))) for f in faults]
 
 
@@ -48,7 +48,7 @@ def _details(fault: Fault, now: float) -> str:
 
 
 def ending(fault: Fault, now: float) -> str:
-    """Return `ends in 5s`, `ending` or `overdue by 5s` for a timed fault, and "" for any other."""
+    """Return `ends in 5s`, `ending` or `overdue by 5s` for a fault with a time limit, otherwise ""."""
     if fault.until is None:
         return ""
     if fault.is_overdue(now):

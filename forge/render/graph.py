@@ -12,7 +12,7 @@ FORMATS: Final = ("text", "mermaid", "dot")
 
 
 def graph_lines(desired: Mapping[Key, Desired], style: str) -> tuple[str, ...]:
-    """Format the graph in one of FORMATS."""
+    """Format the dependency graph of a lab's resources. *style* is `text`, `mermaid` or `dot`."""
     needs = transitive_reduction(desired)
     match style:
         case "mermaid":
@@ -82,7 +82,7 @@ def _group(key: Key) -> str:
 
 
 def _label(key: Key) -> str:
-    """Return a node label without its cluster prefix."""
+    """Return a resource's label in a diagram. Inside a cluster's box, the cluster's name is left out."""
     return f"{key.kind} {key.name.partition('/')[2]}" if key.cluster and "/" in key.name else str(key)
 
 

@@ -29,7 +29,10 @@ MAX_ROWS: Final = 30
 A table taller than the screen would scroll and flicker.
 """
 _BESIDE_NAMES: Final = 42
-"""The terminal columns that a row needs besides its name: mark, time and a short description."""
+"""The terminal columns that a row of the progress table needs besides the resource's name.
+
+They hold the spinner or result mark, the elapsed time and a short description.
+"""
 _SHORTEST_NAME: Final = 24
 
 

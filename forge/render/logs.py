@@ -68,7 +68,7 @@ def log_json(line: LogLine) -> str:
 
 
 def timestamp(at: float) -> str:
-    """RFC 3339 in UTC, to the millisecond."""
+    """Format a Unix time as RFC 3339 in UTC, to the millisecond."""
     return datetime.fromtimestamp(at, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 

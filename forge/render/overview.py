@@ -25,7 +25,10 @@ _UNITS = (("d", 86400), ("h", 3600), ("m", 60))
 
 @dataclass(frozen=True, slots=True)
 class _Row:
-    """A row of the `status` table. Its *problems* fail `status`, and are spelt out below the table."""
+    """A row of the `status` table.
+
+    Any entry in `problems` makes `status` exit with an error, and is printed in full below the table.
+    """
 
     name: str
     status: str

@@ -21,7 +21,10 @@ MARKS: Final = {
 }
 _MAX_KEPT: Final = 20
 _SELF_EVIDENT: Final = ("not found", "present", "running", "down")
-"""The causes of a change that are not printed, because they only repeat its verb."""
+"""The causes of a planned change that are not printed, because they are obvious.
+
+For example, a resource that is to be created has the cause `not found`.
+"""
 _COLOURS: Final = {
     Verb.CREATE: "green",
     Verb.START: "yellow",
@@ -34,10 +37,10 @@ _COLOURS: Final = {
 
 
 def plan_lines(plan: Plan, style: Style, *, with_kept: bool = True) -> tuple[str, ...]:
-    """Format one line per change, followed by the totals.
+    """Format a plan as one line per change, followed by the totals.
 
-    Unchanged resources get a line too, unless *with_kept* is false or there are so many that they would bury
-    a change.
+    With *with_kept*, unchanged resources get a line too, unless the plan has changes and more than 20
+    unchanged resources would bury them.
     """
     changes = [action.change for action in plan.actions]
     if with_kept and (not changes or len(plan.kept) <= _MAX_KEPT):
@@ -125,7 +128,7 @@ def _lines(changes: Sequence[Change], plan: Plan, style: Style) -> Iterator[str]
 
 
 def _subject(desired: Desired | None) -> str:
-    """Return the summary of what a step applies, which its key does not show, or ""."""
+    """Return the summary of what a resource applies, to print beside its name in a plan, or "" if none."""
     return "" if desired is None else desired.summary
 
 

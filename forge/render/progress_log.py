@@ -1,4 +1,7 @@
-"""Choose the events of a run that a CI log shows: each result once, and what a long wait is for."""
+"""Choose which progress events to print when there is no live table, as in a CI log.
+
+Each action's result is printed once, and an action that takes long reports what it is waiting for.
+"""
 
 from __future__ import annotations
 
@@ -55,7 +58,10 @@ class ProgressLog:
         return not is_repeated and event.type is not ActionEventType.SKIPPED
 
     def long_waits(self, now: float) -> list[ActionEvent]:
-        """Return the latest event of each action that has long been silent, and count it as printed."""
+        """Return the latest event of each running action that is due for a reminder, and mark it as printed.
+
+        An action is due after 5 seconds without a printed line, or after 30 if its message has not changed.
+        """
         due = []
         for action in self._active.values():
             patience_s = _REPEAT_S if action.latest.text == action.shown else _LONG_WAIT_S
@@ -67,10 +73,10 @@ class ProgressLog:
 
 
 def _is_news(event: ActionEvent) -> bool:
-    """Whether a progress event is worth printing at once.
+    """Whether a progress event is printed at once, rather than only if its action takes long.
 
-    The output of an `exec` step is. Other progress of a step that is being created is not, and neither are
-    messages about waiting or a pull's byte counts.
+    The output of an `exec` step is printed at once. So are most other progress messages, except those of a
+    step that is being created, messages about waiting, and the byte counts of an image pull.
     """
     if event.type is not ActionEventType.PROGRESS or event.text == UNCHANGED:
         return False

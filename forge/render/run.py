@@ -94,7 +94,7 @@ def summary_lines(
 
 
 def address_lines(plan: Plan, outcome: RunOutcome) -> list[str]:
-    """List where this machine reaches the started services and the forwards."""
+    """Return a line such as `web  127.0.0.1:8080 -> 80` for each port of a started service or forward."""
     rows = []
     for desired in plan.desired.values():
         resource = desired.resource
@@ -133,7 +133,7 @@ def _timing_lines(outcome: RunOutcome, style: Style) -> tuple[str, ...]:
 
 
 def _stage(key: Key) -> str:
-    """Return a key's label on the critical path.
+    """Return a resource's name for the `critical path` line of a run's timings.
 
     A step is shown as its stack, which keeps a long path readable.
     """

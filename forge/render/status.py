@@ -38,7 +38,7 @@ def live_json(live: Observed | None) -> dict[str, Any] | None:
 
 
 def uptime(live: Observed | None, now: float) -> str:
-    """Format a running resource's uptime, or `-`."""
+    """Format how long a resource's process has run, or return `-` if its PID or start time is unknown."""
     if live is None or live.started_at is None or live.pid is None:
         return "-"
     return seconds(max(0.0, now - live.started_at))
@@ -75,7 +75,10 @@ def status_lines(status: LabStatus, now: float, style: Style, width: int) -> tup
 
 
 def note_lines(status: LabStatus, problems: Sequence[str], now: float, style: Style) -> list[str]:
-    """Format the lines below the `status` table: remarks, *problems*, faults and the verdict."""
+    """Format the lines below the `status` table: remarks, *problems*, faults and what is stopped.
+
+    A lab that is up and healthy, with none of these but remarks, gets the line "The lab matches forge.yaml."
+    """
     drift = [f"{style.paint('!', 'red')} {problem}" for problem in problems]
     drift += [
         f"{style.paint('~', 'yellow')} {row.key}: stopped on request; `up` starts it"
@@ -113,7 +116,11 @@ def note_lines(status: LabStatus, problems: Sequence[str], now: float, style: St
 
 
 def _status_tables(rows: Sequence[ResourceStatus], now: float, style: Style, width: int) -> tuple[str, ...]:
-    """Format one table if it fits. Otherwise list cluster contents, whose names are long, separately."""
+    """Format the rows of `status --wide` as one table if that fits in *width* columns.
+
+    Otherwise the resources inside clusters, whose names are long, get a table of their own, and each table
+    drops optional columns as needed.
+    """
     cells = [_HEADING, *(_cells(row, now) for row in rows)]
     if _fits(cells, width):
         return table(cells, style)

@@ -48,7 +48,7 @@ SERVICE_COLOURS: Final = ("cyan", "green", "magenta", "blue", "bold")
 
 
 def service_colour(name: str) -> str:
-    """Pick a colour from the name alone, so that it is stable across runs."""
+    """Return the colour of a service's log prefix. It depends only on the name, so it never changes."""
     return SERVICE_COLOURS[sum(name.encode()) % len(SERVICE_COLOURS)]
 
 

@@ -59,7 +59,7 @@ class Authority(SpecModel):
 
 
 class AlternativeNames(SpecModel):
-    """A certificate's subject alternative names. Templates may give captures and cluster addresses."""
+    """A certificate's subject alternative names. Use templates for captured values and cluster addresses."""
 
     dns: tuple[Annotated[NonBlank, Field(max_length=253)], ...] = Field(default=(), description="DNS names.")
     ip: tuple[Annotated[Address, WrapValidator(_unless_template)], ...] = Field(

@@ -53,7 +53,10 @@ def _split_command(value: object) -> object:
 
 
 def _split_entrypoint(value: object) -> object:
-    """Split an `entrypoint` string into words with `shlex`, whose rules released labs depend on."""
+    """Split an `entrypoint` string into words with `shlex`. Any other value is returned unchanged.
+
+    The rules differ from those for `command`, but existing forge.yaml files depend on them.
+    """
     try:
         return shlex.split(value) if isinstance(value, str) else value
     except ValueError:

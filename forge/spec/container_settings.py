@@ -1,4 +1,4 @@
-"""Schema of the fields of a service that only a container engine applies."""
+"""Schema of a service's container options, such as capabilities, DNS settings and resource limits."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ _Swap = Annotated[Integer, Field(ge=-1), BeforeValidator(_swap_size, json_schema
 
 
 class ContainerSettings(SpecModel):
-    """Settings of `docker create`. The embedded runtime ignores them, and says so."""
+    """A service's options for `docker create`. The embedded runtime ignores most of them, and warns."""
 
     hostname: _HostName | None = Field(default=None, description="Host name. Defaults to the service's name.")
     domain_name: _HostName | None = Field(default=None, description="Domain of the host name.")

@@ -132,7 +132,7 @@ def _key(word: str) -> tuple[str, ...]:
 
 @lru_cache(maxsize=256)  # each template is checked once per cluster
 def expressions(text: str) -> tuple[Expression, ...]:
-    """Return the path expressions in a string. Raises TemplateSyntaxError."""
+    """Return the `{{ }}` expressions of a string that are paths, not literals. Raises TemplateSyntaxError."""
     return tuple(piece for piece in parse(text) if isinstance(piece, Expression) and piece.words)
 
 
@@ -187,7 +187,10 @@ def _walk(words: tuple[str, ...], scope: Mapping[str, object]) -> object:
 
 
 def as_text(value: object) -> str:
-    """Format a value for substitution. Raises ValueError for lists, mappings and null."""
+    """Return the text that a string, number or boolean becomes in a template.
+
+    Raises ValueError for a list, a mapping or null.
+    """
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, str):

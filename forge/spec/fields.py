@@ -110,7 +110,7 @@ def _data_key(value: str) -> str:
 
 
 def _secret_name(value: str) -> str:
-    """Validate a secret's name without quoting it, in case the user wrote the secret itself."""
+    """Validate a secret's name. The error omits the text, in case the user wrote the secret's value."""
     try:
         return _label(value)
     except PydanticCustomError:
@@ -188,7 +188,10 @@ def _variable(value: str) -> str:
 
 
 def size_in_bytes(value: object) -> object:
-    """Read a size as Compose or Kubernetes writes it. Units are powers of 1,024, as in Docker."""
+    """Convert a size such as `256m` or `1Gi` to bytes. A value that is not a string is returned unchanged.
+
+    Every unit is a power of 1,024, as in Docker.
+    """
     if not isinstance(value, str):
         return value
     match = re.fullmatch(r"([0-9]{1,15}(?:\.[0-9]{1,6})?) ?(?:([kmgt])i?)?b?", value.lower())

@@ -30,7 +30,7 @@ class Files(Protocol):
     def find(self, path: str, root: str) -> Found: ...
 
     def read(self, path: str, root: str) -> str | None:
-        """Return the file's text, or None if it is missing, not UTF-8, too large or outside the root."""
+        """Return the file's text, or None if it is missing, undecodable, too large or outside the root."""
         ...
 
 
@@ -104,7 +104,10 @@ def resolve(path: Path) -> Path:
 
 
 def escapes_root(path: str, root: str) -> bool:
-    """Whether a relative path lexically escapes the root (`.`, `..`, `../..`)."""
+    """Whether a relative path climbs above *root*, judged by its `..` segments without reading the disk.
+
+    *root* is `.` or a parent directory such as `../..`.
+    """
     return _parent_levels(path) > _parent_levels(root)
 
 

@@ -19,9 +19,9 @@ def networking(cluster: Cluster) -> Mapping[str, Any]:
 
 
 def given_ranges(cluster: Cluster) -> dict[str, IPv4Network]:
-    """Return the pod and Service ranges that a cluster's `kindConfig` sets, by field name.
+    """Return the `podSubnet` and `serviceSubnet` that a cluster's `kindConfig` sets, by field name.
 
-    Only valid IPv4 ranges are returned.
+    A field is left out unless it is a single valid IPv4 range, so a dual-stack pair is left out.
     """
     found = {}
     for name in RANGE_FIELDS:
@@ -32,7 +32,7 @@ def given_ranges(cluster: Cluster) -> dict[str, IPv4Network]:
 
 
 def all_ranges(cluster: Cluster) -> list[IPv4Network]:
-    """Return a cluster's IPv4 pod and Service ranges, including those of dual-stack pairs."""
+    """Return the IPv4 pod and Service ranges that a cluster's `kindConfig` sets, also in dual-stack pairs."""
     found = []
     for name in RANGE_FIELDS:
         for text in str(networking(cluster).get(name)).split(","):

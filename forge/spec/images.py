@@ -88,7 +88,10 @@ def _restartable(pattern: str) -> str:
 
 
 class LiveUpdateRule(SpecModel):
-    """Files that the build only copies, so that an edit can be added to the image as a layer."""
+    """A path whose edits are added to the image as a layer, without a rebuild.
+
+    It is for files that the Dockerfile only copies.
+    """
 
     source: Annotated[Text, AfterValidator(_in_context)] = Field(
         description="File or directory in the build context. Of nested sources, the innermost applies."

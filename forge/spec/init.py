@@ -1,4 +1,7 @@
-"""The forge.yaml that `config init` writes: a starter, or the include of a Compose file or a Procfile."""
+"""Generate the forge.yaml that `config init` writes.
+
+It is either an example lab, or a lab that includes the user's Compose file or Procfile.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Substitute `${env:NAME}` for the variables declared in spec.inputs.
+"""Replace each `${env:NAME}` in forge.yaml by the value of a variable that spec.inputs declares.
 
-Substitution precedes validation, so an unquoted scalar may become a number. `$${env:NAME}` escapes it.
-Nodes keep their original text for `config show`.
+Substitution precedes validation, so an unquoted scalar may become a number. `$${env:NAME}` escapes it. Nodes
+keep their original text for `config show`.
 """
 
 from __future__ import annotations
@@ -33,8 +33,9 @@ class _Input:
 def substitute_inputs(root: Node, environ: Mapping[str, str]) -> tuple[dict[str, str], list[SchemaViolation]]:
     """Replace each `${env:NAME}` in the YAML tree *root* by the value of that input, in place.
 
-    Returns the values used, by name, and any errors. References to undeclared or unset variables are left
-    unchanged, and so is a secret input in a field that Forge prints, such as a name.
+    Returns the values used, by name, and any errors. A string gets an error and stays unchanged if it refers
+    to an undeclared input, to an unset one without a default, or to a secret one in a field that Forge
+    prints, such as a name.
     """
     declared = {i.name: i for i in _declared(root, environ)}
     secret = {name for name, one in declared.items() if one.is_secret}
@@ -87,8 +88,8 @@ def _declared(root: Node, environ: Mapping[str, str]) -> Iterator[_Input]:
 def _texts(root: Node) -> dict[int, tuple[Path, ScalarNode]]:
     """Return each scalar outside spec.inputs that contains `${env:`, with its path, by the node's identity.
 
-    Through YAML aliases, a scalar may have several paths. One that Forge prints is then preferred, so that a
-    secret input is refused there.
+    Scalars from a Compose file or Procfile are skipped. Through YAML aliases, a scalar may have several
+    paths. The path of a field that Forge prints is then preferred, so that a secret input is refused there.
     """
     found: dict[int, tuple[Path, ScalarNode]] = {}
     left: list[tuple[Path, Node]] = [((), root)]

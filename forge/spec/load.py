@@ -1,6 +1,6 @@
 """Load forge.yaml: decode, parse, expand, substitute inputs, validate the schema and run the rules.
 
-Loading has no side effects, and its errors never contain values that may be secret.
+Loading changes nothing on disk, and its errors mask the values that may be secret.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ class Loaded:
 
     @property
     def compose_volume_names(self) -> dict[str, str]:
-        """A mapping from each Compose volume's name in the lab to its Docker name under Compose."""
+        """The Docker name that Compose would give each of its volumes, by the volume's name in the lab."""
         names: dict[str, str] = {}
         for project in self.compose_projects:
             names.update(project.volume_names)

@@ -49,7 +49,7 @@ The loader replaces a path by the content of its file before validation.
 
 
 class Metadata(SpecModel):
-    """The environment's identity."""
+    """The `metadata` of forge.yaml, which holds the lab's name."""
 
     name: Label = Field(description="Name of the environment, used as the prefix of resource names.")
 
@@ -64,7 +64,7 @@ class Runtime(SpecModel):
 
 
 class PinnedManifest(SpecModel):
-    """A manifest at a URL or path, with its checksum."""
+    """A Kubernetes manifest at a URL or a path. A URL needs a checksum."""
 
     url: HttpsUrl | None = Field(default=None, description="HTTPS URL.")
     path: RelativePath | None = Field(default=None, description="Path relative to this file.")
@@ -188,9 +188,10 @@ class EnvironmentSpec(SpecModel):
         return [service.name for service in self.services if not service.image]
 
     def process_of(self, service: Service) -> tuple[str, ...] | None:
-        """Return the command that replaces a service's image on the embedded runtime.
+        """Return the command that the embedded runtime runs in place of a service's image.
 
-        It is empty for a service without an image, and None if the service needs a container.
+        It is the image's `process` in spec.images, or None if there is none, so that the service needs a
+        container. A service without an image gets an empty tuple.
         """
         if not service.image:
             return ()
@@ -217,7 +218,7 @@ class EnvironmentSpec(SpecModel):
 
 
 class Environment(SpecModel):
-    """One lab, described by one file."""
+    """The whole of a forge.yaml, which describes one lab."""
 
     api_version: Literal["forge.praxis.dev/v1alpha1"] = Field(description="Version of this format.")
     kind: Literal["Environment"] = Field(description="Always Environment.")

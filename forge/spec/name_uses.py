@@ -32,7 +32,11 @@ class NameUse:
 
 
 def named_hosts(service: Service) -> set[str]:
-    """Return the host names that a service's arguments and variables clearly refer to."""
+    """Return the host names that a service appears to connect to, judged by its command and environment.
+
+    These are the hosts in URLs and `host:port` pairs, the values of variables with names like `DB_HOST`, and
+    dependencies whose name is a whole argument or value. Names in the service's `extraHosts` are left out.
+    """
     texts = _texts(service)
     hosts = {value for name, value in service.env.items() if _HOST_VARIABLE.search(name)}
     hosts.update(dependency.name for dependency in service.depends_on if dependency.name in texts)
@@ -40,10 +44,11 @@ def named_hosts(service: Service) -> set[str]:
 
 
 def name_uses(environment: Environment) -> Iterator[NameUse]:
-    """Yield each place where a service or pod may use a service's name as a host name.
+    """Yield each place where a service or a `deployment` step may use a service's name as a host name.
 
-    The name may be that of a lab service or of a Kubernetes Service. In a service's settings, another
-    service's name counts wherever it is a word, as in `-h cache`.
+    The name may be that of a lab service or of a Kubernetes Service. In a service's command, environment and
+    health check, another service's name counts wherever it is a word, as in `-h cache`. Of a `deployment`
+    step, only the URLs and `host:port` pairs in `args` count.
     """
     servers = {}
     for service in environment.spec.services:

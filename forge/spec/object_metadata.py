@@ -35,7 +35,7 @@ _Key = Annotated[Text, AfterValidator(_key)]
 
 
 class ObjectMetadata(SpecModel):
-    """Labels and annotations, in addition to Forge's own."""
+    """Labels and annotations for a Kubernetes object that Forge generates, in addition to Forge's own."""
 
     labels: Mapping[_Key, Annotated[Text, AfterValidator(_value)]] = Field(
         default_factory=dict, exclude_if=not_, description="Labels of the object."
@@ -45,6 +45,6 @@ class ObjectMetadata(SpecModel):
     )
 
     def object_metadata(self) -> dict[str, dict[str, str]]:
-        """Return the labels and annotations for the object's `metadata`, leaving out empty ones."""
+        """Return the `labels` and `annotations` of the object's `metadata`, omitting an empty mapping."""
         fields = {"labels": self.labels, "annotations": self.annotations}
         return {name: dict(values) for name, values in fields.items() if values}

@@ -21,7 +21,10 @@ _LONGEST = 100
 
 
 def expand_port_ranges(root: Node) -> None:
-    """Expand the ranges of services and clusters in place. An invalid one stays, for validation to report."""
+    """Replace each port range in the `ports` of services and clusters by single ports, in place.
+
+    A range that is invalid or exceeds MAX_RANGE_PORTS stays, so that validation reports it.
+    """
     room = MAX_RANGE_PORTS
     for section in ("services", "clusters"):
         owners = at(root, ("spec", section))

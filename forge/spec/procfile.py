@@ -35,10 +35,11 @@ _SERVER_PROGRAMS = frozenset(
 )
 _COMMAND_SEPARATOR = re.compile(r"[;&|(]")
 _RELEASE_RETRIES = 8
-"""How many times a failing Procfile `release` process is restarted.
+"""The most times that a failing Procfile `release` process is restarted.
 
-The limit also applies to the processes that start at the same time as `release`. With the supervisor's
-back-off, the retries take 23 s.
+It is restarted only if the Procfile has other processes that are not the application, since it may need one
+of them. The limit also applies to those of them that are not known servers. With the supervisor's back-off,
+the retries take 23 s.
 """
 _ENTRY = re.compile(r"([A-Za-z0-9_-]+)\s*:\s*(.+)")
 _READS_PORT = re.compile(r"\$\{?PORT\b")
@@ -129,7 +130,7 @@ def runs_a_server(line: str) -> bool:
 
 
 def _last_word(name: str) -> str:
-    """Return the last word of a name, without digits: `web` for `web2`, `worker` for `mail-worker`."""
+    """Return a name's last word without trailing digits: `web` for `web2`, `worker` for `mail-worker`."""
     return name.rstrip("0123456789-").rpartition("-")[2]
 
 

@@ -11,11 +11,14 @@ from forge.spec.fields import Flag, ImageName, Integer, SpecModel, Text, field_e
 from forge.spec.images import qualify
 
 LOCAL: Final = "local-registry"
-"""The service that runs the local registry."""
+"""The name of the service that runs the lab's local image registry."""
 
 _HOST = r"[a-z0-9]+(?:[.-]+[a-z0-9]+)*(?::[0-9]{1,5})?"
 _MAX_HOST = 200
-"""The most characters in a registry's host. The host is part of a volume's name, which is a file name."""
+"""The maximum length of a cached registry's host name.
+
+The host becomes part of the cache volume's name, which must fit in a file name.
+"""
 
 
 def _host(value: str) -> str:

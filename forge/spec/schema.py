@@ -66,7 +66,8 @@ _REUSE = {
 def schema(*, partial: bool = False) -> dict[str, Any]:
     """Return the JSON Schema (draft 2020-12) of forge.yaml.
 
-    With *partial*, no field is required, as for a file that includes others or is included.
+    With *partial*, no field but a step's `type` is required, as for a file that includes others or is
+    included.
     """
     made = Environment.model_json_schema(by_alias=True, mode="validation")
     models = (made, *made.get("$defs", {}).values())

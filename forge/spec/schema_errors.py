@@ -21,7 +21,7 @@ from forge.spec.source import Source
 from forge.spec.suggestions import did_you_mean, nearest
 
 UNSUPPORTED_KEYS = {"profiles": "profiles are not supported yet"}
-"""Reserved keys, with the message to show instead of `unknown key`."""
+"""Reserved keys at the top of forge.yaml or under `spec`, with the message that replaces `unknown key`."""
 
 _COMPOSE_KEYS = {"command": "args", "environment": "env"}
 """Docker Compose keys and their Forge equivalents."""
@@ -163,14 +163,17 @@ def _missing(path: Path) -> SchemaViolation:
 
 
 def _sibling_keys(path: Path, root: Node) -> tuple[Path, ...]:
-    """Return the paths of all keys but `type` in a step of unknown type, whose values may be secret."""
+    """Return the paths of all keys but `type` in a step of unknown type, so that their values get masked."""
     node = at(root, path)
     keys = node.entries if isinstance(node, MapNode) else {}
     return tuple((*path, key) for key in keys if key != "type")
 
 
 def _not_one_of(what: str, value: object, options: list[str], path: Path) -> SchemaViolation:
-    """Report an invalid enum value. `what` names the set; if it is empty, the options are listed."""
+    """Build the error for a value that is not one of *options*, suggesting the closest option.
+
+    *what* describes the options, as in `a step type`. If it is empty, the message lists them instead.
+    """
     if len(options) == 1:
         return SchemaViolation("FG0104", f'must be "{options[0]}"', path, f'write "{options[0]}"')
     near = nearest(value, options) if isinstance(value, str) else ""

@@ -58,7 +58,7 @@ _SHORT_VOLUME = re.compile(r"([^:]+):([^:]+)(?::(ro|rw))?")
 _SHORT_PORT = re.compile(r"(?:(?:\[?(.+?)\]?:)?([0-9]{0,9}):)?([0-9]{1,9})(?:/(\w+))?")
 _LONG_PORT = {"target": "container", "published": "host", "host_ip": "bindAddress"}
 _PORT_NOTES = ("name", "mode", "app_protocol")
-"""The keys of Compose's long port syntax that are dropped, because they change nothing here."""
+"""The keys of Compose's long port syntax that Forge accepts in `ports` and ignores."""
 MountOption = Literal["z", "Z", "nocopy", "shared", "slave", "private", "rshared", "rslave", "rprivate"]
 
 
@@ -235,7 +235,10 @@ class HealthCheck(SpecModel):
 
 
 class _CommonSettings(SpecModel):
-    """The fields of a service on every runtime. As the last base class, it comes first in the schema."""
+    """The fields of a service that are not in `ContainerSettings`, such as its name, image and ports.
+
+    It is the last base class of `Service`, so that these fields come first in the JSON Schema.
+    """
 
     name: Label = Field(description="Name, unique in the file. Its container is <environment>-<name>.")
     image: ImageName = Field(

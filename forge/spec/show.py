@@ -43,7 +43,7 @@ def config(loaded: Loaded, *, resolved: bool = False, reveal: bool = False) -> d
 
 
 def derived_names(environment: Environment) -> dict[str, Any]:
-    """Return the engine-level names of the network, containers and clusters."""
+    """Return the names that the lab's network, containers, KIND clusters and kubeconfig contexts get."""
     name, spec = environment.metadata.name, environment.spec
     prefix = spec.runtime.cluster_prefix
     clusters = {
@@ -85,9 +85,10 @@ def _with_defaults(environment: Environment) -> dict[str, Any]:
 
 
 def _hidden_inputs(loaded: Loaded) -> dict[str, str]:
-    """Return, by value, the names of the inputs whose values `config show` hides.
+    """Return a mapping from value to name for the inputs whose values `config show` must not print.
 
-    Short values would match unrelated text, so they count only if they are secret.
+    Inputs with `secret: false` are left out. So are values of under 6 characters, which would match unrelated
+    text, unless they are secret.
     """
     marked = {entry.name for entry in loaded.environment.spec.inputs if entry.secret}
     marked.update(filter(is_secret_name, loaded.compose_variables))
@@ -95,7 +96,10 @@ def _hidden_inputs(loaded: Loaded) -> dict[str, str]:
 
 
 def _with_inputs(value: object, inputs: Mapping[str, str]) -> object:
-    """Replace input values with their `${env:NAME}` references, and escape literal ones."""
+    """Return a copy of configuration data with each input's value replaced by its `${env:NAME}` reference.
+
+    *inputs* maps each value to the input's name. Text that already reads `${env:` is escaped as `$${env:`.
+    """
     if isinstance(value, Mapping):
         return {key: _with_inputs(inner, inputs) for key, inner in value.items()}
     if isinstance(value, list):

@@ -1,7 +1,7 @@
-"""Map model paths to source locations and build problems with excerpts.
+"""Find the file, line and column of a field of forge.yaml, and build errors that point to it.
 
-A path consists of camelCase keys and list indices. Indices are adjusted for invalid elements that
-validation removed.
+A field is given as a model path: its camelCase keys and list indices in the validated model, such as
+`("spec", "services", 0)`. The indices differ from those in the file if validation removed invalid entries.
 """
 
 from __future__ import annotations
@@ -20,7 +20,11 @@ from forge.spec.redaction.excerpts import ExcerptMasker
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Document:
-    """One file as it was written, or a translated Compose project with its warnings and variables."""
+    """One parsed file of a lab: forge.yaml, a file that it includes, or a `kindConfig` file.
+
+    A Compose project or Procfile is translated into a YAML tree of the same form. Only a Compose project has
+    `warnings` and a `project`.
+    """
 
     text: str
     root: MapNode
@@ -65,7 +69,10 @@ class Source:
         on_key: bool = False,
         severity: Severity = Severity.ERROR,
     ) -> Problem:
-        """Build a problem that points at the value of a model path, or with `on_key` at its key."""
+        """Build an error or warning that points at a field's value, or with *on_key* at its key.
+
+        *path* holds the field's keys and list indices in the validated model.
+        """
         found = self.original(path)
         return self.raw_problem(code, message, found, help=help, on_key=on_key, severity=severity)
 
@@ -122,7 +129,7 @@ class Source:
         return _opening(node, above, path)
 
     def place(self, path: Path) -> Place:
-        """Return the source location of a model path."""
+        """Return the file, line and column of the field at *path* in the validated model."""
         span = self.span(self.original(path))
         return Place(file_name(self.file, span.file), span.line, span.column)
 
@@ -163,13 +170,20 @@ class Source:
         return frozenset(n.value for n in found if isinstance(n, ScalarNode) and isinstance(n.value, str))
 
     def is_damaged(self, *paths: Path) -> bool:
-        """Whether validation dropped anything at or below one of these model paths."""
+        """Whether validation dropped an invalid value at or below any of these paths in the model.
+
+        Unknown keys do not count.
+        """
         whole = [self.original(path) for path in paths]
         return any(gone[: len(path)] == path for gone in self.damaged for path in whole)
 
 
 def _opening(node: Node, above: Node, path: Path) -> Span:
-    """Choose the span to underline: a whole scalar, or a collection's key or first line."""
+    """Return the source span that an error about *node* underlines.
+
+    That is the whole of a scalar. For a list, a mapping or an empty scalar, it is the node's key in its
+    parent *above*, or else its own first key or first character.
+    """
     if isinstance(node, ScalarNode) and node.span.column != node.span.end_column:  # an empty one has no width
         return node.span
     if isinstance(above, MapNode) and path and str(path[-1]) in above.keys:

@@ -1,4 +1,8 @@
-"""The registry of step types. Importing it loads them all, so other code imports forge.spec.stacks."""
+"""The registry of step types.
+
+Importing this module loads every step type, which is slow. Other code uses forge.spec.stacks, which imports
+this module only when needed.
+"""
 
 from __future__ import annotations
 

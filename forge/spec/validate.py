@@ -31,12 +31,21 @@ _PLACEHOLDERS: Mapping[str, object] = {
 One replaces a key that is missing or invalid, so that the rest of the file can still be checked.
 """
 _PLACEHOLDER_PARENTS: tuple[Path, ...] = ((), ("spec",))
-"""Mappings whose missing keys get placeholders instead of invalidating the mapping."""
+"""The paths of the mappings that validation does not drop when they lack a required key.
+
+They are the top level of forge.yaml, whose missing keys come from `_PLACEHOLDERS`, and `spec`.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class ValidationResult:
-    """The valid part of the environment (None if too little remains), its violations and its source map."""
+    """The result of validating a forge.yaml against the schema.
+
+    Attributes:
+        environment: The configuration without its invalid parts, or None if even that does not validate.
+        findings: The schema errors.
+        source: Finds the file and line of each field.
+    """
 
     environment: Environment | None
     findings: tuple[SchemaViolation, ...]
@@ -90,7 +99,7 @@ def _is_follow_on(found: SchemaViolation, gone: Mapping[Path, SchemaViolation]) 
 def _without(
     data: object, gone: frozenset[Path], path: Path = ()
 ) -> tuple[object, dict[Path, tuple[int, ...]]]:
-    """A copy of *data* without the paths in *gone*, and which indices each list lost."""
+    """Return a copy of *data* without the paths in *gone*, and the removed indices of each list by path."""
     removed: dict[Path, tuple[int, ...]] = {}
     if isinstance(data, dict):
         kept: dict[str, object] = {}
@@ -116,7 +125,7 @@ def _without(
 def _source(
     read: Source, findings: Collection[SchemaViolation], gone: Mapping[Path, SchemaViolation]
 ) -> Source:
-    """Return the source map *read* with the paths to mask in excerpts and the paths dropped as invalid."""
+    """Return a copy of *read* that also records which paths excerpts mask, and which were dropped."""
     hides = frozenset(path for found in findings for path in found.hides)
     damaged = frozenset(path for path, found in gone.items() if not found.unknown)
     return replace(read, hides=hides, damaged=damaged)

@@ -1,1 +1,1 @@
-"""`praxis-forge ui`: a page that shows a lab, served on loopback. It uses only `forge.api`."""
+"""`praxis-forge ui`: a web page on 127.0.0.1 that shows a lab and injects faults through `forge.api`."""

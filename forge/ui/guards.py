@@ -1,8 +1,9 @@
 """Access checks and security headers for the web server of `praxis-forge ui`.
 
 They protect the lab from other users of this machine, and from other sites in the user's browser. The token
-stops both. The Host check also stops a site that resolves its own name to 127.0.0.1, and the Origin check one
-that has learnt the token. The page's own files hold nothing of the lab, and need no token.
+stops both. The check of the Host header also stops a site that resolves its own name to 127.0.0.1 (DNS
+rebinding). The check of the Origin header stops a site that has learnt the token. The page's own files hold
+nothing of the lab, and need no token.
 """
 
 from __future__ import annotations

@@ -62,7 +62,11 @@ _LOSS = Choice("percent", "Loss", (("10", "10%"), ("2", "2%"), ("50", "50%")))
 
 
 def offers(lab: Snapshot, item_id: str, chosen: Mapping[str, str]) -> list[Group]:
-    """Return the groups of fault buttons for an item, or for the whole lab if the id is empty."""
+    """Return the groups of fault buttons that the web UI shows for a service, cluster, workload or link.
+
+    *chosen* holds the user's settings, such as the duration. For an empty *item_id*, the only button is
+    "Restore all", and only if a fault is active. A lab that is not up has no buttons.
+    """
     if lab.phase == "up" and not item_id and any(item.faults for item in lab.items):
         return [
             Group("Faults", [FaultButton("restore", "Restore all", ("restore", "--all"), Faults.restore)])
@@ -82,10 +86,10 @@ def offers(lab: Snapshot, item_id: str, chosen: Mapping[str, str]) -> list[Group
 
 
 def _modes(item: Item) -> tuple[str, ...]:
-    """Return the kinds of fault that act on an item as a whole, such as `stop` or `kill`.
+    """Return the kinds of fault that the web UI offers for an item, other than network and disk faults.
 
-    Only a running service, scalable workload or cluster gets them, and a cluster only if it is on the lab's
-    network.
+    Examples are `stop` and `kill`. Only a running service, scalable workload or cluster gets them, and a
+    cluster only if it is on the lab's network.
     """
     is_scalable = item.kind == "workload" and item.caption in _SCALABLE
     is_own_cluster = item.kind == "cluster" and item.attached

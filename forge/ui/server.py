@@ -1,6 +1,7 @@
 """The HTTP server of `praxis-forge ui`: static files, four JSON views and a route for faults.
 
-The page polls, so with no page open nothing runs. These routes belong to the page and may change with it.
+The page polls these routes, so the server does no work while no browser has it open. The routes are not a
+stable API.
 """
 
 from __future__ import annotations
@@ -38,9 +39,10 @@ class _FaultRequest(msgspec.Struct):
 
 @asynccontextmanager
 async def serving(lab: Lab, port: int = 0, hint: Callable[[str], str] = str) -> AsyncIterator[str]:
-    """Serve the page, and yield its address with a new token. Raises OperationFailed FG0950.
+    """Serve the web UI on 127.0.0.1 during the block, and yield its URL with a new access token.
 
-    *hint* adds options to the `praxis-forge` commands in a text, so that they select this lab.
+    *hint* adds options to the `praxis-forge` commands in a text, so that they select this lab. Raises
+    OperationFailed FG0950 if the port cannot be bound.
     """
     try:
         listener = socket.create_server((guards.ADDRESS, port))

@@ -1,4 +1,5 @@
-"""One module per command group.
+"""The CLI commands, with one module for each group of commands.
 
-A command imports its use case when it runs, so `--help` and shell completion load only the command tree.
+A command imports its implementation, such as `forge.app`, only when it runs. This keeps `--help` and shell
+completion fast.
 """

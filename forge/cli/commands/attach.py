@@ -29,7 +29,7 @@ def attach(
         str | None, Option(metavar="NAME", help="Attach to this cluster of `kind get clusters` instead.")
     ] = None,
 ) -> None:
-    """Test a running Compose project or kind cluster.
+    """Attach to a running Compose project or kind cluster.
 
     `fault`, `status`, `logs`, `ui`, `test` and pytest then work on it from this folder, without a forge.yaml.
     Forge only injects faults and ends them. They hit your real data.
@@ -87,7 +87,7 @@ def _as_json(attachment: Attachment) -> dict[str, Any]:
 @app.command()
 @global_flags("config", "runtime", "output", "lock_timeout")
 def detach(flags: GlobalFlags, *, timeout: Timeout = TIMEOUT_S) -> None:
-    """End all faults of an attachment, and forget it.
+    """Undo `attach`, after ending all faults.
 
     The project or cluster keeps running. If a fault cannot be ended, the folder stays attached.
     """

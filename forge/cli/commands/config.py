@@ -75,7 +75,10 @@ def init(
         str | None, Option(metavar="NAME", help="Copy an example environment, such as two-clusters.")
     ] = None,
 ) -> None:
-    """Write a forge.yaml: starter, template, Compose or Procfile."""
+    """Write a new forge.yaml.
+
+    It includes the folder's Compose file or Procfile. Without one, or with --template, it is an example lab.
+    """
     from forge.app.procfile import find_procfile, lab_from_procfile
     from forge.app.templates import (
         find_compose_file,

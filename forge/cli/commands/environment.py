@@ -113,9 +113,9 @@ def up(
 ) -> None:
     """Create or update the lab described in forge.yaml.
 
-    Safe to interrupt and to repeat. With services, it brings up those and what they need, and removes
-    only their surplus replicas. It always runs in the background and builds what has changed, so -d and
-    --build change nothing.
+    Safe to interrupt and to repeat. Given services, it brings up those and what they need, and removes
+    nothing but their surplus replicas. The lab always runs in the background and changed images are always
+    built, so -d and --build change nothing.
     """
     if names and watch:
         raise typer.BadParameter("--watch follows the whole lab; leave out the services")
@@ -228,17 +228,17 @@ def down(
     It keeps volumes with `keep: true`, and a Compose file's named ones. Works without a valid forge.yaml.
     With services, it removes only those, and their anonymous volumes.
 
-    With -v, it also deletes the named volumes that the chosen files and profiles use. Without flags, that is
-    the choice of the last `up`. It spares mounted folders, with an image's VOLUME below one, and a volume:
+    With -v, it also deletes the named volumes that the chosen Compose files and profiles use, by default
+    those of the last `up`. It keeps mounted folders, an image's VOLUME inside such a folder, and a volume:
 
     \b
     - that is `external`, or has `keep: true` in forge.yaml;
     - that the chosen files and profiles do not use;
     - that no lab of this folder is known to have created;
     - that another lab uses or has kept;
-    - that holds the data of another of Compose's names than this command means;
+    - that also holds data from a run in which Compose named it differently;
     - whose name your shell and an earlier --set disagree on;
-    - that has a `name`, if nothing shows which names it has had.
+    - that sets `name` in the Compose file, if its earlier names are unknown.
     """
     if names and volumes:
         raise typer.BadParameter("--volumes is for the whole lab; leave it out, or the services")
@@ -311,7 +311,7 @@ def ps(
         bool, Option("-a", "--all", help="With -q, also print those that exited.")
     ] = False,
 ) -> None:
-    """Same as `status`, but an unhealthy lab does not fail it."""
+    """Same as `status`, but exits with 0 for an unhealthy lab."""
     if quiet:
         from forge.app.services import container_ids
 

@@ -30,7 +30,7 @@ def mark(flags: GlobalFlags, *, name: MarkName = "mark") -> None:
 @app.command()
 @global_flags(*LAB, "output", read_only=True)
 def diff(flags: GlobalFlags, *, name: MarkName = "mark") -> None:
-    """Compare the services with a mark.
+    """Compare the services with what `evidence mark` saved.
 
     Exits with 3 if any of them changed.
     """

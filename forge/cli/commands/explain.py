@@ -44,5 +44,5 @@ def explain(
 
 
 def title(page: Path) -> str:
-    """Return a page's heading without the error code."""
+    """Return the heading of an error code's Markdown page, without the code."""
     return page.read_text(encoding="utf-8").splitlines()[0].removeprefix("# ").partition(": ")[2]

@@ -202,8 +202,8 @@ def partition(
 ) -> None:
     """Cut clusters, services or pods off until `fault restore`.
 
-    With --peer, only from those. They keep running, and this machine still reaches their ports and API,
-    unless a service has the peer `host`.
+    With --peer, they are cut off only from those peers. They keep running, and this machine still reaches
+    their ports and API, unless a service has the peer `host`.
     Of an embedded cluster, only traffic to load-balancer addresses and node ports is cut.
     Workloads and pods need a kind cluster. Their peers are others in that cluster, or CLUSTER/api.
 
@@ -239,7 +239,7 @@ def delay(
 ) -> None:
     """Delay traffic until `fault restore`.
 
-    The delay is one way, and adds to that of a declared link.
+    The delay applies to each direction, and adds to any delay in `network.links`.
 
     \b
     Examples:
@@ -291,10 +291,10 @@ def power_loss(
     duration: Duration = None,
     timeout: Timeout = TIMEOUT_S,
 ) -> None:
-    """Kill services, and discard what they have not synced.
+    """Kill services, and discard their unsynced disk writes.
 
     They stay down until `fault restore`. Only named volumes lose data, and no restore brings it back.
-    On Docker, each needs a `size`.
+    On Docker, each volume needs a `size`.
 
     \b
     Examples:

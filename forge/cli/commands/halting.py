@@ -18,7 +18,7 @@ app = typer.Typer()
 def stop(flags: GlobalFlags, *, names: Services = None) -> None:
     """Stop the lab or some services, and keep their data.
 
-    Existing clusters keep running. Works without a valid forge.yaml.
+    Clusters with `driver: existing` keep running. Works without a valid forge.yaml.
     """
     from forge.app import stop as stopping
     from forge.cli.signals import cancel_on_signal
@@ -51,7 +51,7 @@ def start(
 ) -> None:
     """Start a stopped lab or some services, and wait until they serve.
 
-    Like `up`, it applies edits to forge.yaml, but refuses those that may delete data.
+    Like `up`, it applies your edits of forge.yaml, but refuses those that may delete data.
     """
     from forge.app import stop as stopping
     from forge.app.run_options import RunOptions
@@ -70,7 +70,7 @@ def start(
 def restart(
     flags: GlobalFlags, *, names: Services = None, parallel: Parallel = PARALLEL, timeout: Timeout = TIMEOUT_S
 ) -> None:
-    """Restart some services, or all that have not completed.
+    """Restart some services, or all but completed jobs.
 
     Clusters keep running. To restart those too, run `stop` and then `start`.
     """
@@ -102,7 +102,7 @@ def restart(
 def suspend(flags: GlobalFlags) -> None:
     """Freeze the whole lab in memory, so that it uses no CPU.
 
-    Existing clusters keep running. Works without a valid forge.yaml.
+    Clusters with `driver: existing` keep running. Works without a valid forge.yaml.
     """
     from forge.app import suspend as use_case
     from forge.cli.signals import cancel_on_signal

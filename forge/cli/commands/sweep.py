@@ -84,9 +84,9 @@ def sweep(
     """Find single points of failure, without writing a test.
 
     Pauses, partitions and kills each service, workload and cluster in turn while it sends requests. A
-    killed service runs its entrypoint again. Only a lab that the sweep made itself is reset between
-    faults. After `attach`, it kills only if an argument such as 'kill:*' asks for that. Exits with 6 after
-    an outage that is not expected, or if the lab does not recover.
+    killed service runs its entrypoint again. Without --restart, only a lab that the sweep made itself is
+    reset between faults. After `attach`, it kills only if an argument such as 'kill:*' asks for that. Exits
+    with 6 after an outage that is not expected, or if the lab does not recover.
 
     \b
     Examples:

@@ -41,7 +41,10 @@ def as_arguments(flags: ComposeRequest) -> list[str]:
 
 
 def chosen_request(usual: ComposeRequest, choice: ComposeRequest) -> ComposeRequest:
-    """Return the request *usual*, with each setting that the flags in *choice* give replaced."""
+    """Return the `docker compose config` arguments of forge.yaml (*usual*), overridden by command-line flags.
+
+    The files, profiles and env files in *choice* each replace those in *usual*, unless they are empty.
+    """
     return ComposeRequest(
         files=choice.files or usual.files,
         profiles=choice.profiles or usual.profiles,
@@ -73,12 +76,14 @@ def add_on_demand(
 
 
 def separate_volumes(project: Project, usual: ComposeRequest, read: ComposeReader) -> set[str]:
-    """Return the volumes of *project* that must stay separate from those of the usual Compose project.
+    """Return the keys of the volumes that *project* must not share with the project in forge.yaml.
 
-    *project* was chosen by command-line flags, and the usual project is the one that forge.yaml includes. A
-    Compose file with another project name has its own database volume, and its `down -v` must not delete the
-    usual one. This also decides the volumes' names on the engine, so changing the rule would lose released
-    labs' data.
+    *project* is a Compose project that command-line flags chose, and *usual* describes the one that
+    forge.yaml includes. A volume is separate if Compose would give it another Docker name, as under another
+    project name. Otherwise `down -v` on one project would delete the data of the other.
+
+    The result also decides the volumes' names on the engine, so existing labs would lose their data if this
+    rule changed.
     """
     if not project.section("volumes"):
         return set()

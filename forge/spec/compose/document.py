@@ -32,7 +32,7 @@ _COMPOSE_KEYS = {
     "healthCheck": "healthcheck",
 }
 _PUBLIC_VARIABLES = ("PWD", "HOME", "COMPOSE_PROJECT_NAME")
-"""The variables that are never masked, because Forge prints their values in paths and names."""
+"""The Compose variables that are never masked, because Forge prints their values in paths and names."""
 _SHORT = 6
 """The minimum length at which the value of a Compose variable is masked in output.
 

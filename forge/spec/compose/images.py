@@ -52,9 +52,10 @@ def _warn_of_shared_platforms(entries: Iterable[Fields], project: Project) -> No
 
 
 def root_of_builds(entries: Iterable[Fields]) -> str:
-    """Return the parent directory that holds every build's files, such as `../..`.
+    """Return the nearest ancestor of the lab's folder that holds all build contexts and Dockerfiles.
 
-    It is an empty string if they all lie in the lab's folder.
+    *entries* are entries of spec.images. The result is relative, such as `../..`, and is empty if all those
+    paths lie in the lab's folder.
     """
     levels = 0
     for entry in entries:
@@ -124,9 +125,10 @@ def _additional_contexts(name: str, project: Project) -> Fields:
 
 
 def _secrets(name: str, project: Project) -> list[Fields]:
-    """Return the entries of `build.secrets` for a service.
+    """Translate the `build.secrets` of a Compose service into the entries for forge.yaml.
 
-    An unset variable is only a warning, because the lab needs the secret only when it builds.
+    A secret whose environment variable is unset is left out with a warning. It is not an error, because the
+    lab needs the secret only when it builds.
     """
     secrets = []
     for use in project.section("services")[name]["build"].get("secrets", ()):

@@ -124,7 +124,11 @@ def key_paths(table: dict[str, str]) -> set[tuple[str, ...]]:
 
 
 def refuse_unknown_keys(project: Project) -> None:
-    """Record an error on *project* for each unsupported Compose key, and a warning for each unapplied one."""
+    """Record an error on *project* for each Compose key that Forge does not support.
+
+    The network options that Forge ignores get a warning instead. `x-` keys, and keys with an empty or default
+    value, are accepted.
+    """
     accepted = key_paths(SUPPORTED) | key_paths(IGNORED)
     not_applied = key_paths(NOT_APPLIED)
     parents: set[tuple[str, ...]] = set()

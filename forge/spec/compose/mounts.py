@@ -97,7 +97,7 @@ def _target(mount: Fields) -> str:
 
 
 def _source(path: str, project: Project, files: Files) -> str:
-    """Return a mount's source for forge.yaml: relative inside the lab's folder, else absolute."""
+    """Return a bind mount's source: relative if it lies in the folder of forge.yaml, otherwise absolute."""
     relative = project.relative(path)
     is_outside = relative.split("/")[0] == ".." or files.find(relative, ".") is Found.OUTSIDE
     return path if is_outside else relative

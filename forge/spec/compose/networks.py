@@ -139,7 +139,8 @@ def _aliases(name: str, replica: int, project: Project) -> list[str]:
 def _port(port: Fields, replica: int) -> Fields:
     """Translate a Compose port into an entry of `ports` for one replica.
 
-    Replicas take the ports of a published range in turn.
+    If a range of host ports is published, replica 0 gets the first port, replica 1 the second, and so on.
+    Replicas beyond the range get its last port.
     """
     host: int | str = str(port.get("published") or 0)
     first, _, last = str(host).partition("-")

@@ -12,7 +12,7 @@ from forge.spec.parser.nodes import Path
 from forge.spec.problems import Severity
 
 Fields = dict[str, Any]
-"""A mapping of keys to values, from the output of `docker compose config` or for forge.yaml."""
+"""A JSON-like dict: part of the output of `docker compose config`, or forge.yaml fields made from it."""
 USE_ATTACH = "to test the project as it is, start it with Compose and run `praxis-forge attach`"
 
 
@@ -106,7 +106,7 @@ class Project:
     file_variable: str = ""
 
     def section(self, name: str) -> dict[str, Fields]:
-        """Return a top-level mapping, such as `services`."""
+        """Return a top-level section of the Compose project, such as `services`, or {} if it has none."""
         return self.model.get(name) or {}
 
     def refuse(self, path: Path, reason: str = "") -> None:

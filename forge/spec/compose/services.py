@@ -88,7 +88,7 @@ def _shared_fields(name: str, project: Project) -> Fields:
 
 
 def _literal(text: str) -> str:
-    """Escape text for a field in which Forge renders templates."""
+    """Escape each `{{` in *text*, so that Forge does not read it as the start of a template."""
     return text.replace("{{", '{{ "{{" }}')
 
 
@@ -115,7 +115,7 @@ def _restart(service: Fields) -> Fields:
 
 
 def _ulimit(limit: int | Fields) -> int | Fields:
-    """Translate a Compose ulimit, filling in a soft or hard limit of 0, which Compose leaves out."""
+    """Translate a Compose ulimit. A missing `soft` or `hard` becomes 0, because Compose omits zeros."""
     return limit if isinstance(limit, int) else {"soft": limit.get("soft", 0), "hard": limit.get("hard", 0)}
 
 

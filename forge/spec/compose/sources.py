@@ -1,6 +1,7 @@
 """Recognise Compose files, and find the files and variables that they refer to.
 
-Nothing here decides what a file means. The references only say what to watch and what to mask.
+Compose itself interprets the files. Forge uses these references only to watch files for edits and to mask the
+values of variables.
 """
 
 from __future__ import annotations

@@ -30,7 +30,10 @@ class YamlDocument:
 
 
 def compose(text: str, file: str = "") -> YamlDocument:
-    """Parse a single YAML document into nodes, collecting its problems. *file* goes into every span."""
+    """Parse a single YAML document into nodes, collecting its problems.
+
+    *file* is the file name that each node's source position records.
+    """
     made = YamlDocument()
     try:
         made.root = _Composer(text, file, made.faults).document()
@@ -139,7 +142,10 @@ class _Composer:
         return node
 
     def _merge(self, node: MapNode) -> None:
-        """Expand the merge key. The mapping's own keys win, then those of earlier sources."""
+        """Expand the YAML merge key `<<` of a mapping in place.
+
+        The mapping's own keys win over merged ones, and an earlier merged mapping wins over a later one.
+        """
         value, span = node.entries.pop("<<"), node.keys.pop("<<")
         for source in value.items if isinstance(value, ListNode) else (value,):
             if not isinstance(source, MapNode):

@@ -31,7 +31,7 @@ class YamlProblem:
 
 
 class FatalYamlError(Exception):
-    """Aborts parsing with a fatal problem."""
+    """A YAML error, such as bad syntax, after which the rest of the file cannot be parsed."""
 
     def __init__(self, fault: YamlProblem) -> None:
         super().__init__(fault.message)

@@ -78,7 +78,10 @@ Node = ScalarNode | ListNode | MapNode
 
 
 def plain(node: Node, *, written: bool = False) -> object:
-    """Convert a node to Python values, expanding aliases. With `written`, inputs stay unsubstituted."""
+    """Convert a YAML node to plain Python values, expanding aliases.
+
+    With *written*, a string keeps its `${env:NAME}` references instead of their values.
+    """
     if isinstance(node, MapNode):
         return {key: plain(value, written=written) for key, value in node.entries.items()}
     if isinstance(node, ListNode):

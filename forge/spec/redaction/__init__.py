@@ -1,1 +1,1 @@
-"""Mask possible secrets in error excerpts and `config show`."""
+"""Mask possible secrets in error excerpts, `config show` and logs."""

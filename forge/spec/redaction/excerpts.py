@@ -71,7 +71,11 @@ class ExcerptMasker:
 
 @dataclass(frozen=True, slots=True)
 class _MaskedLine:
-    """A masked line. cuts: (original start, original end, new start) columns of each mask, in order."""
+    """A source line with its secrets replaced by `***`.
+
+    Attributes:
+        cuts: For each mask in order, its start and end columns in the original line, and its start in `text`.
+    """
 
     text: str
     cuts: tuple[tuple[int, int, int], ...]
@@ -131,7 +135,11 @@ def unparsed_excerpt(
 
 
 def _is_ordinary(lines: tuple[str, ...], known_keys: Collection[str]) -> bool:
-    """Whether the last of *lines* is safe to show: it and its parents have only harmless keys."""
+    """Whether the last of *lines*, from a YAML file that failed to parse, may be shown unmasked.
+
+    The keys on it and on its parent lines must all be *known_keys* that hold no secrets, and no word on it
+    may look like a password or token.
+    """
     *above, text = lines
     keys = _KEY.findall(text[:_MAX_LINE])
     if not keys or len(text) > _MAX_LINE or doubtful_words([re.sub(r"""[\[\],"']""", " ", text)]):

@@ -22,7 +22,7 @@ _MIN_LENGTH = 4
 """The minimum length of a value that is masked. Masking shorter values would garble the text."""
 _PIECE = 16
 _PIECES_UP_TO = 256
-"""How many leading characters of a hex or base64 secret are searched for in short pieces.
+"""How many leading characters of a secret's hex or base64 form are searched for in short pieces.
 
 A log may wrap or truncate a long encoded secret, so a search for the whole would miss it.
 """
@@ -58,7 +58,10 @@ class PrivateKeyLines:
         self._is_inside = False
 
     def mask(self, line: str) -> str:
-        """Return the stream's next line, or a mask if that line is part of a key's body."""
+        """Return *line* unchanged, or `***` if it is in the body of a PEM private key.
+
+        Call it with every line of the stream, in order.
+        """
         # An error message may only quote the BEGIN line, so the first line that is not base64 ends the key.
         if self._is_inside and _KEY_BODY.search(line) and not _KEY_BEGIN.search(line):
             return MASK
@@ -159,10 +162,10 @@ def credentials_in(text: str) -> Iterator[str]:
 
 
 def _find(values: Mapping[str, list[str]], text: str) -> Iterator[tuple[str, Span]]:
-    """Yield each occurrence of each value in *text*, with its span, however it is escaped.
+    """Yield each occurrence of each value in *text*, with its span, even if its punctuation is escaped.
 
-    *values* maps each to its alphanumeric words. Escaping does not change those, so they rule out most texts
-    fast.
+    *values* maps each value to its runs of letters and digits. Escaping does not change those runs, so a text
+    that lacks one is ruled out quickly.
     """
     for value, words in values.items():
         match = _pattern(value).search(text) if all(word in text for word in words) else None
@@ -196,7 +199,8 @@ def _pattern(value: str) -> re.Pattern[str]:
 def _encodings(secret: bytes) -> Iterator[str]:
     """Yield the encoded forms of a secret to search for: its SHA-256, and pieces of hex and base64.
 
-    The base64 is given as it appears at any offset of a longer text.
+    Base64 encodes three bytes at a time, so the secret's form depends on its offset in longer data. The forms
+    for all three offsets are yielded.
     """
     yield hashlib.sha256(secret).hexdigest()
     secret = secret.strip() or secret

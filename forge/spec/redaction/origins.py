@@ -1,6 +1,7 @@
 """Classify a lab's values as secret, public or unclassified, by where they come from.
 
-Unclassified values are masked too. They differ from secrets only in that a public value overrides them.
+An unclassified value, such as that of an ordinary environment variable, might be secret. It is masked too,
+unless it equals a public input or the name of a resource.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
     from forge.spec.load import Loaded
 
 _SHORT = 6
-"""The length below which an unclassified value is masked only as a whole word."""
+"""The length below which a value that only might be secret is masked just where no letter adjoins it."""
 _SECRET_NAME = re.compile(
     r"(.*[-_.])?(pw|pwd|pass|key|salt|pin|auth)|.*(passw|token|secret).*", re.IGNORECASE
 )
@@ -38,9 +39,12 @@ _PROPERTY = re.compile(r"cluster\.properties\.([\w-]+)")
 
 @dataclass(repr=False)
 class KnownValues:
-    """The values that a lab uses, grouped by whether they must be masked.
+    """The values that a lab uses, grouped by whether they must be masked in output.
 
     Attributes:
+        secret: The values that are known or evident secrets.
+        unclassified: The values that might be secret. They are masked unless they are in `public` or `names`.
+        public: The values of the inputs with `secret: false`.
         names: The names of the lab and of its clusters, services and images, which every output shows.
     """
 
@@ -50,9 +54,10 @@ class KnownValues:
     names: set[str] = field(default_factory=set)
 
     def add(self, name: str, value: str) -> None:
-        """Record a variable's value for masking: as a secret if its name suggests so, else unclassified.
+        """Record a variable's value, so that it is masked in output.
 
-        A port number or an address of this machine is not recorded as unclassified.
+        The parts that are evidently secret go into `secret`. The whole value goes into `unclassified`, unless
+        it is a port number or a local address such as 127.0.0.1.
         """
         self.add_credentials(name, value)
         is_port = _PORT_NAME.fullmatch(name) and _PORT_NUMBER.fullmatch(value)
@@ -62,7 +67,8 @@ class KnownValues:
     def add_credentials(self, name: str, value: str) -> None:
         """Record the parts of a variable's value that are evidently secret, so that they get masked.
 
-        That is the whole value if the name suggests a secret, or else a part such as a URL's password.
+        These are the whole value if the name suggests a secret, and any credentials in it, such as a URL's
+        password. A value that is declared public is skipped, and so is a part with a `{{ }}` template.
         """
         if value not in self.public:
             parts = _with_pieces(value) if _is_secret(name) and not name.upper().endswith(_REFERENCES) else []

@@ -24,7 +24,7 @@ A collection nested under such a key is a mistake, and is masked entirely.
 """
 
 COMMAND_KEYS = frozenset({"args", "command", "entrypoint", "unless", "undo", "process"})
-"""The keys whose value is a command. Only its words that may be secrets are masked."""
+"""The forge.yaml keys that hold a command. Error excerpts mask the arguments that may be secrets."""
 
 
 def holds_secrets(key: str) -> bool:
@@ -64,7 +64,11 @@ class _SpanFinder:
     seen: set[tuple[int, bool]] = field(default_factory=set)
 
     def visit(self, node: Node, path: Path, *, secret: bool, flat: bool = False) -> None:
-        """Collect the spans to mask in a node. `flat` means that it is under a key in SECRET_LISTS."""
+        """Collect the source spans to mask in a YAML node and below it.
+
+        With *secret*, every scalar is masked. With *flat*, the node should hold only strings, as `env` does,
+        so a collection nested in it is masked entirely, including its keys.
+        """
         secret = secret or path in self.hides
         if (id(node), secret) in self.seen:
             return

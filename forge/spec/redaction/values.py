@@ -95,7 +95,7 @@ def is_secret_name(name: str) -> bool:
 
 
 def _is_secret(key: str, path: Path, *, is_secret_step: bool) -> bool:
-    """Whether *key*, in the mapping at `path`, holds a secret."""
+    """Whether the value under *key* in the forge.yaml mapping at *path* may be secret."""
     if key == "env" or (key == "args" and path[-1:] == ("build",)) or (key == "data" and is_secret_step):
         return True
     if key == "value" and path[-3:-1] == ("build", "secrets"):

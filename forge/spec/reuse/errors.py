@@ -14,7 +14,8 @@ _CHARACTERS_PER_VALUE = 64
 class ReuseError(Exception):
     """An error at *span* while expanding `include`, `repeat` or `extends`.
 
-    `shown` replaces the source excerpt, because it is not yet known which values are secret.
+    `shown` is a harmless text that is printed in place of the source line, because it is not yet known which
+    values of that line are secret.
     """
 
     def __init__(self, code: str, message: str, span: Span, help_: str = "", shown: str = "") -> None:

@@ -1,7 +1,7 @@
-"""Find and parse the files of `include`, and those that `kindConfig` names.
+"""Find and parse the files that forge.yaml names under `include` and `kindConfig`.
 
-Each is named by its path from the directory of forge.yaml, whose own name is the empty string. A Compose
-project counts as one file, with the name of its first.
+A file is identified by its path relative to the directory of forge.yaml, and forge.yaml itself by the empty
+string. A Compose project counts as one file, and is identified by the path of its first Compose file.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ MAX_FILES = 64
 """The most files that a lab may include, which also limits their nesting."""
 
 Parse = Callable[[str, str], Document]
-"""Parses a text, given the name of its file."""
+"""A function that parses the text of an included file, given the text and the file's name."""
 
 _PROJECT_KEYS = ("path", "profiles", "envFile")
 _HELP = "write a list of relative paths, such as include: [services.yaml]"
@@ -75,7 +75,11 @@ class IncludeReader:
         return self.found
 
     def first_project(self) -> ComposeRequest | None:
-        """Return the first Compose project that the main file itself includes, without running Compose."""
+        """Return the `docker compose config` arguments for the first Compose project under `include`.
+
+        Returns None if forge.yaml itself includes none. Nested includes are not searched, and Compose is not
+        run.
+        """
         entries = _entries(self.main.root.entries.get("include"))
         for entry in entries[:MAX_FILES]:
             if _procfile(entry):
@@ -146,7 +150,10 @@ class IncludeReader:
         self.found[chain[-1]] = document
 
     def _compose_files(self, entries: list[ScalarNode | MapNode], folder: str) -> tuple[str, ...]:
-        """Return the Compose files of one folder, which are one project, as with `-f a -f b`."""
+        """Return the Compose files among the `include` *entries* that lie in *folder*.
+
+        Together they form one project, as with `docker compose -f a -f b`.
+        """
         names = []
         for entry in entries:
             if not isinstance(entry, ScalarNode):
@@ -157,7 +164,10 @@ class IncludeReader:
         return tuple(dict.fromkeys(names))
 
     def _with_override(self, names: tuple[str, ...]) -> tuple[str, ...]:
-        """Add the override file that a plain `docker compose up` would read."""
+        """Return the Compose files *names*, plus the override file that `docker compose up` would read.
+
+        An override file is added only if it exists and *names* is a single file with a default name.
+        """
         folder, first = posixpath.split(names[0])
         if len(names) == 1 and first in DEFAULT_FILES:
             for override in OVERRIDE_FILES:
@@ -271,7 +281,10 @@ def _entries(include: Node | None) -> list[ScalarNode | MapNode]:
 
 
 def _procfile(entry: ScalarNode | MapNode) -> ScalarNode | None:
-    """Return the path of an entry that is called like a Procfile, or is written `procfile: PATH`."""
+    """Return the path in an `include` entry if the entry is a Procfile, and otherwise None.
+
+    An entry is a Procfile if its file name says so, or if it is written `procfile: PATH`.
+    """
     if isinstance(entry, ScalarNode):
         return entry if is_procfile_name(posixpath.basename(entry.text)) else None
     return _path(entry.entries["procfile"]) if list(entry.entries) == ["procfile"] else None

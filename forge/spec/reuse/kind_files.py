@@ -1,4 +1,4 @@
-"""Find the clusters whose `kindConfig` names a file. include.py reads it."""
+"""Find the clusters whose `kindConfig` is the path of a file. include.py reads those files."""
 
 from __future__ import annotations
 

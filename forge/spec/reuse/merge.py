@@ -20,9 +20,9 @@ _INHERITED = re.compile(INHERITED)
 
 
 class _Removed(ScalarNode):
-    """A marker for a key that a null has removed.
+    """A marker for a key that an overriding file or entry has removed by setting it to null.
 
-    It stays until the end, so that `extends` does not bring the key back.
+    The marker stays in the tree until all merges are done, so that `extends` does not bring the key back.
     """
 
     __slots__ = ()
@@ -149,9 +149,10 @@ class Merger:
 
 
 def finish(node: Node, budget: Budget) -> Node:
-    """Copy a merged tree without its removed keys and `{{ inherited }}` entries.
+    """Return a deep copy of a merged YAML tree, without the markers that merging uses.
 
-    No node appears twice in the copy.
+    Those are the keys that null has removed, and any `{{ inherited }}` entries that are left. A node that
+    YAML aliases or `extends` share is copied once for each use.
     """
     budget.spend(node.span, text=node.text if isinstance(node, ScalarNode) else "")
     if isinstance(node, MapNode):

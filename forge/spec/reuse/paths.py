@@ -1,7 +1,7 @@
 """Make the paths of included files relative to forge.yaml.
 
-The model says where paths are: every `RelativePath`, and the three places in `_is_path` that only sometimes
-hold one.
+The schema shows which fields are paths: those of type `RelativePath` or `MountSource`. A volume in short form
+and a step's `chart` are rewritten if they look like a path, and so is every `hostPath` in `kindConfig`.
 """
 
 from __future__ import annotations
@@ -97,7 +97,10 @@ def _is_fixed(path: str) -> bool:
 
 
 def _options(annotation: Any) -> Iterator[Any]:
-    """Yield the alternatives of a type, without their constraints."""
+    """Yield the types that a field's annotation allows, unwrapping unions and `Annotated`.
+
+    Any path type is yielded as `RelativePath`, and `BaseStep` as every step type.
+    """
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin is Annotated:
         is_path = any(mark in arguments for mark in _PATH_MARKS)

@@ -1,4 +1,4 @@
-"""Present a Procfile as an included file, whose services point at its lines."""
+"""Translate a Procfile into a YAML tree for `include`, whose source positions are the Procfile's lines."""
 
 from __future__ import annotations
 
@@ -18,7 +18,11 @@ _BOM = "\ufeff"
 
 
 def procfile_document(name: str, text: str, env_text: str | None) -> Document:
-    """Translate a Procfile, given the text of the `.env` beside it. Raises ReuseError FG0104."""
+    """Translate a Procfile into a document with one service for each process.
+
+    *env_text* is the text of the `.env` file beside it, or None if there is none. Raises ReuseError FG0104
+    for a malformed Procfile or an invalid PORT.
+    """
     folder = posixpath.dirname(name)
     env_file = posixpath.join(folder, ENV_FILE)
     lines = procfile_lines(text.removeprefix(_BOM), name)

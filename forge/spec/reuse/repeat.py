@@ -44,7 +44,8 @@ class Repeater:
     def _entries(self, entry: Node, variables: Variables, depth: int) -> Iterator[Node]:
         """Yield the entries that one list entry expands to: one for each item of its `repeat`.
 
-        A `repeat` key that does not refer to a list or a variable is data, such as a chart's value.
+        An entry without `repeat` is yielded once. So is one whose `repeat` refers to neither spec.lists nor a
+        repeat variable, since that key is then ordinary data, such as a Helm chart's value.
         """
         repeat = child(entry, "repeat")
         found = re.fullmatch(REPEAT, repeat.text) if isinstance(repeat, ScalarNode) else None

@@ -36,7 +36,10 @@ class CaptureUse:
 
 
 def captures_precede_use(_: Environment, source: Source, found: TemplateAnalysis) -> Iterator[Problem]:
-    """Report each step that reads a capture which only a later step of the same stack makes."""
+    """Report each step that reads a captured value which no other stack and no earlier step captures.
+
+    Only values that this step or a later step of its stack captures are reported here.
+    """
     reported: set[tuple[Path, str]] = set()
     for need in capture_uses(found):
         instance = need.use.instance
@@ -76,7 +79,10 @@ def stacks_have_no_cycles(
 
 
 def repeated_captures_differ(_: Environment, source: Source, found: TemplateAnalysis) -> Iterator[Problem]:
-    """Warn if a capture inside for-each uses one key for every item."""
+    """Warn if a step inside a for-each captures under the same key for several items.
+
+    Only the last item's value would be kept.
+    """
     times: dict[tuple[StackInstance, Path, str | None], int] = {}
     for capture in found.captures:
         key = (capture.instance, capture.path, capture.key)
@@ -93,7 +99,10 @@ def repeated_captures_differ(_: Environment, source: Source, found: TemplateAnal
 def secrets_stay_out_of_arguments(
     _: Environment, source: Source, found: TemplateAnalysis
 ) -> Iterator[Problem]:
-    """Warn if a secret capture becomes an argument of a command, which every user of the machine can see."""
+    """Warn if a secret value that a step captures is used in a command's arguments.
+
+    Every user of the machine can read a process's arguments.
+    """
     secret = {leaf.path for leaf in found.leaves if leaf.step.captures_secret()}
     commands = {leaf.path for leaf in found.leaves if leaf.step.RUNS_COMMAND}
 
@@ -125,7 +134,7 @@ def capture_uses(found: TemplateAnalysis) -> Iterator[CaptureUse]:
 
 
 def captures_in(use: TemplateUse) -> Iterator[tuple[str, str, int]]:
-    """Yield the cluster, key and offset of each capture that a template reads."""
+    """Yield (cluster, key, offset in the text) for each `{{ captures.CLUSTER.KEY }}` in a template."""
     for expression in bound_expressions(use.text, use.scope):
         if expression.words[0] == "captures" and len(expression.words) == 3:
             yield expression.words[1], expression.words[2], expression.start
@@ -153,7 +162,11 @@ def _cycle_problem(
     why: dict[tuple[Node, Node], CaptureUse],
     source: Source,
 ) -> Problem:
-    """Describe a cycle, omitting stacks that are part of it only through list order."""
+    """Build the error for stacks that wait for each other in a cycle.
+
+    The message lists only the stacks that read or capture a value. It omits those that merely lie between
+    them in a cluster's `stacks` list.
+    """
     pairs = list(zip(cycle, (*cycle[1:], cycle[0]), strict=True))
     jumps = [pair for pair in pairs if pair in why]
     corners: list[Node] = []

@@ -68,7 +68,7 @@ def node_counts_take_effect(environment: Environment, source: Source) -> Iterato
 
 
 def metallb_has_addresses(environment: Environment, source: Source) -> Iterator[Problem]:
-    """Warn about a cluster with IPv6 Services, because Forge gives MetalLB only an IPv4 pool."""
+    """Warn about an IPv6 or dual-stack cluster that uses MetalLB, whose pool Forge makes IPv4 only."""
     spec = environment.spec
     balancer = spec.network.load_balancer if spec.network else None
     for index, cluster in enumerate(spec.clusters):
@@ -94,7 +94,7 @@ def _has_pool_step(cluster: Cluster, environment: Environment) -> bool:
 
 
 def subnet_is_large_enough(environment: Environment, source: Source) -> Iterator[Problem]:
-    """Report a subnet that is too small for the pools, nodes, attached services and gateway."""
+    """Report a lab subnet that is too small for the load-balancer pools, nodes, services and gateway."""
     spec = environment.spec
     if spec.network is None or spec.network.subnet is None:
         return

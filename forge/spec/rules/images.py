@@ -14,8 +14,8 @@ def images_have_a_process_without_an_engine(environment: Environment, source: So
     """Report services that need a container, in a lab that must run on the embedded runtime.
 
     A service needs a container if its image has no `process` in spec.images. That is an error if another
-    service has no image. With `provider: embedded` it is only a warning, since --runtime may choose an
-    engine.
+    service has no image, since only the embedded runtime can run such a service. Otherwise, with `provider:
+    embedded`, a service that `up` starts gets a warning, since --runtime may still choose a container engine.
     """
     spec = environment.spec
     if source.is_damaged(("spec", "images")):

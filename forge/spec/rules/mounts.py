@@ -48,7 +48,8 @@ class _FileWriters:
     def why_replaced(self, service: str, source: str) -> str:
         """Return a phrase that says what may replace the mounted file *source* by rename.
 
-        It is empty for a directory, or if no writer is known.
+        It is empty if no writer is known. Other services count as writers only if *source* has a well-known
+        file extension, since it might otherwise be a directory.
         """
         path = posixpath.normpath(source)
         for pattern, who in self.written:
@@ -80,7 +81,10 @@ def _folders_of(path: str) -> Iterator[str]:
 
 
 def _output_patterns(environment: Environment, source: Source) -> Iterator[tuple[re.Pattern[str], str]]:
-    """Yield (path pattern, writer) for each file that Forge replaces by rename."""
+    """Yield a path pattern and a description of the writer for each step output and certificate file.
+
+    Forge replaces these files by rename.
+    """
     for path, step in all_leaf_steps(environment):
         for target in step.output_files().values():
             yield _any_rendering(target), f"the {step.type} step in {source.line(path)}"

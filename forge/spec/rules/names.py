@@ -1,4 +1,4 @@
-"""Check that names are unique and that derived names fit their length limit."""
+"""Check that names are unique, and that the container and node names made from them are short enough."""
 
 from __future__ import annotations
 
@@ -88,7 +88,11 @@ def _too_long(source: Source, what: str, derived: str, path: Path, shorten: str)
 
 
 def _longest_node(prefix: str, cluster: Cluster) -> str:
-    """Return the longest node name. KIND numbers nodes from the second: control-plane, control-plane2."""
+    """Return the longest name among the containers that KIND creates for a cluster.
+
+    KIND numbers nodes from the second (control-plane, control-plane2), and adds a load balancer container if
+    there are several control planes.
+    """
     planes, workers = cluster.nodes.control_planes, cluster.nodes.workers
     role = "control-plane" + (str(planes) if planes > 1 else "")
     # KIND puts a load balancer container in front of several control planes.

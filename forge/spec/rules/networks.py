@@ -1,4 +1,4 @@
-"""Check that services which name each other share a network, and that fixed addresses are usable."""
+"""Check that services which use each other's host names share a network, and check fixed addresses."""
 
 from __future__ import annotations
 

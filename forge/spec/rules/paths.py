@@ -46,7 +46,7 @@ class PathReference:
 
     @property
     def is_generated(self) -> bool:
-        """Whether Forge generates the path, so it may not exist before `up`."""
+        """Whether the lab writes the path or it lies in `.forge`, so that it may not exist before `up`."""
         return self.made or posixpath.normpath(self.path).split("/")[0] == ".forge"
 
 

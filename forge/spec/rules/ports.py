@@ -48,7 +48,10 @@ def ports_do_not_conflict(environment: Environment, source: Source) -> Iterator[
 
 
 def port_conflicts(environment: Environment, source: Source, starting: Collection[str]) -> list[Problem]:
-    """Return the host port conflicts among the clusters, forwards and *starting* services."""
+    """Return the host port conflicts among the clusters, forwards and *starting* services.
+
+    A cluster's port that has no host port is reported too.
+    """
     problems = []
     taken: dict[tuple[int, str, str], _Listener] = {}
     for listener in _listeners(environment, starting):
@@ -99,9 +102,10 @@ def _listeners(environment: Environment, starting: Collection[str]) -> Iterator[
 
 
 def _groups(bind: str | None) -> list[str]:
-    """Return the address keys that must be free for a bind to *bind* to succeed.
+    """Return the keys that must be unclaimed for a port to be bound on the address *bind*.
 
-    A key is a single address, a family such as `v4`, or a family's wildcard such as `all v4`.
+    The keys come from `_claims`. `127.0.0.1` means that this address is bound, `v4` that some IPv4 address
+    is, and `all v4` that the IPv4 wildcard is. A *bind* of None means all addresses.
     """
     if bind is None:
         return ["v4", "v6"]
@@ -113,9 +117,10 @@ def _groups(bind: str | None) -> list[str]:
 
 
 def _claims(bind: str | None) -> list[str]:
-    """Return the address keys, such as `127.0.0.1`, `v4` or `all v4`, that a bind to *bind* takes.
+    """Return the keys that record that a port is bound on the address *bind*, for finding conflicts.
 
-    A later bind to the same port conflicts if `_groups` returns one of these keys for it.
+    `127.0.0.1` means that this address is bound, `v4` that some IPv4 address is, and `all v4` that the IPv4
+    wildcard is. A later bind to the same port conflicts if `_groups` returns one of these keys for it.
     """
     if bind is None:
         return ["v4", "v6", "all v4", "all v6"]

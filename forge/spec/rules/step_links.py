@@ -1,4 +1,4 @@
-"""Work out which steps wait for which, because of `after` and of the files that they read and write.
+"""Work out the dependencies between steps, from a stack's `after` and the files that steps read and write.
 
 Validation and planning both use these links, so they cannot disagree.
 """
@@ -20,7 +20,11 @@ _TEMPLATE = re.compile(r"\{\{.*?\}\}")
 
 
 class StepId(NamedTuple):
-    """A step on a cluster: the position of its stack in the cluster's list, and its own in the stack."""
+    """Identifies one step of one stack on one cluster.
+
+    `position` is the stack's index in the cluster's `stacks` list, and `number` is the step's index in the
+    stack.
+    """
 
     cluster: str
     position: int
@@ -107,7 +111,7 @@ def file_writers(leaves: Iterable[LeafUse]) -> Writers:
 
 
 def file_links(leaves: Iterable[LeafUse], writers: Writers) -> Iterator[Link]:
-    """Yield a link from each step to the steps that write the files that it reads.
+    """Yield a dependency from each step that reads a file to the steps that write that file.
 
     If a step on the reader's own cluster writes the file, only that cluster's earlier steps count.
     """
@@ -134,7 +138,11 @@ def kubeconfig_writers(environment: Environment, writers: Writers) -> dict[str, 
 
 
 def _normal(path: str, scope: Scope) -> str:
-    """Render a path as far as is known before the run. Other templates stay, so equal spellings match."""
+    """Return a normalized file path, with the `{{ }}` templates filled in that are known before the run.
+
+    The other templates stay, without their spaces, so that two steps which write the same template get the
+    same path.
+    """
 
     def rendered(template: re.Match[str]) -> str:
         known = render_static(template[0], scope)

@@ -1,4 +1,4 @@
-"""Check each stack's `after`, and that the steps of different clusters do not wait for each other."""
+"""Check that each stack's `after` names applied stacks, and that steps have no dependency cycle."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Find every template use, once per cluster, stack and for-each item.
+"""Find every `{{ }}` template in a configuration, once for each cluster, stack and for-each item.
 
-Each use carries its scope, with `Unknown` in place of runtime values. The template and capture rules work
-on the result.
+Each one is recorded with the variables that it can read. `Unknown` stands for values that exist only at run
+time. The template and capture rules work on the result.
 """
 
 from __future__ import annotations
@@ -267,7 +267,10 @@ def _in_services(environment: Environment, shared: dict[str, object]) -> Iterato
 
 @dataclass(slots=True)
 class _StackWalker:
-    """Walk the steps of one stack on one cluster. `order` counts the steps visited."""
+    """Collects the templates, captures and written files of one stack on one cluster into `found`.
+
+    `order` counts the steps visited.
+    """
 
     environment: Environment
     files: TemplateReader
@@ -331,7 +334,7 @@ class _StackWalker:
             self.found.writes.append(FileWrite(self.instance, path, posixpath.normpath(name), content))
 
     def _file(self, template: str, path: Path, scope: Scope) -> str:
-        """Record a template file's use and return its text, or an empty string if it is unreadable."""
+        """Record the templates in a step's template file, and return its text, or "" if it is unreadable."""
         name = render_static(template, scope) or ""
         if name not in self.found.texts:
             self.found.texts[name] = self.files.read(name, self.environment.spec.root) if name else None
@@ -343,7 +346,11 @@ class _StackWalker:
         return text or ""
 
     def _items(self, step: ForEachStep, path: Path, scope: Scope) -> list[object]:
-        """Return the for-each items, or one placeholder if the list is unknown."""
+        """Return the items that a for-each step loops over on this cluster.
+
+        If the list is unknown or invalid, the result is the single placeholder `Unknown.ANY`. A list that is
+        missing, too long or not a list is also recorded as a problem.
+        """
         name, cluster = render_static(step.property, scope), scope.get("cluster")
         properties = cluster.get("properties") if isinstance(cluster, Mapping) else None
         if name is None or not isinstance(properties, Mapping):

@@ -39,7 +39,8 @@ def compose_variables_are_not_expanded(_: Environment, source: Source) -> Iterat
 def variables_in_commands_have_a_shell(environment: Environment, source: Source) -> Iterator[Problem]:
     """Warn about a variable, as in `--port $PORT`, in a command that runs without a shell.
 
-    Words with spaces and services with an entrypoint are skipped, because they may be a script or a shell.
+    Only POD_IP and the variables in the service's `env` and `secrets` count. Words with spaces and services
+    with an entrypoint are skipped, because they may be a script or a shell.
     """
     for index, service in enumerate(environment.spec.services):
         words = [word for word in service.command if len(word.split()) == 1]
@@ -76,7 +77,10 @@ def _is_own_script(service: Node) -> bool:
 
 
 def _has_variable(service: Node, name: str) -> bool:
-    """Whether the service's environment may have the variable."""
+    """Whether the environment variable *name* may be set for a service, given as a YAML node.
+
+    That is so if it is in `env` or `secrets`, if it is POD_IP, or if the service has an `envFile`.
+    """
     if name == "POD_IP" or child(service, "envFile") is not None:
         return True
     return any(at(service, (field, name)) is not None for field in ("env", "secrets"))

@@ -1,4 +1,4 @@
-"""Iterate over steps and their strings, with model paths."""
+"""Iterate over the steps of all stacks and the strings in them, each with its path in forge.yaml."""
 
 from __future__ import annotations
 
@@ -32,12 +32,15 @@ def _walk_steps(path: Path, steps: tuple[Step, ...]) -> Iterator[tuple[Path, Ste
 
 
 def field_path(key: str) -> Path:
-    """Convert the key of a step's output, such as `target` or `writes/0`, to a model path."""
+    """Split a step's field reference, such as `writes/0`, into path segments, such as `("writes", 0)`."""
     return tuple(int(part) if part.isdigit() else part for part in key.split("/"))
 
 
 def templated_fields(step: BaseStep, path: Path) -> Iterator[tuple[Path, str]]:
-    """Yield a step's templated strings, `when` first, excluding nested steps."""
+    """Yield the path and text of each string in the fields of a step that may hold templates.
+
+    `when` comes first. The steps inside a for-each are left out.
+    """
     for name in ("when", *type(step).TEMPLATED):
         yield from texts(getattr(step, name), (*path, to_camel(name)))
 
