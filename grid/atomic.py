@@ -48,7 +48,7 @@ def write(path: Path, data: bytes, mode: int, owner: tuple[int, int] | None = No
 
 
 def give_to(descriptor: int, user_id: int, group_id: int) -> None:
-    """Set an open file's user and group, each as far as this process may."""
+    """Change an open file's owner and group, and skip each change that this process may not make."""
     for ids in ((user_id, -1), (-1, group_id)):
         with contextlib.suppress(PermissionError):
             os.chown(descriptor, *ids)

@@ -109,7 +109,10 @@ class EndpointTls(ResourceModel):
 
 
 class SiteSelector(ResourceModel):
-    """Selects GridSites that have all the given labels. The parent field defines the empty selector."""
+    """A label selector for GridSites: a site must have all the given labels.
+
+    The field that holds the selector says what an empty one means.
+    """
 
     match_labels: Mapping[str, str] = Field(
         default_factory=dict, description="The labels that a GridSite must all have."

@@ -27,5 +27,5 @@ def seconds(text: str | None, default: float) -> float:
 
 
 def is_duration(text: str | None) -> bool:
-    """Check that *text* is unset or a valid duration."""
+    """Return whether *text* is None or a valid duration, such as `10s`."""
     return text is None or _SHAPE.fullmatch(text) is not None

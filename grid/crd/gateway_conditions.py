@@ -1,7 +1,8 @@
-"""The conditions of a GridNetwork that say whether its gateways can apply their limits.
+"""Build the GridNetwork conditions about spending limits and the gateways' shared store.
 
-They are `LimitsApplied` and `StoresReachable`, and each is omitted if it does not apply to the network.
-Neither affects `Ready`, because the gateways still route.
+`LimitsApplied` says whether the gateways can count spend against the limits, and `StoresReachable` whether
+they can use the store that shares limits, keys and sessions. Each is omitted if it does not apply to the
+network. Neither affects `Ready`, because the gateways still route.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ STORES_REACHABLE = "StoresReachable"
 _SET_PRICES = 'set prices in its quota filter, where "*" covers all other models and 0 is free'
 
 Statuses = Mapping[tuple[str, str], GatewayStatus | None]
-"""Gateway statuses by the gateway's namespace and name. None means that it does not answer."""
+"""The /status responses of gateways, by namespace and name. None means that a status cannot be read."""
 
 
 def gateway_conditions(network: GridNetwork, statuses: Statuses) -> Iterator[ConditionUpdate]:

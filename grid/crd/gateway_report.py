@@ -19,7 +19,7 @@ Counting further would cause a status write for each read of a failing gateway.
 
 
 class CandidateOutcome(ResourceModel):
-    """What the latest requests met at one candidate."""
+    """The result of a gateway's latest requests to one candidate, which is one model at one provider."""
 
     candidate: str = Field(description="The candidate's stable ID in the overlay.")
     answered: bool = Field(default=False, description="One was answered, and none has failed since.")
@@ -28,7 +28,10 @@ class CandidateOutcome(ResourceModel):
 
 
 class GatewayReport(ResourceModel):
-    """What the gateway says at its statusEndpoint. It is absent without one."""
+    """A gateway's readiness and latest request results, as read from its statusEndpoint.
+
+    The report is absent for a gateway that has no statusEndpoint.
+    """
 
     answers: bool = Field(description="Whether its status can be read.")
     not_ready: tuple[str, ...] = Field(default=(), description="Why it fails its readiness check.")
@@ -81,9 +84,9 @@ def gateway_report(status: GatewayStatus | None, offered: Sequence[Candidate]) -
 
 
 def _unrefuted(outcomes: Sequence[Outcome], offered: Iterable[Candidate]) -> Iterator[Outcome]:
-    """Yield the outcomes, except a gateway's own refusals of a model that has been served since.
+    """Yield the request outcomes, except the gateway's own rejections of a model that was served later.
 
-    One worker or replica may have refused the model before another one served it.
+    One gateway worker or replica may have rejected a request for the model before another one served it.
     """
     names = {each.stable_id: each.name for each in offered}
     answered_at: dict[str | None, float] = {}

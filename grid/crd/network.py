@@ -94,7 +94,10 @@ _Label = Annotated[str, Field(max_length=317, pattern=f"^({_LABEL_PREFIX})?{_LAB
 
 
 class SiteGrant(ResourceModel):
-    """What a discovered site is granted now. It replaces the grant in the site's certificate."""
+    """The region, zone and labels that the administrator assigns to one discovered site.
+
+    They replace the region, zone and labels that the grid's CA wrote into the site's certificate.
+    """
 
     site: Annotated[str, Field(pattern=r"^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$")] = Field(
         description="The site's name."
@@ -105,7 +108,10 @@ class SiteGrant(ResourceModel):
 
 
 class NetworkTrust(ResourceModel):
-    """Trusts each site without pinned certificates by a CA and its name, so that it can renew on its own."""
+    """The CA and DNS domain that identify sites, so that a site can renew its certificate on its own.
+
+    They apply to each site that has no pinned certificates.
+    """
 
     ca_bundle: Annotated[str, Field(min_length=1, max_length=65536)] = Field(
         description="The PEM certificates of the grid's CA; list two during rotation."

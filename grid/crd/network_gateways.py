@@ -10,7 +10,10 @@ from grid.crd.base import Duration, Name, ResourceModel
 
 
 class EndpointTransport(ResourceModel):
-    """Transport security from a gateway to an upstream cluster. A cluster without it is left out."""
+    """Whether a gateway reaches an upstream cluster over mutual TLS or in plaintext.
+
+    A cluster without this setting is left out of the generated configuration.
+    """
 
     mode: Literal["mutual_tls", "plaintext"] = Field(
         description="`mutual_tls` for a provider gateway, `plaintext` for a backend."
@@ -30,9 +33,9 @@ class ClusterEndpoint(ResourceModel):
 
 
 class ConsumerConfig(ResourceModel):
-    """Renders the gateway's upstream clusters from the Active sites into a ConfigMap.
+    """Settings for a generated ConfigMap that lists the gateway's upstream clusters at the Active sites.
 
-    A gateway with the `workload` profile also gets a whole praxis.yaml.
+    For a gateway with the `workload` profile, the ConfigMap also has a complete praxis.yaml.
     """
 
     enabled: bool = Field(default=False, description="Whether to render the ConfigMap.")
@@ -60,7 +63,7 @@ class ConsumerConfig(ResourceModel):
 
 
 class GatewayRef(ResourceModel):
-    """A gateway that receives a routing overlay, ranked as seen from local_site_name."""
+    """A gateway that receives a routing overlay: the providers, ranked for the site local_site_name."""
 
     name: str = Field(description="The gateway's name in its overlay and in that ConfigMap's name.")
     namespace: str = Field(description="The namespace of its overlay ConfigMap.")

@@ -42,7 +42,7 @@ class PressurePolicy(ResourceModel):
 
 
 class AdmissionPolicy(ResourceModel):
-    """Closes overloaded providers to new sessions."""
+    """Settings for when an overloaded provider stops taking new sessions, and when it takes them again."""
 
     mode: Literal["instantaneous", "stabilized"] = Field(
         default="stabilized",
@@ -107,7 +107,7 @@ class TenantBudget(ResourceModel):
 
 
 class BudgetPolicy(ResourceModel):
-    """Tenant budgets."""
+    """The tenants' spending caps, and whether spend is tracked and the caps are enforced."""
 
     mode: Literal["informational", "report", "enforce"] | None = Field(
         default=None,

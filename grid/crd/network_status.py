@@ -59,7 +59,10 @@ class ConsumerConfigStatus(ResourceModel):
 
 
 class BudgetStatus(ResourceModel):
-    """One tenant's cap, and a lower bound of its spend at all sites; zero unless spend is tracked."""
+    """One tenant's spending cap, and a lower bound of its spend at all sites.
+
+    The spend is zero unless budgetPolicy.mode is `report` or `enforce`.
+    """
 
     tenant_id: str = Field(description="The tenant, as the gateways name it.")
     cap_usd: float = Field(description="The tenant's cap in USD.")

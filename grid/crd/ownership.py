@@ -48,7 +48,7 @@ class OwnedMetadata(Metadata):
 
     @property
     def declared(self) -> frozenset[FieldPath]:
-        """The fields that a person or another tool has set."""
+        """The paths of the spec fields and labels that a person or a tool other than the operator has set."""
         return self.theirs | self.last_applied
 
 

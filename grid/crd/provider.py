@@ -35,7 +35,10 @@ class AccessPolicy(ResourceModel):
 
 
 class Auth(ResourceModel):
-    """The credential that the final hop sends. The operator reads it only for modelDiscovery."""
+    """The credential that the last gateway on a request's path sends to the provider.
+
+    The operator itself reads the credential only for modelDiscovery.
+    """
 
     strategy: Literal[
         "api_key", "bearer_token", "custom", "mtls_only", "oauth2", "service_account", "sigv4"
@@ -86,7 +89,10 @@ class HealthCheck(ResourceModel):
 
 
 class SignalNames(ResourceModel):
-    """Metrics to use instead of the built-in ones. Each is a name, or selects as in `name{label="value"}`."""
+    """The Prometheus metrics from which to read the provider's load, instead of the default metrics.
+
+    Each is a metric name, or a selector such as `name{label="value"}`.
+    """
 
     queue_depth: str | None = Field(
         default=None,
@@ -159,7 +165,10 @@ class Model(ResourceModel):
 
 
 class OpenAiModels(ResourceModel):
-    """An OpenAI-compatible model list, read with the provider's token unless `auth` is manual."""
+    """The endpoint that lists the provider's models in the OpenAI format.
+
+    The operator sends the provider's token with the request, unless `auth` is manual.
+    """
 
     endpoint: Name | None = Field(default=None, description="The base URL; the provider's endpoint if unset.")
     path: Name = Field(default="/v1/models", description="The path of the list.")
@@ -167,7 +176,7 @@ class OpenAiModels(ResourceModel):
 
 
 class ModelDiscovery(ResourceModel):
-    """Offers the models that the server lists, beside those in `models`."""
+    """Makes the provider also offer the models that its server lists, in addition to those in `models`."""
 
     open_ai_models: OpenAiModels = Field(default_factory=OpenAiModels)
 

@@ -33,7 +33,10 @@ class GatewayEndpoint(ResourceModel):
 
 
 class SiteTrust(ResourceModel):
-    """The site's pinned certificates, which take the place of its network's `trust`."""
+    """The site's pinned certificate fingerprints, and whether its gossip must be signed.
+
+    A site with pins is verified by them instead of by the CA in its network's `trust`.
+    """
 
     canonical_fingerprints: Annotated[tuple[Fingerprint, ...], Field(min_length=1, max_length=2)] | None = (
         Field(
@@ -94,7 +97,7 @@ class Capabilities(ResourceModel):
 
 
 class GossipedProvider(ResourceModel):
-    """A provider, as its site gossips it."""
+    """A summary of one InferenceProvider at another site, as that site reports it through gossip."""
 
     name: str = Field(description="The InferenceProvider's name at that site.")
     phase: str = Field(description="Its phase there.")

@@ -26,7 +26,7 @@ class SiteSpend(ResourceModel):
 
 
 class SpendSource(ResourceModel):
-    """The last report of one gateway process."""
+    """The spend by tenant that one gateway process last reported to the operator."""
 
     source: str = Field(description="The ID of the gateway process.")
     started_at: Total = Field(description="When the process started, in Unix seconds.")
@@ -40,7 +40,7 @@ class SpendSource(ResourceModel):
 
 
 class RecentSpend(ResourceModel):
-    """A part of this site's spend, and the earliest time at which it can have happened."""
+    """An amount that tenants recently spent through this site, and the earliest time it can date from."""
 
     since: Total = Field(description="None of it was spent before this Unix time.")
     micro_usd: Mapping[str, Mapping[str, Total]] = Field(
@@ -49,7 +49,10 @@ class RecentSpend(ResourceModel):
 
 
 class SpendReceipt(ResourceModel):
-    """The last totals that one leader of another site gossiped."""
+    """A copy of the last spend totals that another site gossiped under one of its operator leaders.
+
+    The copy is sent back to that site after its leader changes, in case it has lost its ledger.
+    """
 
     site: str = Field(description="The site's name.")
     leader_since: Total = Field(description="When that leader started, in Unix seconds.")
@@ -80,7 +83,7 @@ class SpendRecovery(ResourceModel):
 
 
 class SpendLedger(ResourceModel):
-    """The operator's record of spend, from which a new leader continues."""
+    """The tenants' spend totals, which the operator stores so that the next leader can continue counting."""
 
     sites: tuple[SiteSpend, ...] = Field(default=(), description="The spend through each site's gateways.")
     sources: tuple[SpendSource, ...] = Field(

@@ -14,7 +14,10 @@ LIMIT = 2**63 - 1
 """The cap on a counter's value: the largest signed 64-bit integer, which other languages can read."""
 
 MAX_ORIGINS = 256
-"""Maximum slots per counter, as in praxis-proxy's Grid. A typical mesh has tens of sites."""
+"""The most sites that one counter keeps a count for, as in praxis-proxy's Grid.
+
+A typical mesh has tens of sites.
+"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from typing import Generic, TypeVar
 T = TypeVar("T", bound=Hashable)
 
 Dot = tuple[str, int]
-"""Identifies one add as (origin, count). Counts start at 1."""
+"""The id of one add operation on an OR-Set: the site that added, and its count of adds, from 1."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,14 +34,17 @@ class Context:
         return dot[1] <= self.upto.get(dot[0], 0) or dot in self.beyond
 
     def highest(self, origin: str) -> int:
-        """Return the highest count seen from *origin*, or 0."""
+        """Return the highest sequence number among the add operations seen from the site *origin*, or 0."""
         return max([self.upto.get(origin, 0), *(count for o, count in self.beyond if o == origin)])
 
     def with_dots(self, dots: Collection[Dot]) -> Context:
         return self.merge(Context({}, frozenset(dots)))
 
     def merge(self, other: Context) -> Context:
-        """Return the union of both contexts, compacting contiguous dots."""
+        """Return the record of all add operations that either replica has seen.
+
+        Each origin's consecutive counts are folded into its one number in `upto`.
+        """
         upto = {o: max(self.upto.get(o, 0), other.upto.get(o, 0)) for o in {*self.upto, *other.upto}}
         beyond = set()
         for origin, count in sorted(self.beyond | other.beyond):

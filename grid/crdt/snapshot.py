@@ -19,7 +19,7 @@ P = TypeVar("P")
 """The provider record type: any comparable, immutable value."""
 
 MAX_SHARES = 1024
-"""Maximum (network, origin) pairs; equal to the size of the membership table."""
+"""The most site states in a snapshot, one for each (network, site). It equals the membership limit."""
 MAX_PROVIDERS = 4096
 """The most providers in one site's replicated state, including the tombstones of removed ones."""
 MAX_TENANTS = 1024
@@ -31,7 +31,7 @@ ShareKey = tuple[str, str]
 
 @dataclass(frozen=True, slots=True)
 class Capability:
-    """A `model`, `tool` or `agent`, named as in requests."""
+    """A model, tool or agent that a site offers, with the name that requests use for it."""
 
     kind: str
     name: str
@@ -54,7 +54,10 @@ class Share(Generic[P]):
         return {name: r.value for name, r in self.providers.items() if r.value is not None}
 
     def put(self, name: str, record: P | None, revision: int, writer: str) -> Share[P]:
-        """Return a copy with one provider written, or removed if *record* is None."""
+        """Return a copy with the provider *name* set to *record*, or removed if *record* is None.
+
+        The write has no effect unless its (revision, writer) is higher than that of the stored entry.
+        """
         written: Lww[P | None] = Lww(record, revision, writer)
         return self.merge(Share({name: written}))
 

@@ -1,6 +1,7 @@
-"""The KubeApi of a site's folder, which serves objects from memory.
+"""An in-memory stand-in for the Kubernetes API, for a site that is configured by a folder of files.
 
-Each change is written to disk before readers can see it.
+A change to a Grid resource or a ConfigMap is written to disk before readers can see it. Other kinds, such as
+Secrets and Leases, are kept only in memory.
 """
 
 from __future__ import annotations
@@ -248,7 +249,7 @@ class FolderApi:
         self.write_error = ""
 
     def _announce(self, verb: str, key: ObjectKey, stored: StoredObject) -> Document:
-        """Give a change the next resource version, wake the watches, and return the object as served."""
+        """Send an object's change to the watches under a new resource version, and return the object."""
         self._version += 1
         document = stored.served(self._version)
         self._history.append(_Change(self._version, key, WatchEvent(verb, document)))

@@ -123,8 +123,9 @@ def _named_in(content: bytes | str, in_force: Documents) -> tuple[Document, ...]
 
 
 def last_in_force(root: Path, namespace: str) -> dict[ObjectKey, Document]:
-    """Return the resources that an operator last applied here, except the gossip key's Secret.
+    """Return the resources from the site's files that an operator last applied, as saved in `state/`.
 
+    Of the Secrets, only the site's certificate and the credentials are saved, so the gossip key is missing.
     Blocks, and raises StateError if the state cannot be read.
     """
     try:

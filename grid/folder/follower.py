@@ -33,7 +33,7 @@ class FolderFollower:
     _in_force: Contents | None = None
 
     async def run(self) -> None:
-        """Follow edits until cancelled."""
+        """Poll the site's files twice a second and apply their changes, until cancelled."""
         while True:
             await asyncio.sleep(POLL_S)
             await self.poll()

@@ -33,9 +33,10 @@ KEY_PATTERN: Final = r"^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]{0,250}$"
 
 
 class FolderError(Exception):
-    """The error for a site's folder that cannot be used.
+    """A site's folder, or a file in it, cannot be used.
 
-    Each problem names a file and says what to do, and quotes no value.
+    `problems` has one message for each error. A message gives the path, and does not quote a value from the
+    file, which could be a secret.
     """
 
     def __init__(self, *problems: str) -> None:

@@ -66,7 +66,10 @@ _MODELS: Final[dict[str, type[_Manifest]]] = {
 
 
 def parse_manifests(file: str, content: bytes, namespace: str) -> tuple[Document, ...]:
-    """Return the resources in a YAML file. *namespace* is the default of Secrets. Raises FolderError."""
+    """Parse and validate the resources in a YAML file. Raises FolderError if any is invalid.
+
+    *namespace* is given to each Secret that has no namespace of its own.
+    """
     try:
         nodes = list(yaml.compose_all(content, yaml.SafeLoader))
         if sum(_count_values(node, {}) for node in nodes) > _MAX_VALUES:
@@ -107,7 +110,7 @@ def _count_values(node: yaml.Node, counted: dict[int, int]) -> int:
 
 
 def _problems(node: yaml.Node, document: Any) -> Iterator[tuple[int, str]]:
-    """Yield the line and the description of each fault of one document."""
+    """Yield the line number and message of each validation error in one YAML document."""
     if document is None:
         return
     yield from _ambiguities(node)

@@ -61,7 +61,10 @@ def _of_kind(documents: Collection[Document], kind: str) -> list[Document]:
 
 
 def _ca_file(documents: Collection[Document]) -> dict[str, bytes]:
-    """Return a ca.crt with the networks' CAs, so that gateways trust the same ones as the operator."""
+    """Return `{"ca.crt": PEM}` with the CA bundles of all GridNetworks, or {} if none has one.
+
+    With this file, gateways trust the same CAs as the operator.
+    """
     bundles = []
     for network in _of_kind(documents, GRID_NETWORK.name):
         trust = network["spec"].get("trust")

@@ -1,4 +1,4 @@
-"""An object as the merge of two writers' fields: the administrator's files, and the operator."""
+"""Represent a resource in a site's folder as the administrator's fields merged with the operator's."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def key_of(kind: ResourceKind, document: Document) -> ObjectKey:
 
 
 def written_fields(kind: ResourceKind, document: Document) -> Document:
-    """Return a copy of what a client sent, without the status and the fields that the server sets."""
+    """Return a copy of a Kubernetes object without its status and server-set metadata, such as `uid`."""
     fields: Document = {"apiVersion": kind.api_version, "kind": kind.name} | copied(document)
     fields.pop("status", None)
     for name in _SERVER_FIELDS:

@@ -44,7 +44,10 @@ def prepare(root: Path) -> None:
 
 
 def lock(root: Path) -> IO[bytes]:
-    """Claim the folder until the returned file is closed or the process ends. Raises OSError, FolderError."""
+    """Lock a site's folder against other operators, until the returned file is closed or the process ends.
+
+    Raises FolderError if another operator holds the lock, and OSError for other failures.
+    """
     prepare(root)
     file = (root / LOCK).open("ab")
     try:
@@ -56,7 +59,10 @@ def lock(root: Path) -> IO[bytes]:
 
 
 def load(root: Path) -> dict[ObjectKey, StoredObject]:
-    """Read every object. Raises OSError, FolderError."""
+    """Read all objects that the operator has saved in a site's folder.
+
+    Raises StateError if a file is damaged, and OSError if one cannot be read.
+    """
     objects = {}
     for plural in sorted(DURABLE):
         for path in sorted((root / OBJECTS / plural).rglob("*.json")):
@@ -109,7 +115,7 @@ def show_configmap(root: Path, key: ObjectKey, stored: StoredObject) -> None:
 
 
 def remove(root: Path, key: ObjectKey) -> None:
-    """Delete an object and a ConfigMap's files. Raises OSError."""
+    """Delete an object's saved file and, for a ConfigMap, the files written for its keys. Raises OSError."""
     shown = root / CONFIGMAPS / key.namespace / key.name
     if key.plural == CONFIG_MAP.plural and shown.exists():
         shutil.rmtree(shown)

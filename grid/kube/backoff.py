@@ -1,4 +1,4 @@
-"""Exponential backoff with full jitter for API retries, from 1 s to 30 s."""
+"""Exponential backoff for API retries: a random delay below a limit that doubles from 1 s to 30 s."""
 
 from __future__ import annotations
 

@@ -48,7 +48,11 @@ class KubeClient:
         await self._api.close()
 
     async def _reload_credentials(self) -> None:
-        """Re-read token files and certificates and rerun exec plugins, for the caller's next attempt."""
+        """Reload the API credentials from token files, certificates and exec plugins, for later requests.
+
+        This happens at most every two seconds. The old credentials stay if loading fails, or if the
+        kubeconfig points to another API server.
+        """
         now = asyncio.get_running_loop().time()
         if now - self._reloaded_at < _RELOAD_EVERY_S:
             return

@@ -54,7 +54,7 @@ class LeaderElector:
 
     @property
     def is_leader(self) -> bool:
-        """Whether this process renewed the Lease within the renew deadline."""
+        """Whether this replica leads: it renewed the Lease within the renew deadline, and still holds it."""
         return self._renewed_at is not None and self.clock() - self._renewed_at < self.timing.renew_s
 
     @property

@@ -91,7 +91,7 @@ class Reflector:
             self.count += 1
 
     def record_delete(self, namespace: str, name: str) -> None:
-        """Evict an object that we deleted."""
+        """Remove an object from the cache after the operator itself has deleted it."""
         self._written.discard((namespace, name))
         if self.objects.pop((namespace, name), None) is not None:
             self._notify()
@@ -129,9 +129,10 @@ class Reflector:
                 return
 
     def _replace(self, documents: tuple[Document, ...]) -> None:
-        """Replace the cache with a list, even if its versions are lower, as after an etcd restore.
+        """Replace the cached objects with the result of a list call.
 
-        Only our own writes since the list began can be newer than it.
+        Listed objects win even with a lower resourceVersion, as after an etcd restore. Only an object that
+        the operator wrote since the list call began is kept, unless the listed one is newer.
         """
         self.objects = {name: each for name, each in self.objects.items() if name in self._written}
         for document in documents:

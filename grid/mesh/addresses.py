@@ -53,7 +53,10 @@ def split_url(url: str) -> tuple[HostPort, str] | None:
 
 @lru_cache(maxsize=4096)
 def parse_literal(address: str) -> HostPort | None:
-    """Parse a literal IP address, or return None for a host name. Cached: called for every datagram."""
+    """Parse `IP:port` into (IP, port), or return None if it has a host name or is malformed.
+
+    The result is cached, because this is called for every datagram.
+    """
     host_port = split(address)
     return host_port if host_port is not None and is_numeric(host_port[0]) else None
 

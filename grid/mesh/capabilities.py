@@ -1,4 +1,4 @@
-"""Keep a site's models, tools and agents in the OR-Set of its gossiped state."""
+"""Maintain the set of models, tools and agents that a site announces in its gossiped state."""
 
 from __future__ import annotations
 
@@ -50,9 +50,10 @@ def update_capabilities(
 
 
 def restrict_to(capacity: ProviderCapacity, announced: OrSet[Capability]) -> ProviderCapacity:
-    """Return *capacity* without the tools and agents that are not in *announced*.
+    """Return a provider's record without the tools and agents that are missing from *announced*.
 
-    Models are always kept, because older operators announce none.
+    *announced* is the set of capabilities that the provider's site gossips. Models are always kept, because
+    older operators announce none.
     """
     if not capacity.tools and not capacity.agents:
         return capacity

@@ -25,7 +25,10 @@ Count = Annotated[int, msgspec.Meta(ge=0, le=MAX_COUNT)]
 
 
 class _StoredCheckpoint(msgspec.Struct, forbid_unknown_fields=False):
-    """The stored JSON schema. Unknown fields are ignored so that the operator can be downgraded."""
+    """The JSON form of a SWIM node's checkpoint, as it is stored in a ConfigMap.
+
+    Unknown fields are ignored so that the operator can be downgraded.
+    """
 
     version: int
     incarnation: Count

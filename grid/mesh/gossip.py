@@ -53,7 +53,10 @@ from grid.swim.tuning import MAX_INLINE
 REFRESH_S: Final = 10.0
 """The seconds after which unchanged state is published again, so that peers see it as fresh."""
 MIN_PUBLISH_S: Final = 1.0
-"""The fewest seconds between metrics-only updates. Other changes are published at once."""
+"""The fewest seconds between gossip updates in which only load metrics or spend have changed.
+
+A change to a provider's models, health or routing settings is published at once.
+"""
 MIN_LARGE_PUBLISH_S: Final = 5.0
 """The fewest seconds between metrics-only gossip updates if the site's state exceeds one datagram.
 
@@ -153,7 +156,10 @@ class GossipReceiver:
         return self.taken[0] if self.taken and now - self.taken[1] < NAME_CONFLICT_S else ""
 
     def capacities(self) -> tuple[ProviderCapacity, ...]:
-        """Return the capacities of sites that have not left. The tuple is reused until something changes."""
+        """Return the providers that other sites gossip, except those of sites that have left the network.
+
+        The same tuple is returned until a site's membership or gossiped state is updated.
+        """
         if self._all is None:
             offered = sorted(self._offered.items())
             self._all = tuple(each for site, same in offered if not self._has_left(site) for each in same)
@@ -220,9 +226,9 @@ class GossipReceiver:
         return spend != before
 
     def _update_capacities(self, site: str, age_s: float, now: float) -> None:
-        """Decode a site's gossiped providers into its capacities.
+        """Decode the provider records that *site* gossiped, and store them as that site's providers.
 
-        A provider with an invalid record keeps its last one, which goes stale.
+        A provider with an invalid record keeps its last valid one, which goes stale.
         """
         previous = {each.provider: each for each in self._offered.get(site, ())}
         announced = self.heard.snapshot.share(self.network, site).capabilities
@@ -346,7 +352,10 @@ def _without_times(capacity: ProviderCapacity) -> tuple[object, ...]:
 
 
 def _without_metrics(capacity: ProviderCapacity) -> tuple[object, ...]:
-    """Return the provider's fields whose change is gossiped at once, which leave out metric values."""
+    """Return the fields of a provider whose change must be gossiped at once, such as models and health.
+
+    Load metrics are left out, because their updates are rate-limited.
+    """
     return (
         capacity.provider,
         capacity.models,

@@ -65,7 +65,7 @@ class GossipMesh(Protocol):
         ...
 
     def set_spend(self, spend: Mapping[str, SpendGossip]) -> None:
-        """Set the local site's spend by network, for the next `publish`."""
+        """Set the tenant spend that this site gossips in each network, from the next call of `publish`."""
         ...
 
     def name_conflict_updates(self) -> int:

@@ -36,7 +36,7 @@ MAX_NAME: Final = 256
 MAX_RECORD: Final = 64 * 1024
 MAX_CAPABILITIES: Final = 16_384
 MAX_DOTS: Final = 64
-"""The most add ids (dots) that one capability may have in a gossiped state.
+"""The most OR-Set add operations that a gossiped state may list for one model, tool or agent.
 
 One is enough in practice, since only a site itself writes its state.
 """
@@ -110,7 +110,11 @@ def write_state(share: Share[bytes], origin: str) -> bytes:
 
 
 def read_state(payload: bytes, origin: str) -> Share[bytes] | LaneRejection:
-    """Decode a state payload, attributing all spend to *origin*. Never raises."""
+    """Decode the providers, capabilities and spend that the site *origin* gossiped.
+
+    All spend in the payload is attributed to *origin*. An invalid payload returns the reason and never
+    raises.
+    """
     try:
         if _versioned.decode(payload).version != VERSION:
             return LaneRejection.VERSION
@@ -136,7 +140,7 @@ def write_metadata(decoded: SiteMetadata) -> bytes:
 
 
 def read_metadata(payload: bytes) -> SiteMetadata | LaneRejection:
-    """Decode a metadata payload. Never raises."""
+    """Decode a site's gossiped role and location, or return why the payload is invalid. Never raises."""
     try:
         if _versioned.decode(payload).version != VERSION:
             return LaneRejection.VERSION
@@ -149,7 +153,10 @@ def read_metadata(payload: bytes) -> SiteMetadata | LaneRejection:
 
 
 def read_gateway(payload: bytes) -> str | LaneRejection:
-    """Decode a gateway address, which is empty if the site no longer has a gateway. Never raises."""
+    """Decode a site's gossiped gateway address, or return why the payload is invalid. Never raises.
+
+    The address is empty if the site has withdrawn its gateway.
+    """
     try:
         address = payload.decode()
     except UnicodeDecodeError:
@@ -196,7 +203,7 @@ class LaneStore:
             values.pop(origin, None)
 
     def providers(self, origin: str) -> Mapping[str, bytes]:
-        """Return an origin's current provider records by name."""
+        """Return the encoded provider records that the site *origin* gossips, by provider name."""
         return self.snapshot.share(self.network, origin).live
 
     def _handle_state(self, fact: FactReceived) -> bool:

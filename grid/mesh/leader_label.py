@@ -19,14 +19,17 @@ LEADER: Final = "leader"
 
 @dataclass(slots=True)
 class LeaderLabel:
-    """Maintains the leader label. `pod` is our Pod's name; if it is empty, nothing is labelled."""
+    """Keeps the label that the gossip Service selects on the leading operator's Pod only.
+
+    `pod` is this replica's Pod name. If it is empty, nothing is labelled.
+    """
 
     kube: KubeApi
     namespace: str
     pod: str
 
     async def ensure(self) -> None:
-        """Ensure that only our Pod has the label. Raises KubeError."""
+        """Put the leader label on this replica's Pod, and remove it from all others. Raises KubeError."""
         if not self.pod:
             return
         marked = await self.kube.list(POD, self.namespace, {LABEL_MESH: LEADER})

@@ -15,7 +15,11 @@ from grid.seal.trust import CertificateRejection, parse_leaf
 
 
 def site_metadata(site: GridSite | None, server_name: str) -> SiteMetadata:
-    """Build gossip metadata from a GridSite. *server_name* is the fallback from the certificate."""
+    """Return the role, location and TLS server name that this site gossips, from its GridSite.
+
+    *server_name*, the DNS name in the site's certificate, is used unless the GridSite's gateway endpoint has
+    one.
+    """
     if site is None:
         return SiteMetadata(server_name=server_name)
     spec, tls = site.spec, site.endpoint.tls if site.endpoint else None

@@ -42,9 +42,9 @@ from grid.swim.messages import Event, FactReceived, Lane
 log = logging.getLogger("grid.reconcile.meshing")  # the released value of the `log` field
 PASS_S: Final = 1.0
 ISOLATED_S: Final = 10.0
-"""The seconds that a network may have no live peer before NobodyAnswers is reported.
+"""The seconds after a SWIM node starts before its status reports that it has no live peer.
 
-The usual cause is a key mismatch.
+The usual cause of the reason NobodyAnswers is a key mismatch.
 """
 _ISOLATED = (
     "no other site responds: check that the seeds are reachable, that keys and gridIds match, and that this "
@@ -319,7 +319,11 @@ class MeshManager:
 def _current_status(
     found: MeshStatus, session: NetworkSession, now: float, without_tcp: tuple[str, ...]
 ) -> MeshStatus:
-    """Add isolation, name conflicts and TCP failures to a network's key and seed status."""
+    """Return a network's mesh status: *found*, plus the problems that its running SWIM node shows.
+
+    Those are a site name conflict, providers too large to gossip, and peers that cannot be reached over TCP.
+    If no known peer responds, a healthy status is replaced by NobodyAnswers.
+    """
     there = (Membership.ALIVE, Membership.SUSPECT)
     is_alone = session.has_peers and all(m.state not in there for m in session.receiver.members.values())
     if is_alone and found.reason == "Running" and now - session.hosted_at >= ISOLATED_S:

@@ -130,7 +130,11 @@ class NetworkSupervisor:
             await self._reconcile_network(name, config[name], index)
 
     def _remove_unwanted(self, configs: Mapping[str, NetworkConfig], unread: frozenset[str]) -> None:
-        """Leave deleted networks. Silently drop those that lost their swimKeyRef or changed gridId."""
+        """Stop the SWIM nodes of networks that were deleted, lost their swimKeyRef or changed gridId.
+
+        Only for a deleted network are the peers told that this site leaves. Networks in *unread* keep
+        running.
+        """
         for name, session in list(self.sessions.items()):
             config = configs.get(name)
             if config is None and name in unread:

@@ -112,7 +112,7 @@ def reserve_revisions(memory: NodeCheckpoint) -> NodeCheckpoint:
 
 
 def merge_checkpoints(mine: NodeCheckpoint, theirs: NodeCheckpoint) -> NodeCheckpoint:
-    """Merge two checkpoints, taking the higher value of each counter and the peers of *mine*."""
+    """Merge two SWIM checkpoints, taking the higher value of each counter and the peers of *mine*."""
     lanes = {**theirs.revisions, **mine.revisions}
     revisions = {lane: max(mine.revisions.get(lane, 0), theirs.revisions.get(lane, 0)) for lane in lanes}
     return NodeCheckpoint(max(mine.incarnation, theirs.incarnation), revisions, mine.peers)

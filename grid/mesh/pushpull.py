@@ -36,7 +36,7 @@ class FrameTooLarge(Exception):
 
 
 async def push_pull(destination: HostPort, frame: bytes, *alternatives: HostPort) -> bytes:
-    """Send an encrypted frame from an unbound socket and return the response frame.
+    """Send an encrypted gossip frame to a peer over a new TCP connection, and return its response frame.
 
     *alternatives* are the peer's other addresses. Raises OSError, TimeoutError, EOFError or FrameTooLarge.
     """
@@ -51,7 +51,11 @@ async def push_pull(destination: HostPort, frame: bytes, *alternatives: HostPort
 
 
 class PushPullServer:
-    """Serves push/pull connections. `answer` must never raise; `counts` records failures."""
+    """The TCP server with which other sites exchange their full gossip state (push/pull).
+
+    `answer` turns a request frame into the response, and must never raise. `counts` records failed
+    connections.
+    """
 
     def __init__(self, answer: FrameHandler, counts: Counter[str]) -> None:
         self._answer = answer

@@ -46,7 +46,11 @@ class Senders:
 
 
 def _is_on_route(listener: socket.socket, destination: HostPort) -> bool:
-    """Return whether the listener has the source address that the kernel would choose."""
+    """Return whether the listening socket's IP address is a suitable source for sending to *destination*.
+
+    A wildcard address always is, and a loopback address only for a loopback destination. Any other must be
+    the source address that the kernel would choose.
+    """
     bound = ipaddress.ip_address(listener.getsockname()[0])
     if bound.is_unspecified:
         return True

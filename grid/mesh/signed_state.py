@@ -26,7 +26,10 @@ from grid.seal.trust import LeafCertificate, parse_leaf, verify
 from grid.swim.messages import FactReceived, Lane
 
 SIGNED_CONDITION: Final = "StateSigned"
-"""The GridSite condition that remembers, across restarts, that a site signs."""
+"""The type of the GridSite condition that records whether a site's gossip is signed.
+
+Through it, a restarted operator knows that the site has signed before.
+"""
 _CONTEXT: Final = "praxis-grid-state-v1"
 _SIGNATURE_FIELD: Final = 6
 _KEPT_CERTIFICATES: Final = 4
@@ -51,9 +54,10 @@ def sign_state(
 def verify_state(
     state: FactReceived, certificates: Iterable[bytes], grid_id: str
 ) -> dict[Lane, FactReceived]:
-    """Return the signed state, gateway and metadata in a gossiped state, by lane.
+    """Verify the signature on a site's gossiped state, and return the values that the signature covers.
 
-    The result is empty if none of *certificates* verifies the signature.
+    These are the state, gateway address and metadata, keyed by their kind (lane). The result is empty if none
+    of *certificates* verifies the signature.
     """
     try:
         fields = _fields.decode(state.payload)
@@ -90,12 +94,20 @@ REVOKED: Final = SignaturePolicy(required=True)
 
 
 def undeclared_policy(name: str, trust: NetworkTrust | None) -> SignaturePolicy:
-    """Return the policy for a member without a GridSite, in a network with *trust*."""
+    """Return how to verify the gossip of a site that has no GridSite resource.
+
+    If the network has a CA in *trust*, the site must sign with a certificate from it. Otherwise its gossip is
+    accepted unsigned.
+    """
     return UNPINNED if trust is None else SignaturePolicy(required=True, identity=named_identity(name, trust))
 
 
 def signature_policy(site: GridSite, networks: tuple[GridNetwork, ...] = ()) -> SignaturePolicy:
-    """Derive a site's policy from its spec, its networks and its stored StateSigned condition."""
+    """Return which certificates may sign a site's gossip, and whether the site must sign.
+
+    That follows from the GridSite's pins, its networks' CA and revocations, and its stored StateSigned
+    condition.
+    """
     trust = site.spec.trust
     if revoked_by(site, networks):
         return REVOKED
@@ -134,7 +146,7 @@ class OriginVerifier:
     _policy: SignaturePolicy = UNPINNED
 
     def update(self, policy: SignaturePolicy, now: float) -> None:
-        """Recompute `accepted` and `result` after a new fact or policy."""
+        """Verify the site's latest gossip under *policy*, and update `accepted` and `result`."""
         self._update_certificates(policy, now)
         must_sign = policy.required
         if must_sign is None:
@@ -172,7 +184,7 @@ class OriginVerifier:
         return verify_state(state, self._certificates, self.grid_id) if state else {}
 
     def _update_certificates(self, policy: SignaturePolicy, now: float) -> None:
-        """Keep the latest gossiped certificates, newest first, for as long as they are trusted."""
+        """Update the site's last four gossiped certificates, and drop those that *policy* does not trust."""
         if (fact := self.received.get(Lane.CERT)) is None:
             return
         known = self._certificates

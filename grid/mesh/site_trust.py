@@ -17,7 +17,10 @@ _RESOURCE_NAME = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]
 
 
 def is_revoked(name: str, trust: NetworkTrust) -> bool:
-    """Check whether `revokedSites` has a site's name or DNS name, in any case."""
+    """Return whether the network's `revokedSites` lists a site's name or DNS name.
+
+    The entries may be in upper or lower case.
+    """
     return not _lowered(trust.revoked_sites).isdisjoint((name, f"{name}.{trust.domain}"))
 
 
@@ -33,7 +36,10 @@ def _lowered(names: tuple[str, ...]) -> frozenset[str]:
 
 
 def listed_grants(trust: NetworkTrust) -> dict[str, Grant]:
-    """Return the grants in `trust.grants` by site. They count instead of those in certificates."""
+    """Return the region, zone and labels that a network's `trust.grants` assigns to each site.
+
+    They override those in the sites' certificates.
+    """
     found = {}
     for entry in trust.grants:
         labels = dict(label.split("=") for label in entry.labels)

@@ -92,7 +92,7 @@ _extension = msgpack.Decoder(_Extension)
 
 
 def with_spend(state: bytes, spend: SpendGossip) -> bytes:
-    """Return an unsigned state payload with *spend* in it."""
+    """Return the encoded gossip state *state* with the tenants' *spend* added. It must not be signed yet."""
     fields: list[object] = list(_fields.decode(state))
     periods = by_period(spend.cents)
     fields[_ALL_TIME_FIELD] = periods.pop(ALL_TIME, {})
@@ -108,7 +108,7 @@ def with_spend(state: bytes, spend: SpendGossip) -> bytes:
 
 
 def read_spend(state: bytes) -> SpendGossip | None:
-    """Decode the spend of a state payload, signed or not, or return None if it is invalid."""
+    """Decode the tenant spend in a site's gossiped state, signed or not, or return None if it is invalid."""
     try:
         fields = _fields.decode(state)
         all_time = {ALL_TIME: _all_time.decode(fields[_ALL_TIME_FIELD])}

@@ -85,7 +85,7 @@ class InvalidProviderRecord(Exception):
 
 
 def encode_capacities(capacities: Iterable[ProviderCapacity], now: float) -> bytes:
-    """Encode one network's local capacities, sorted by provider name."""
+    """Encode this site's providers for gossip, sorted by name. Only the first 1,024 are included."""
     records = [_record(each, now) for each in sorted(capacities, key=lambda each: each.provider)]
     return msgspec.msgpack.encode(records[:MAX_RECORDS])
 
@@ -157,7 +157,10 @@ def oversized_providers(capacities: Iterable[ProviderCapacity], now: float) -> f
 def decode_capacities(
     data: bytes, network: str, site: str, age_s: float, now: float
 ) -> tuple[ProviderCapacity, ...]:
-    """Decode the capacities that *site* published *age_s* ago. Raises InvalidProviderRecord."""
+    """Decode the provider records that *site* gossiped *age_s* seconds ago.
+
+    Raises InvalidProviderRecord if any record is invalid.
+    """
     try:
         records = _decoder.decode(data)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:

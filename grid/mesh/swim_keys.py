@@ -28,7 +28,10 @@ class KeyProblem:
 
 
 def read_keys(secret: Mapping[str, Any], ref: SecretRef) -> tuple[bytes, ...] | KeyProblem:
-    """Decode a Secret's keys, with the encryption key first."""
+    """Decode the gossip keys in a Secret: the current key, then the previous one if there is one.
+
+    Returns a KeyProblem if the current key is missing, or if a key is not valid base64.
+    """
     where = f"Secret {ref.namespace}/{ref.name}"
     data = secret.get("data") or {}
     name = ref.key or KEY

@@ -43,7 +43,11 @@ class TcpFailures:
         self._failures.setdefault(address, _Failure(now, now)).last_at = now
 
     def due(self, members: Iterable[Member], now: float) -> list[str]:
-        """Return the addresses to try again, longest untried first. Forget those without a live member."""
+        """Return up to four peer addresses at which to retry a failed TCP exchange, longest untried first.
+
+        The result is empty except once in each retry interval. Addresses that no live member has are then
+        forgotten.
+        """
         if not self._failures or now < self._retry_at:
             return []
         self._retry_at = now + self.retry_s

@@ -29,7 +29,10 @@ from grid.swim.tuning import MAX_INLINE
 MAX_NETWORKS: Final = 16
 """The most networks that one transport hosts. Each adds a decryption attempt per datagram."""
 MAX_TASKS: Final = 64
-"""Maximum concurrent DNS lookups and exchanges. Excess work is dropped, and the protocol retries it."""
+"""The most DNS lookups and TCP exchanges of gossip state that may run at once.
+
+Excess work is dropped, and the protocol retries it.
+"""
 MAX_COPIES: Final = 8
 """The most addresses of one host name that a datagram is sent to.
 
@@ -107,7 +110,7 @@ class MeshTransport(asyncio.DatagramProtocol):
     # Networks
 
     def host(self, network: str, node: SwimNode, keyring: Keyring, seeds: Iterable[str]) -> None:
-        """Add a network and contact its seeds. Raises TooManyNetworks."""
+        """Start running a network's SWIM node, and contact its seeds. Raises TooManyNetworks."""
         if network not in self.hosted and len(self.hosted) >= MAX_NETWORKS:
             raise TooManyNetworks(f"cannot host {network}: the limit is {MAX_NETWORKS} networks")
         self.drop(network)
@@ -148,17 +151,24 @@ class MeshTransport(asyncio.DatagramProtocol):
             self._perform(hosted, hosted.node.push(self._loop.time()))
 
     def reseed(self, network: str, seeds: Iterable[str]) -> None:
-        """Replace the seeds that a network contacts while it has no live members."""
+        """Replace a network's seeds, which are the peer addresses through which its SWIM node joins."""
         hosted = self.hosted[network]
         self._perform(hosted, hosted.node.join(seeds, self._loop.time()))
 
     def readvertise(self, network: str, address: str) -> None:
-        """Change the advertised address. Raises EncodeError, changing nothing, if it is invalid."""
+        """Change the address that this site tells a network's peers to reach it at.
+
+        Raises EncodeError, changing nothing, if the address is empty or too long.
+        """
         hosted = self.hosted[network]
         self._perform(hosted, hosted.node.readvertise(address, self._loop.time()))
 
     def age_s(self, network: str, lane: Lane, origin: str) -> float | None:
-        """Return the estimated seconds since *origin* published its value of the kind *lane*, or None."""
+        """Return the estimated seconds since the site *origin* published its latest gossip on *lane*.
+
+        A lane is one kind of gossiped value, such as state or metadata. Returns None if no such value is
+        stored.
+        """
         held = self.hosted[network].node.view.facts.get(lane, origin)
         return None if held is None else max(0.0, self._loop.time() - held.published_at)
 
@@ -300,7 +310,7 @@ class MeshTransport(asyncio.DatagramProtocol):
         task.add_done_callback(self._tasks.discard)
 
     def close(self) -> None:
-        """Stop all networks and tasks without announcing a leave."""
+        """Stop all SWIM nodes and cancel pending I/O, without telling peers that this site leaves."""
         for network in list(self.hosted):
             self.drop(network)
         for task in self._tasks:
@@ -337,9 +347,10 @@ class _BatchReader(asyncio.DatagramProtocol):
 async def open_mesh(
     group: asyncio.TaskGroup, host: str, port: int, report: Report, *, in_pod: bool = False
 ) -> AsyncIterator[MeshTransport]:
-    """Listen on one port for UDP and TCP; port 0 picks a free one. Raises OSError if binding fails.
+    """Open the gossip transport on one port for UDP and TCP, and close it when the block ends.
 
-    *group* runs the exchanges and must outlive the transport.
+    Port 0 picks a free port. *group* runs the transport's tasks and must outlive it. Raises OSError if
+    binding fails.
     """
     tcp, udp = _bind(host, port)
     with suppress(OSError):

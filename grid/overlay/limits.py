@@ -14,9 +14,9 @@ MAX_ROUTED_BYTES = 900_000
 
 
 def allocate_slots(counts: Sequence[int], room: int) -> list[int]:
-    """Divide *room* places in an overlay among capabilities, one at a time in turn.
+    """Share an overlay's *room* candidate slots among its models and tools, round-robin.
 
-    *counts* has each capability's number of candidates, and the result the number that it may keep.
+    *counts* has the number of candidates of each model or tool, and the result the number that each may keep.
     """
     shares, takers = [0] * len(counts), list(range(len(counts)))
     while takers := [number for number in takers if counts[number] > shares[number]][:room]:
@@ -45,9 +45,10 @@ def trim_to_size(
 
 
 def pack_to_size(candidates: Sequence[Candidate], listed_texts: Sequence[str]) -> PackedCandidates | None:
-    """Compress the best-ranked *candidates* that fit in the ConfigMap beside *listed_texts*.
+    """Compress as many of the best-ranked *candidates* as fit in the rest of the overlay's ConfigMap.
 
-    Returns None if none fit.
+    *listed_texts* are the JSON lines of the uncompressed candidates, which take space first. Returns None if
+    none fit.
     """
     room = MAX_ROUTED_BYTES - len("".join(listed_texts).encode())
     kept = sorted(candidates, key=attrgetter("rank"))

@@ -56,7 +56,10 @@ _UNPACED = attrgetter(*(each.name for each in fields(Candidate) if each.name not
 
 @dataclass(slots=True)
 class CachedRanking:
-    """One capability's cached ranking, its inputs, and its lazily serialised candidates."""
+    """The cached ranking of one model's or tool's providers, with the inputs that it came from.
+
+    Its overlay candidates and their JSON lines are built on first use.
+    """
 
     offers: tuple[Offer, ...]
     order: PreviousOrder
@@ -78,7 +81,10 @@ class CachedRanking:
 
 @dataclass(slots=True)
 class OverlayContent:
-    """The candidates that fit in an overlay, with their JSON lines, digest and exclusions."""
+    """The candidates that fit in a gateway's overlay, with their JSON lines and digest.
+
+    It also records what is missing: dropped and duplicate candidates, and unavailable models and routes.
+    """
 
     rankings: list[CachedRanking]
     candidates: tuple[Candidate, ...]
@@ -170,7 +176,10 @@ def _result(overlay: Overlay, content: OverlayContent, *, due: bool) -> Rendered
 
 
 def _can_wait(previous: Overlay, target: OverlayTarget, content: OverlayContent, now: float) -> bool:
-    """Return whether an update can be delayed: *previous* is recent and only metrics have changed."""
+    """Return whether a new overlay can wait: *previous* is under 10 s old, and only rank or load changed.
+
+    It cannot wait if a provider has become heavily overloaded, or has stopped being so.
+    """
     if not 0 <= now - (previous.generated_at or 0.0) < PACE_S or previous.grid_id != target.grid_id:
         return False
     old, new = ({each.stable_id: each for each in one.candidates} for one in (previous, content))
@@ -238,12 +247,10 @@ def _unavailable_models(rankings: Sequence[CachedRanking], cut: Offers) -> Itera
 def _unavailable_routes(
     rankings: Sequence[CachedRanking], unavailable_models: frozenset[str]
 ) -> Iterator[tuple[str, str, bool]]:
-    """Yield (model, cluster, is external) for each route that is down while its model is served.
+    """Yield (model, cluster, is external) for each provider that is down while another serves its model.
 
-    The list is limited to the space that *unavailable_models* leave.
-
-    It lets a gateway distinguish a spending cap on a provider that is down from a misspelt cap, so paid APIs
-    come first.
+    With this list, a gateway can tell a spending cap on a provider that is down from a misspelt cap, so paid
+    APIs come first. The list and *unavailable_models* together are limited to 32,000 bytes.
     """
     down = set()
     for cached in rankings:
@@ -270,7 +277,10 @@ def _are_identical(before: Sequence[CachedRanking], rankings: Sequence[CachedRan
 
 
 def next_revision(previous: Overlay | None, digest: str) -> int:
-    """Return the previous revision, plus one if the digest changed, whichever replica wrote it."""
+    """Return the revision number for an overlay with *digest*: the previous one, plus one if it changed.
+
+    Returns 1 if there is no previous overlay, or if it has no revision.
+    """
     if previous is None or previous.revision is None:
         return 1
     return previous.revision if previous.digest == digest else previous.revision + 1
@@ -291,7 +301,10 @@ def _rank_all(
     previous: Overlay | None,
     cache: RenderCache,
 ) -> list[CachedRanking]:
-    """Rank the offers of every capability, sorted by (kind, name)."""
+    """Rank the providers of each model and tool for one gateway, reusing cached rankings where possible.
+
+    The rankings are returned in order of (kind, name).
+    """
     if cache.previous is not previous:
         cache.previous, cache.orders = previous, _previous_orders(previous)
     kept, cache.rankings = cache.rankings, {}
@@ -312,7 +325,7 @@ def _rank_all(
 
 
 def _previous_orders(previous: Overlay | None) -> dict[Capability, PreviousOrder]:
-    """Return each capability's stable ids in *previous*, sorted by rank."""
+    """Return the candidate ids of each model or tool in the overlay *previous*, best rank first."""
     found: dict[Capability, list[Candidate]] = {}
     for candidate in () if previous is None else previous.candidates:
         found.setdefault((candidate.kind, candidate.name), []).append(candidate)

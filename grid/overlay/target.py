@@ -18,8 +18,9 @@ SHORTEST_MAX_AGE_S = 10.0
 class OverlayTarget:
     """The gateway that an overlay is rendered for.
 
-    site: the consumer site's name. If no such GridSite exists, the view's location is unknown.
-    max_age_s: the seconds for which a rendered overlay is valid.
+    Attributes:
+        site: The name of the gateway's site. If no such GridSite exists, the location in `view` is unknown.
+        max_age_s: The seconds for which a rendered overlay is valid.
     """
 
     grid_id: str

@@ -97,7 +97,10 @@ class LoadSample:
 
 @dataclass(frozen=True, slots=True)
 class AdmissionLimit:
-    """The most permissive admission that a drain, ill health or a stale report allows, whatever the load."""
+    """An admission state that is forced on a provider whatever its load, and the reason for it.
+
+    A drain, failed health checks or a stale report sets such a limit.
+    """
 
     state: Admission
     reason: AdmissionReason
@@ -220,9 +223,10 @@ def is_stable(admitted: AdmissionState, policy: HysteresisPolicy) -> bool:
 
 
 def _apply_limit(admitted: AdmissionState, limit: AdmissionLimit, now: float) -> AdmissionState:
-    """Take the state that a limit such as a drain sets, and reset the count of healthy samples.
+    """Return a provider's admission state under a forced *limit*, such as a drain.
 
-    A new provider stays in AWAITING_SAMPLE under an existing_only limit, so its first sample still opens it.
+    The count of healthy samples is reset. As an exception, a provider that awaits its first load sample is
+    unchanged by an existing_only limit, so that this sample can still open it.
     """
     if admitted.reason is _AWAITING and limit.state is admitted.state:
         return admitted

@@ -83,7 +83,7 @@ def learn(before: LearnedConcurrency, running: int, *, queued: bool, now: float)
 
 
 def with_headroom(count: int) -> int:
-    """Return the next count to try on a server that ran *count* requests without a queue."""
+    """Return a higher concurrency to try, about 25% more, for a server that ran *count* without a queue."""
     return _round_up(count + max(1, count // 4))
 
 

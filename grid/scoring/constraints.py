@@ -41,7 +41,10 @@ def access_policy(offer: Offer, view: GatewayView) -> Refusal | None:
 
 
 def residency(offer: Offer, view: GatewayView) -> Refusal | None:
-    """Restrict a gateway in a sovereignty zone to providers that declare the same zone."""
+    """Reject a provider unless it is in the gateway's sovereignty zone, if the gateway has one.
+
+    Every provider is rejected if the gateway's zone is unknown because of an error with its GridSite.
+    """
     if view.site_error:
         return Refusal.GATEWAY_SITE_UNKNOWN
     zone = view.place.sovereignty_zone
@@ -64,7 +67,10 @@ def lifecycle(offer: Offer, view: GatewayView) -> Refusal | None:  # noqa: ARG00
 
 
 def freshness(offer: Offer, view: GatewayView) -> Refusal | None:  # noqa: ARG001
-    """Reject providers whose report has expired. Admission handles those that are only stale."""
+    """Reject a provider whose last health and load report is so old that it has expired.
+
+    A report that is only stale passes here, and limits the provider's admission state instead.
+    """
     return Refusal.STATE_EXPIRED if offer.freshness is _EXPIRED else None
 
 
@@ -73,7 +79,10 @@ def admission(offer: Offer, view: GatewayView) -> Refusal | None:
 
 
 def refuse(offer: Offer, view: GatewayView) -> Refusal | None:
-    """Return the first constraint's rejection, or None if the offer passes all constraints."""
+    """Return why a provider must be left out of a gateway's overlay, or None if it may be listed.
+
+    The reason is that of the first hard constraint that the provider fails.
+    """
     is_confined = view.place.sovereignty_zone or view.site_error or not view.external_egress
     if not offer.access and not is_confined and _is_open(offer):
         return None  # fast path for the common case
@@ -89,10 +98,7 @@ def refuse(offer: Offer, view: GatewayView) -> Refusal | None:
 
 
 def _is_open(offer: Offer) -> bool:
-    """Return whether an offer passes the constraints that are the same for every gateway.
-
-    It must be trusted, not Unavailable, not expired, and open to at least existing sessions.
-    """
+    """Return whether a provider is trusted, not Unavailable, not expired, and takes existing sessions."""
     return (
         offer.trusted
         and offer.phase is not _UNAVAILABLE

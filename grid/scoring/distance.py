@@ -23,9 +23,10 @@ class SiteLocation:
     sovereignty_zone: str = ""
 
     def narrowed(self, region: str, sovereignty_zone: str) -> SiteLocation:
-        """Return this location, keeping its region and sovereignty zone only if they equal the given ones.
+        """Return where a request is known to stay if this site relays it to a provider outside the grid.
 
-        This is where a request is known to stay if it goes through this site and on to the given place.
+        *region* and *sovereignty_zone* are the provider's. Each is kept only if this site has the same, and
+        the zone is always cleared.
         """
         return SiteLocation(
             self.site,

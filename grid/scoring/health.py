@@ -48,11 +48,12 @@ class HealthThresholds:
 
 @dataclass(frozen=True, slots=True)
 class HealthState:
-    """A health phase with its probe counters.
+    """A provider's health phase, with the counts of health probe results that decide its next change.
 
-    since: when the phase began, in Unix seconds.
-    failures, successes: the current streak.
-    repeats: consecutive results equal to `last`.
+    Attributes:
+        since: When the phase began, in Unix seconds.
+        failures, successes: How many probes in a row have failed or succeeded.
+        repeats: How many results in a row were equal to `last`.
     """
 
     phase: ProviderPhase

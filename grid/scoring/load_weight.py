@@ -32,7 +32,13 @@ _KV_WELL_USED = 0.85
 
 @dataclass(frozen=True, slots=True)
 class LoadWeight:
-    """A provider's `load_percent`, with its last excess backlog and the time since which load is low."""
+    """The percentage of its traffic weight that a provider keeps under load, and the state behind it.
+
+    Attributes:
+        excess: How far its backlog exceeded that of other providers at the last scrape, or 0 if its load was
+            low.
+        calm_since: When the wait for the next increase of `percent` began, or None if it is not recovering.
+    """
 
     percent: int = FULL_PERCENT
     excess: float = 0.0

@@ -1,4 +1,4 @@
-"""The inputs to ranking: a provider's offer and a gateway's view."""
+"""The inputs to ranking: one model or tool at a provider (Offer), and a gateway's situation (GatewayView)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ class Freshness(StrEnum):
 
 
 class GatewayProfile(StrEnum):
-    """How a gateway treats providers with missing data: `external` fails closed, `workload` fails open."""
+    """Whether a gateway sends new sessions to a provider whose load or health is unknown.
+
+    A `workload` gateway does, and an `external` one does not.
+    """
 
     EXTERNAL = "external"
     WORKLOAD = "workload"

@@ -1,4 +1,4 @@
-"""Rank the offers of one capability for one gateway.
+"""Rank the providers (offers) of one model or tool for one gateway, by one of two sort keys.
 
     geographyFirst   admission, tier, score, freshness, stable_id
     scoreFirst       admission, freshness, score, tier, stable_id
@@ -6,7 +6,7 @@
 Stable ids make the order total. Candidates whose scores are within the dead band keep their previous order,
 so metric noise causes no new revision.
 
-Load chooses between providers: if no fresh offer is open, those that only load closed are ranked as open.
+If no provider with a fresh report is open, those that are closed only for overload are ranked as open.
 An open paid API is no reason to keep one of the grid's own servers closed, if that is healthy and has room.
 """
 
@@ -38,7 +38,10 @@ class RoutingOrder(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class RankingPolicy:
-    """A network's ranking settings. `dead_band` is in score units."""
+    """A network's settings for ranking providers: the sort order and the weights of the score.
+
+    `dead_band` is the score difference that two candidates must exceed to swap their previous ranks.
+    """
 
     order: RoutingOrder = RoutingOrder.GEOGRAPHY_FIRST
     weights: Weights = field(default_factory=Weights)
@@ -46,7 +49,7 @@ class RankingPolicy:
 
 
 class ScoredOffer(NamedTuple):
-    """An offer that passed the constraints, with the components of its sort key."""
+    """A provider that a gateway may use for one model or tool, with the values that decide its rank."""
 
     offer: Offer
     admission: Admission
@@ -69,7 +72,7 @@ Row = tuple[int, int, float, int, str, Offer]
 
 @dataclass(frozen=True, slots=True)
 class RankingContext:
-    """A gateway's view, ranking policy and cached locality tiers."""
+    """The inputs that all of one gateway's rankings share: its location, policy and cached locality tiers."""
 
     view: GatewayView
     preference: RankingPolicy
@@ -84,7 +87,7 @@ class RankingContext:
 
 @dataclass(frozen=True, slots=True)
 class Ranking:
-    """One capability's eligible offers, best first, and the excluded ones.
+    """The providers (offers) of one model or tool that a gateway may use, best first, and the excluded ones.
 
     refused: offers rejected by a constraint, sorted by stable id.
     duplicates: offers left out because a ranked one has the same stable id. The most open offer is kept, then
@@ -121,10 +124,11 @@ def rank(
     previous: Mapping[str, int] | None = None,
     context: RankingContext | None = None,
 ) -> Ranking:
-    """Filter and rank the offers of one capability.
+    """Rank the providers of one model or tool for a gateway, leaving out those that fail a constraint.
 
-    previous: ranks by stable id from the gateway's last overlay, if any.
-    context: a reusable context for the same view and preference.
+    Args:
+        previous: The ranks in the gateway's last overlay by stable id, if there was one.
+        context: A reusable context for the same *view* and *preference*.
     """
     context = context or RankingContext(view, preference, TierCache(view.place))
     passed: dict[str, Offer] = {}
@@ -149,11 +153,12 @@ def rank(
 
 
 def _last_resorts(passed: Mapping[str, Offer], view: GatewayView) -> dict[str, Offer]:
-    """Return reopened copies of the closed offers that must serve as a last resort, by stable id.
+    """Return the closed providers that must be opened as a last resort, as open copies by stable id.
 
-    If no fresh offer is open, these are the overloaded offers and all that are marked as last resorts. If an
-    offer outside the grid is open, they are the grid's own healthy servers that would otherwise lose their
-    traffic to it.
+    If no provider with a fresh report is open, these are the overloaded ones and those that `lastResort:
+    healthy` allows. If a provider outside the grid is open, they are the grid's own servers that this setting
+    allows and that are not overloaded, so that their traffic does not go to a paid API. A recovering server
+    then stays closed if another of the grid's servers is open.
     """
     open_offers = [
         each for each in passed.values() if each.freshness is _FRESH and admitted(each, view) is _OPEN
@@ -214,10 +219,11 @@ def _sort(rows: list[Row], preference: RankingPolicy, previous: Mapping[str, int
 
 
 def _sort_with_dead_band(rows: list[Row], dead_band: float, previous: Mapping[str, int]) -> list[Row]:
-    """Insertion-sort from the previous order, with new candidates last.
+    """Sort candidates so that small changes of score do not reorder those of the previous ranking.
 
-    The first two key fields always decide. Within them, an existing candidate overtakes another only by more
-    than the dead band, while comparisons with a new candidate are exact.
+    Admission, and then locality or freshness, always decide first. Among equals, a candidate from *previous*
+    overtakes another only if its score is higher by more than *dead_band*. New candidates are compared
+    exactly.
     """
     first = len(previous)
     order: list[Row] = []

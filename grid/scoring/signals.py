@@ -84,7 +84,7 @@ PRESETS: dict[str, Weights] = {
 
 @dataclass(frozen=True, slots=True)
 class Score:
-    """Each signal's weighted contribution; `total` is their sum."""
+    """A provider's ranking score, split into the weighted part of each signal. `total` is their sum."""
 
     locality: float
     queue_depth: float

@@ -21,7 +21,7 @@ _MAX_CHAIN: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class CaIdentity:
-    """An identity that any certificate for `dns_name` proves, if a CA in the PEM `bundle` issued it."""
+    """The DNS name that a site's certificate must have, and the PEM `bundle` of CAs that may issue it."""
 
     bundle: str
     dns_name: str

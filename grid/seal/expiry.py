@@ -28,7 +28,11 @@ class Expiry:
 
 
 def expiries(chain: Sequence[x509.Certificate], roots: Sequence[x509.Certificate]) -> tuple[Expiry, ...]:
-    """Return the expiry of a chain's leaf, and that of the first of its issuers to expire."""
+    """Return when the leaf certificate of *chain* expires, and when the earliest of its CAs does.
+
+    The CAs are the chain's intermediates and its root in *roots*. If there are none, only the leaf's expiry
+    is returned.
+    """
     found = [_expiry(SITE, chain[0])]
     issuers = list(chain[1:])
     signers = [root for root in roots if root.subject == chain[-1].issuer]

@@ -1,4 +1,4 @@
-"""What the grid's CA grants a site: its region, zone and labels.
+"""Encode and read a grant: the region, zone and labels that the grid's CA puts in a site's certificate.
 
 A grant is a URI such as `urn:praxis-grid:grant:region=eu&label.team=research`. It is the `description` in the
 subject of the certificate that the grid's CA signed, because an alternative name would fall under that
@@ -21,7 +21,10 @@ _LABEL: Final = "label."
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """A site's region, zone and sorted labels. An empty field was not granted."""
+    """The region, zone and sorted labels that the grid's CA or administrator has assigned to a site.
+
+    An empty field was not assigned.
+    """
 
     region: str = ""
     zone: str = ""
@@ -46,7 +49,10 @@ def read_grant(certificate: x509.Certificate) -> Grant:
 
 
 def parse_grant(uri: str) -> Grant:
-    """Parse the result of `Grant.uri`. Raises ValueError."""
+    """Parse a site's region, zone and labels from a `urn:praxis-grid:grant:` URI.
+
+    Raises ValueError if *uri* has another prefix.
+    """
     if not uri.startswith(_PREFIX):
         raise ValueError("not a grant")
     fields = dict(parse_qsl(uri.removeprefix(_PREFIX)))

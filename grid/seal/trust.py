@@ -52,13 +52,19 @@ def fingerprint(der: bytes) -> Fingerprint:
 
 
 def parse_fingerprint(text: str) -> Fingerprint | None:
-    """Normalise a hex pin in either case, with optional colons and `sha256:` prefix. None if invalid."""
+    """Return a SHA-256 certificate fingerprint as 64 lower-case hex digits, or None if *text* is invalid.
+
+    *text* may be in either case, and may have colons and a `sha256:` prefix.
+    """
     plain = text.strip().lower().removeprefix("sha256:").replace(":", "")
     return Fingerprint(plain) if re.fullmatch(r"[0-9a-f]{64}", plain) else None
 
 
 def parse_leaf(pem: bytes) -> LeafCertificate | CertificateRejection:
-    """Parse the first certificate in *pem*. Never raises."""
+    """Parse the first certificate in *pem*, or return why the PEM is rejected. Never raises.
+
+    It is rejected if it is malformed, exceeds 64 KiB or may contain a private key.
+    """
     if len(pem) > MAX_PEM:
         return CertificateRejection.TOO_LARGE
     if _FORBIDDEN in pem.upper():

@@ -22,7 +22,10 @@ That is a sample of a large grid, and soon all of a small one.
 """
 
 SUSPECTS_AT_ONCE = 8
-"""Suspects pinged per period. If a whole region fails, other nodes cover the rest."""
+"""The most suspected members that a node pings in each protocol period.
+
+If a whole region fails, other nodes cover the rest.
+"""
 
 PUSHES_AT_ONCE = 3
 """How many members a large payload is pushed to, which then pass it on.
@@ -78,7 +81,7 @@ class AntiEntropy:
                 self._sender.to_member(MessageKind.PING, member, now)
 
     def join_if_isolated(self, now: float) -> None:
-        """Send join requests if there are no live members."""
+        """Send join requests to seeds and former peers, if no member is live and the backoff has passed."""
         if self._view.table.living:
             self.rejoin.reset()
             return
@@ -87,7 +90,10 @@ class AntiEntropy:
             self._sender.send(OutgoingMessage(MessageKind.JOIN, address), now)
 
     def fetch(self, now: float) -> None:
-        """Fetch announced payloads by push/pull. A short per-address cooldown batches the requests."""
+        """Start TCP exchanges to fetch the large gossip payloads that peers have announced by digest only.
+
+        A short cooldown for each address lets one exchange fetch several payloads.
+        """
         if not self._view.facts.fetches:
             return
         self._cooldowns = {a: until for a, until in self._cooldowns.items() if until > now}
@@ -102,12 +108,14 @@ class AntiEntropy:
         return facts.next_fetch(self._cooldowns) if facts.fetches else None
 
     def compare(self, message: Message, now: float) -> None:
-        """Start a push/pull with the sender if its digest differs from ours.
+        """Start a full state exchange (push/pull) with a message's sender if its digest differs from ours.
 
-        That happens at once if gossip has settled, and otherwise once per interval.
+        While this node's view keeps changing, that happens only once per exchange interval. Exchanges with
+        one address are also rate-limited.
 
-        A node that has never synchronised does not wait. Its welcome may have been lost, as happens while its
-        Service has no endpoint yet, and a grid whose metrics keep changing never settles.
+        A node that has never synchronised does not wait for the interval. The reply to its join may have been
+        lost, as happens while its Service has no endpoint yet, and a grid whose metrics keep changing never
+        settles.
         """
         if message.digest == self._view.digest:
             self._view.agreed_at = now
@@ -134,14 +142,17 @@ class AntiEntropy:
         self.exchange(message.sender.address, now)
 
     def exchange(self, address: str, now: float) -> None:
-        """Start a push/pull, rate-limited per address."""
+        """Start a full state exchange (push/pull) with *address*, unless there was one with it recently."""
         gap_s = self.tuning.exchange_gap_s
         if address in self._exchanged and now - self._exchanged[address] < gap_s:
             return
         self._make_exchange(address, now)
 
     def push(self, now: float) -> None:
-        """Start a push/pull with a few live members. A seed comes first, as seeds accept connections."""
+        """Start a full state exchange (push/pull) with up to three random live members.
+
+        One of them is a seed if any seed is live, since seeds accept connections.
+        """
         living = [member.address for member in self._view.table.living]
         seeds = [address for address in living if address in self.rejoin.seeds]
         chosen = dict.fromkeys((*sample(self._rng, seeds, 1), *sample(self._rng, living, PUSHES_AT_ONCE)))

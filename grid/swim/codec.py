@@ -83,7 +83,7 @@ def encode_fact(fact: Fact) -> bytes:
 
 
 def fact_tail(origin: str, digest: bytes, payload: bytes | None) -> bytes:
-    """Encode a fact's digest, origin and payload, which do not change as it ages."""
+    """Encode the part of a gossiped value that stays the same as it ages: digest, origin site and payload."""
     return digest + encode_name(origin, MAX_SITE) + (payload or b"")
 
 
@@ -109,7 +109,10 @@ def _encode_optional_name(name: str) -> bytes:
 
 
 def sections(updates: Iterable[bytes], facts: Iterable[bytes]) -> bytes:
-    """Wrap encoded updates and facts in sections, omitting empty ones."""
+    """Return the body of a SWIM message: a section of membership updates, and one of gossiped values.
+
+    Both inputs are already encoded. An empty section is omitted.
+    """
     parts = []
     for number, items in ((_UPDATES, b"".join(updates)), (_FACTS, b"".join(facts))):
         if items:
@@ -183,7 +186,10 @@ def _updates(content: bytes) -> Iterable[MemberUpdate]:
 
 @lru_cache(maxsize=8192)
 def _update(raw: bytes) -> MemberUpdate | None:
-    """Decode a membership update. Cached, because the same few thousand recur constantly."""
+    """Decode a membership update, or return None if its state is unknown to this version.
+
+    The result is cached, because the same few thousand updates recur constantly.
+    """
     state, incarnation, instance = _UPDATE.unpack_from(raw)
     site, at = _name(raw, _UPDATE.size, MAX_SITE)
     address, _ = _name(raw, at, MAX_ADDRESS)

@@ -39,7 +39,10 @@ class RetransmitLimit:
 
 
 class BroadcastQueue:
-    """Pending updates ordered by transmit count, then by arrival. `_tiers[n]` has those sent n times."""
+    """A queue of gossip updates to send, least often sent first and then oldest first.
+
+    It holds only each update's key and size. `_tiers[n]` has the updates that were sent n times.
+    """
 
     __slots__ = ("_tiers", "transmits")
 

@@ -21,7 +21,7 @@ from grid.swim.messages import Fact, Lane
 from grid.swim.tuning import MAX_INLINE, MAX_PAYLOAD
 
 Key = tuple[Lane, str]
-"""Identifies a fact as (lane, origin)."""
+"""The key of one gossiped value (fact): its channel (lane) and the site that published it."""
 
 FETCH_TRIES = 5
 """How many times a node tries to fetch a large gossip payload that a peer announced by digest.
@@ -57,11 +57,15 @@ class StoredFact:
         return len(self.payload) <= MAX_INLINE
 
     def encode(self, now: float, *, whole: bool) -> bytes:
-        """Encode the fact. The payload is included if it is small or *whole* is set, as for TCP."""
+        """Encode this gossiped value for a SWIM message.
+
+        The payload is included if it fits a datagram, or if *whole* is set, as for TCP. Otherwise only its
+        digest is.
+        """
         return self._as_bytes(now, inline=whole or self.is_inline)
 
     def encode_digest(self, now: float) -> bytes:
-        """Encode the fact without its payload."""
+        """Encode this gossiped value for a SWIM message, with the payload's digest but not the payload."""
         return self._as_bytes(now, inline=False)
 
     def _as_bytes(self, now: float, *, inline: bool) -> bytes:
@@ -74,7 +78,7 @@ class StoredFact:
 
 @dataclass(slots=True)
 class PendingFetch:
-    """An announced payload that is still to be fetched from `address`."""
+    """A large gossip payload that a peer announced by digest, still to be fetched from `address`."""
 
     revision: int
     address: str
@@ -103,15 +107,19 @@ class FactStore:
         return {h.lane: h.revision for h in self._stored.values() if h.origin == origin}
 
     def publish(self, lane: Lane, origin: str, revision: int, payload: bytes, now: float) -> StoredFact:
-        """Store a local fact. Raises EncodeError, changing nothing, if the payload is too large."""
+        """Store and return a value that this site gossips on the channel *lane*.
+
+        Raises EncodeError, changing nothing, if the payload is too large.
+        """
         if len(payload) > MAX_PAYLOAD:
             raise EncodeError(f"a payload of {len(payload)} bytes exceeds the limit of {MAX_PAYLOAD}")
         return self._store(StoredFact(lane, origin, revision, digest_of(payload), payload, now))
 
     def apply(self, fact: Fact, holder: str, now: float) -> StoredFact | None:
-        """Store and return a received fact, or return None if it is not newer or the store is full.
+        """Store and return a gossiped value (fact) from a peer, or return None if it is not stored.
 
-        If its payload is missing, schedule a fetch from the address *holder* and return None.
+        It is not stored if it is no newer than the stored one, or if the store is full. If only its digest
+        arrived and the stored payload differs, a fetch from the address *holder* is scheduled instead.
         """
         key = (fact.lane, fact.origin)
         stored = self._stored.get(key)
@@ -145,11 +153,17 @@ class FactStore:
         ]
 
     def next_fetch(self, cooldowns: Mapping[str, float]) -> float:
-        """Return the time of the next fetch. *cooldowns* has the earliest allowed time per address."""
+        """Return when the next large gossip payload is due to be fetched. At least one must be pending.
+
+        *cooldowns* has the earliest time at which each peer address may be asked again.
+        """
         return min(max(fetch.next_at, cooldowns.get(fetch.address, 0.0)) for fetch in self.fetches.values())
 
     def due_fetches(self, now: float, again_s: float, cooldowns: Mapping[str, float]) -> list[str]:
-        """Return the addresses to fetch from now, and schedule retries up to FETCH_TRIES."""
+        """Return the peer addresses from which large gossip payloads are due to be fetched now.
+
+        Each such fetch is scheduled again in *again_s* seconds, until it has been tried FETCH_TRIES times.
+        """
         addresses: dict[str, None] = {}
         for key, fetch in list(self.fetches.items()):
             if max(fetch.next_at, cooldowns.get(fetch.address, 0.0)) > now:

@@ -19,7 +19,11 @@ SEQ_MASK = 2**32 - 1
 
 @dataclass(slots=True)
 class PendingProbe:
-    """The current period's probe. `ping_req_at` is None once ping-reqs are sent or unnecessary."""
+    """The ping that this node sent to one member in the current protocol period.
+
+    `ping_req_at` is when to ask other members to probe it indirectly, or None once that is done or
+    unnecessary.
+    """
 
     site: str
     address: str
@@ -31,7 +35,10 @@ class PendingProbe:
 
 @dataclass(frozen=True, slots=True)
 class IndirectProbe:
-    """An indirect probe of site `about`, with the requester's address and sequence number."""
+    """A ping that this node sent to the site `about` on behalf of another member.
+
+    `address` and `seq` are those of the requester, to which an ack is relayed if it arrives before `until`.
+    """
 
     address: str
     seq: int

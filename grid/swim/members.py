@@ -129,13 +129,16 @@ class MembershipList:
             self.digest ^= crc32(encoded)
 
     def oldest_gone(self, before: float = inf) -> str | None:
-        """Return the site with the oldest tombstone, if it was created by *before*."""
+        """Return the member that has been dead or departed the longest.
+
+        Returns None if there is none, or if it was recorded as gone after the time *before*.
+        """
         for site, put_at in self._tombstones.items():
             return site if put_at <= before else None
         return None
 
     def forget(self, site: str) -> None:
-        """Remove a member's tombstone."""
+        """Remove a dead or departed member from the list."""
         del self._tombstones[site]
         del self.members[site]
 

@@ -92,7 +92,10 @@ class WakeAt:
 
 @dataclass(frozen=True, slots=True)
 class StartPushPull:
-    """Request for a push/pull: send the node's `offer` and pass the peer's `answer` to `merge`."""
+    """A SWIM node's request that its transport exchange full state with `address` over TCP (push/pull).
+
+    The transport sends the result of the node's `offer`, and passes the peer's response to its `merge`.
+    """
 
     address: str
 
@@ -141,7 +144,10 @@ class MemberChanged:
 
 @dataclass(frozen=True, slots=True)
 class MemberForgotten:
-    """A member's tombstone expired, and its facts were dropped."""
+    """A dead or departed member was removed from the membership list, with the values that it gossiped.
+
+    That happens when its entry expires, or when a full list needs room for a new member.
+    """
 
     site: str
 

@@ -31,7 +31,10 @@ At 5% packet loss, all copies are lost once in 10**10 times.
 
 @dataclass(frozen=True, slots=True)
 class NodeCheckpoint:
-    """What a node saves for a restart: its counters, and peer addresses with the most useful first."""
+    """The state that a SWIM node saves for a restart: its incarnation, gossip revisions and known peers.
+
+    `peers` has the addresses of live members first.
+    """
 
     incarnation: int
     revisions: Mapping[Lane, int]
@@ -73,7 +76,11 @@ class SwimNode:
     # Called by the transport
 
     def join(self, seeds: Iterable[str], now: float) -> list[Output]:
-        """Contact *seeds* until one responds. Without seeds, wait for peers to join."""
+        """Set the seed addresses, and start contacting them if this node has no live members.
+
+        Attempts repeat with backoff, and also go to previously known peers. With neither seeds nor peers, the
+        node waits for others to join it.
+        """
         self._advance_clock(now)
         self._anti_entropy.rejoin.seeds = tuple(dict.fromkeys(seeds))[:MAX_ADDRESSES]
         self._anti_entropy.rejoin.reset()
@@ -121,7 +128,7 @@ class SwimNode:
         return self._take()
 
     def retune(self, tuning: Tuning) -> None:
-        """Use new protocol parameters from the next period. Running timers are unaffected."""
+        """Switch to new protocol parameters. Timers that are already running keep their deadlines."""
         self._tuning = tuning
         self.view.tuning = self._detector.tuning = self._anti_entropy.tuning = (
             self._anti_entropy.rejoin.tuning
@@ -135,9 +142,10 @@ class SwimNode:
         return self._finish(now)
 
     def publish(self, lane: Lane, payload: bytes, now: float) -> list[Output]:
-        """Gossip a payload immediately. Republishing the same payload resets its age.
+        """Gossip *payload* as this site's new value on the channel *lane*, in the next gossip round.
 
-        Raises EncodeError, changing nothing, if the payload is too large.
+        Republishing the same payload resets its age. Raises EncodeError, changing nothing, if the payload is
+        too large.
         """
         if self.has_left:
             return []
@@ -161,14 +169,20 @@ class SwimNode:
         return self._sender.offer(now, whole=whole)
 
     def answer(self, text: bytes, now: float) -> tuple[bytes, list[Output]]:
-        """Merge a push/pull request, and return the response and the resulting outputs."""
+        """Merge a peer's request for a full state exchange (push/pull), and return the response to send.
+
+        The second result has the I/O requests and events for the transport.
+        """
         outputs, request = self.merge(text, now), decode_exchange(text)
         if isinstance(request, DecodeFailure):
             return self._sender.offer(now), outputs
         return self._sender.reply(request, now), outputs
 
     def merge(self, text: bytes, now: float) -> list[Output]:
-        """Merge a peer's push/pull request or response."""
+        """Merge the members and gossiped values in a peer's full state exchange (push/pull) message.
+
+        The message may be a request or a response. A malformed one is counted and ignored.
+        """
         if self.has_left:
             return []
         self._advance_clock(now)
@@ -185,7 +199,7 @@ class SwimNode:
         return self._finish(now)
 
     def memory(self) -> NodeCheckpoint:
-        """Return the checkpoint to persist, with live peers first."""
+        """Return the counters and peer addresses to save for a restart, with live members first."""
         living = [member.address for member in self.view.table.living]
         peers = tuple(dict.fromkeys((*living, *self._anti_entropy.rejoin.peers)))[:MAX_ADDRESSES]
         return NodeCheckpoint(self.view.me.incarnation, dict(self.view.revisions), peers)
@@ -283,8 +297,9 @@ class SwimNode:
                 self._sender.to_member(MessageKind.GOSSIP, member, now)
 
     def _gossip_targets(self, count: int) -> list[Member]:
-        """Pick live members in shuffled round-robin order, so that all get an update before any gets it
-        twice.
+        """Pick up to *count* live members for the next gossip round.
+
+        They are taken in shuffled round-robin order, so that gossip spreads evenly over the members.
         """
         targets: dict[str, Member] = {}
         for _ in range(2):

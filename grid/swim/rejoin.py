@@ -36,7 +36,11 @@ class RejoinSchedule:
         self._delay_s, self._next_at = self.tuning.rejoin_first_s, None
 
     def burst(self, dead: Iterable[str], own: str, now: float) -> list[str]:
-        """Return the addresses to contact if an attempt is due. Every attempt includes seeds."""
+        """Return the addresses to send join requests to, and back off; or return [] if no attempt is due.
+
+        They are a random sample of the seeds, and another of the *dead* members and remembered peers. The
+        node's *own* address is left out.
+        """
         if self._next_at is not None and now < self._next_at:
             return []
         self._next_at = now + jitter(self._rng, self._delay_s)

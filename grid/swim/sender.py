@@ -18,7 +18,7 @@ from grid.swim.tuning import MAX_EXCHANGE, MAX_OFFER, MAX_TEXT
 from grid.swim.view import MembershipView
 
 WELCOME_MEMBERS = 64
-"""An upper bound on the members that fit in one datagram."""
+"""How many random members a node considers for its reply to a join. No more fit in one datagram."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class OutgoingMessage:
 
 
 class MessageSender:
-    """Appends outgoing datagrams to the node's outputs."""
+    """Builds a SWIM node's outgoing messages, and queues the datagrams for the transport to send."""
 
     __slots__ = ("_rng", "_view")
 
@@ -68,7 +68,10 @@ class MessageSender:
         )
 
     def welcome(self, sender: MemberUpdate, now: float) -> None:
-        """Respond to a join with random members, so that different seeds reveal different ones."""
+        """Reply to a join request with a random sample of the live members.
+
+        The sample is random so that a joining node learns different members from each seed.
+        """
         view = self._view
         outgoing = OutgoingMessage(
             MessageKind.WELCOME, sender.address, 0, sender.site, first=view.update_to_refute(sender)
@@ -82,10 +85,11 @@ class MessageSender:
         view.out.append(SendTo(outgoing.address, start + sections(updates, facts)))
 
     def offer(self, now: float, *, whole: bool = False) -> bytes:
-        """Build a push/pull request with all members, our own facts and the digests of the others.
+        """Build the request of a full state exchange (push/pull), with all members and this site's gossip.
 
-        It always fits MAX_OFFER, which limits what a receiver reads before authentication. With *whole*, our
-        large facts have their payloads too if they fit, for peers that cannot connect to fetch them.
+        Other sites' gossiped values are sent as digests, and so are this site's large ones. With *whole*,
+        those are sent in full if they fit, for peers that cannot connect to fetch them. The request always
+        fits MAX_OFFER, which limits what a receiver reads before authentication.
         """
         site = self._view.me.site
         request = self._exchange(
@@ -126,7 +130,10 @@ class MessageSender:
     def _piggyback(
         self, outgoing: OutgoingMessage, room: int, now: float
     ) -> tuple[list[bytes], list[bytes], int]:
-        """Return the encoded updates and facts to piggyback, and the bytes left."""
+        """Take the pending gossip that fits in *room* bytes of an outgoing message.
+
+        Returns the encoded membership updates, the encoded gossip values (facts), and the bytes left.
+        """
         view = self._view
         updates = [outgoing.first] if outgoing.first else []
         room -= 2 * SECTION_BYTES + sum(map(len, updates))

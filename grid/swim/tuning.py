@@ -20,7 +20,10 @@ MAX_MEMBERS: Final = 1024
 MAX_PAYLOAD: Final = 1024 * 1024
 """Maximum bytes in one gossip payload: a thousand provider records."""
 MAX_INLINE: Final = 900
-"""The largest payload sent inside a datagram. Larger ones are announced by digest."""
+"""The largest gossip payload, in bytes, that is sent inside a datagram.
+
+A larger one is announced by its digest, and transferred over TCP.
+"""
 MAX_ADDRESSES: Final = 64
 """Maximum peer addresses kept for rejoining after isolation."""
 MAX_RELAYS: Final = 1024
@@ -43,9 +46,10 @@ That covers a whole grid of nine.
 MIN_PERIOD_S: Final = 0.05
 MAX_FANOUT: Final = 16
 BACKLOG_PER_TARGET: Final = 12_000
-"""A gossip round is sent to one member for every this many bytes of site state waiting to be sent.
+"""The bytes of site state waiting to be gossiped for which a round goes to one more member.
 
-The configured fanout is the minimum. Each state then goes out five times in 10 s.
+A round goes to at least the configured number of members, and the backlog raises that to at most 32. The
+value is chosen so that each site's state goes out five times in 10 s.
 """
 
 
@@ -141,9 +145,9 @@ def fanout(backlog_bytes: int, tuning: Tuning) -> int:
 
 
 def own_budget(members: int, tuning: Tuning) -> int:
-    """Return the transmit limit for a node's own updates.
+    """Return how many times a node sends each gossip update about itself.
 
-    In a small grid it covers every member, since random gossip occasionally misses one.
+    In a grid of up to nine that is enough for every member, since random gossip occasionally misses one.
     """
     return max(retransmit_budget(members, tuning), min(members - 1, OWN_COPIES))
 
@@ -154,7 +158,11 @@ def dissemination_rounds(members: int) -> float:
 
 
 def exchange_interval(members: int, tuning: Tuning) -> float:
-    """Return the seconds between push/pulls. Each costs O(n), so like memberlist scale by log n above 32."""
+    """Return the seconds between a node's periodic full state exchanges (push/pull).
+
+    An exchange costs more in a larger group, so as in memberlist the interval grows with log n above 32
+    members.
+    """
     return tuning.exchange_interval_s * max(1, 1 + math.ceil(math.log2(max(members, 1) / 32)))
 
 

@@ -99,10 +99,10 @@ class MembershipView:
         return member.encoded if member else None
 
     def update_to_refute(self, update: MemberUpdate) -> bytes | None:
-        """Return our encoded record of a message's sender if the sender needs to refute it, or else None.
+        """Return this node's encoded record of a member if that member must refute it, or else None.
 
-        That is so if our record takes precedence over the sender's own *update*, and shows the sender as
-        suspect, gone, or as another process.
+        *update* is what the member has just said about itself. It must refute the record if the record takes
+        precedence, and shows it as suspect, dead, departed, or as another process with the same name.
         """
         member = self.table.get(update.site)
         if member is None or member.update is update or not member.update.overrides(update):
@@ -126,9 +126,11 @@ class MembershipView:
             self._replace(member.update, update, now)
 
     def apply_from_push_pull(self, update: MemberUpdate, now: float) -> None:
-        """Apply an update from a push/pull, downgrading Dead to Suspect as memberlist does.
+        """Apply a membership update from a peer's full state exchange (push/pull).
 
-        After a partition each side considers the other dead, and those members need time to refute.
+        If it says Dead about a member that is live here, or about this node, it counts only as Suspect, as in
+        memberlist. After a partition each side considers the other dead, and those members need time to
+        refute.
         """
         member = self.table.members.get(update.site)
         lives_here = member is not None and not member.state.is_gone
@@ -154,7 +156,10 @@ class MembershipView:
             self.suspects[site] += late_s
 
     def reap(self, now: float) -> None:
-        """Drop expired tombstones with their facts, and old facts from non-members."""
+        """Forget the members that have been dead or departed for `tombstone_ttl_s`, and what they gossiped.
+
+        Gossiped values of that age from sites that are not members are dropped too.
+        """
         ttl_s = self.tuning.tombstone_ttl_s
         while (oldest := self.table.oldest_gone(before=now - ttl_s)) is not None:
             self._forget(oldest)
@@ -163,7 +168,11 @@ class MembershipView:
             self._forget_facts(origin)
 
     def _add(self, update: MemberUpdate, now: float) -> None:
-        """Add a member, evicting the oldest tombstone if the list is full."""
+        """Add a newly seen member to the membership list, and report it.
+
+        If the list is full, the oldest dead or departed member makes room. If there is none, the new member
+        is ignored.
+        """
         if self.table.is_full:
             oldest = self.table.oldest_gone()
             if oldest is None:
@@ -266,13 +275,20 @@ class MembershipView:
     # Facts
 
     def publish(self, lane: Lane, payload: bytes, revision: int, now: float) -> None:
-        """Store and broadcast a local fact. Raises EncodeError, changing nothing, if it is too large."""
+        """Store this site's new value on the gossip channel *lane*, and queue it for sending.
+
+        Raises EncodeError, changing nothing, if the payload is too large.
+        """
         stored = self.facts.publish(lane, self.me.site, revision, payload, now)
         self.revisions[lane] = revision
         self._broadcast_fact(lane, self.me.site, len(stored.encode(now, whole=False)), now)
 
     def apply_fact(self, fact: Fact, holder: str, now: float) -> None:
-        """Apply a received fact. *holder* is the sender's address, for fetching a missing payload."""
+        """Store a gossiped value (fact) if it is newer than the known one, report it, and pass it on.
+
+        *holder* is the sender's address, for fetching a payload that was announced by digest. A value that
+        this site itself published is not reported, and only restores its stored value or revision.
+        """
         if fact.origin == self.me.site:
             self._apply_own_fact(fact, holder, now)
             return

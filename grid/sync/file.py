@@ -11,7 +11,10 @@ from grid.contract.strict_json import MAX_BYTES
 
 
 def read(path: Path) -> bytes | None:
-    """Read up to MAX_BYTES + 1 bytes, or return None if the file is missing. Raises OSError."""
+    """Return the overlay file's content, or None if it is missing. Raises OSError.
+
+    At most MAX_BYTES + 1 bytes are read, which is enough to tell that a file is too large.
+    """
     _must_be_file(path)
     try:
         with path.open("rb") as file:

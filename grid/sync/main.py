@@ -1,7 +1,7 @@
 """Entry point of `grid-overlay-sync`, which runs until SIGTERM or SIGINT.
 
-Exit codes: 0 after a signal or a successful `--once`, 1 without a valid overlay at start-up, 2 for invalid
-flags.
+It exits with 0 after a signal or a successful `--once`, with 1 if it cannot start or its first sync fails,
+and with 2 for invalid flags.
 """
 
 from __future__ import annotations

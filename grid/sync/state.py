@@ -15,7 +15,7 @@ from grid.contract.reasons import OverlayRejected, RejectReason
 
 
 class SyncOutcome(StrEnum):
-    """The result of a sync step, used as a metric label."""
+    """The result of comparing the overlay file with its ConfigMap or last good content, as a metric label."""
 
     ACCEPTED = "accepted"
     UNCHANGED = "unchanged"
@@ -43,7 +43,10 @@ class SyncState:
 
 @dataclass(frozen=True, slots=True)
 class SyncStep:
-    """The next state, with the bytes to write and the rejection reason (`detail`), if any."""
+    """One decision of overlay-sync: its next state, and the bytes to write to the overlay file, if any.
+
+    `detail` is the reason if the ConfigMap's overlay was rejected.
+    """
 
     state: SyncState
     outcome: SyncOutcome
@@ -84,7 +87,10 @@ def on_delete(state: SyncState) -> SyncStep:
 
 
 def check_drift(state: SyncState, on_disk: bytes | None) -> SyncStep | None:
-    """Return a step that restores the file if it differs from the last good overlay."""
+    """Return a step that rewrites the overlay file if its content *on_disk* is not the last good overlay.
+
+    Returns None if the content matches, or if no overlay has been accepted yet.
+    """
     if state.good is None or on_disk == state.good:
         return None
     return SyncStep(state, SyncOutcome.RESTORED, state.good)

@@ -37,7 +37,7 @@ _SHORT_STREAM_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class OverlaySource:
-    """The ConfigMap key to watch and the scope that its overlay must have."""
+    """The ConfigMap and key to sync to a file, and the network, gateway and site that it must be for."""
 
     namespace: str
     configmap: str
@@ -181,9 +181,9 @@ class OverlaySyncer:
             log.info("overlay seen", extra=fields)
 
     async def _commit(self, step: SyncStep) -> bool:
-        """Write the file if the step asks for it, then adopt its state.
+        """Write a sync step's overlay to the file if it has one, and then make the step's state current.
 
-        Return False if the write fails. A new overlay then stays pending until it is written or superseded.
+        Returns False if the write fails. A new overlay then stays pending until it is written or superseded.
         """
         if step.write is not None and not await self._write(step.write):
             self._pending = step if step.outcome is SyncOutcome.ACCEPTED else self._pending

@@ -21,7 +21,10 @@ log = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class TopologySyncer:
-    """Syncs one topology. `problem` says why the file does not match the ConfigMap, or is empty."""
+    """Copies a gateway's topology (its upstream clusters and routes) from a ConfigMap to a file.
+
+    `problem` says why the file does not match the ConfigMap, or is empty.
+    """
 
     kube: KubeApi
     source: OverlaySource

@@ -79,7 +79,7 @@ class BackgroundLogWriter:
 
 
 def stdout() -> BackgroundLogWriter:
-    """Return a non-blocking log stream for standard output."""
+    """Return a log stream that writes to standard output from a thread, so that logging never blocks."""
     writer = BackgroundLogWriter(raw_stdout())
     atexit.register(writer.drain)
     return writer

@@ -67,7 +67,10 @@ class JsonLines(logging.Formatter):
 
 
 def truncate(value: object) -> object:
-    """Truncate a log value to 512 characters or 32 items. Non-JSON values become strings."""
+    """Shorten a log field's value: a list, tuple or set to 32 items, and text to 512 characters.
+
+    Numbers, booleans and None are unchanged. Any other value, including a dict, becomes text.
+    """
     if value is None or isinstance(value, bool | int | float):
         return value
     if isinstance(value, list | tuple | set | frozenset):

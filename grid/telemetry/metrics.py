@@ -28,7 +28,7 @@ Reading = Callable[[], Mapping[tuple[str, ...], float]]
 
 @dataclass(slots=True)
 class Label:
-    """A metric label and its allowed values, which only configuration can extend."""
+    """A Prometheus label's name and its allowed values. Any other value is recorded as `other`."""
 
     name: str
     values: set[str] = field(default_factory=set)
@@ -59,7 +59,10 @@ class Counter:
         (self._cells.get(labels) or self.cell(*labels)).value += by
 
     def cell(self, *labels: str) -> Cell:
-        """Return the cell for *labels*, which a hot path can keep to skip the lookup in `add`."""
+        """Return the mutable value of the counter series with these label values, creating it if needed.
+
+        A hot path can keep the result to skip the lookup in `add`.
+        """
         return self._cells.setdefault(restrict_labels(self.labels, labels), Cell())
 
     def value(self, *labels: str) -> float:
@@ -212,7 +215,10 @@ class Metrics:
 
 
 def restrict_labels(labels: tuple[Label, ...], values: tuple[str, ...]) -> tuple[str, ...]:
-    """Replace disallowed label values with `other`. Raises ValueError if the count is wrong."""
+    """Return the label *values* with each one that its label does not allow replaced by `other`.
+
+    Raises ValueError if there is not exactly one value for each of *labels*.
+    """
     return tuple(
         value if value in label.values else OTHER for label, value in zip(labels, values, strict=True)
     )
