@@ -19,14 +19,17 @@ from forge.state.lock import host_directory
 
 
 class KeptData(BaseModel, defer_build=True):
-    """The volumes and other data that `down` has kept for one state directory.
+    """A record of the volumes, secrets and CAs that `down` left in place, for one state directory.
+
+    A later `down -v` uses it to find that data, and to tell which of the volumes this folder's labs created.
 
     Attributes:
         root: The folder of forge.yaml.
-        names: By key, the name of each kept volume, secret and authority.
-        made_by: By a volume's name, the id of the lab that created it.
-        own_ids: Those ids that were labs of this state directory.
-        compose_names: By the lab's name of a volume, the volumes of Compose whose data it holds.
+        environment: The lab's name.
+        names: The actual name of each kept volume, secret and CA, by its resource key.
+        made_by: The id of the lab that created each kept volume, by the volume's actual name.
+        own_ids: The ids in `made_by` that belong to labs of this state directory.
+        compose_names: For each volume of the lab, the names under which Docker Compose would store its data.
     """
 
     root: str

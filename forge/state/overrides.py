@@ -23,15 +23,17 @@ It cannot clash with a secret, whose name cannot start with an underscore.
 
 
 class Overrides(BaseModel, defer_build=True):
-    """What the command line has said about a lab.
+    """A lab's command-line flags and Compose names, saved so that later commands see the same lab.
 
     Attributes:
-        compose: `--compose-file`, `--profile` and `--env-file`.
-        on_demand: The services of inactive profiles that a command has started.
-        project: The name of the Compose project as which the lab came up.
-        is_project_chosen: True if flags chose that project, so that a command without them means the default
-            project.
-        volume_names: By the lab's name of a volume, the volumes of Compose whose data it holds.
+        name: The value of `--name`, or None.
+        inputs: The values of `--set`, by input name.
+        compose: The values of `--compose-file`, `--profile` and `--env-file`.
+        on_demand: The services of inactive Compose profiles that a command has started.
+        project: The Compose project name under which the lab was started.
+        is_project_chosen: True if `project` came from a command with Compose flags. A command without them
+            means the default project.
+        volume_names: For each volume of the lab, the names under which Docker Compose would store its data.
     """
 
     name: str | None = None
