@@ -1,9 +1,8 @@
 """Decide whether a request fits under its upstream's caps, its account's and its tenant's budget. No I/O.
 
 A request's cost is known only at its end, so parallel requests could exceed a cap together. Each one
-therefore
-reserves the most that it can cost. A request is sent while the spend plus the other requests' reservations is
-below each cap, so the bill exceeds a cap by one request at most.
+therefore reserves the most that it can cost. A request is sent while the spend plus the other requests'
+reservations is below each cap, so the bill exceeds a cap by one request at most.
 """
 
 from __future__ import annotations

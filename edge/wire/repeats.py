@@ -3,9 +3,9 @@
 The gateway does not use this module, because request IDs and trace headers make real heads differ. It remains
 for code that imports the names of release 0.1.0.
 
-A read matches if it starts at a message boundary and holds exactly
-the head and its declared body; anything else goes to the parser. For a chunked response only the head is
-compared, and `edge.wire.chunks` checks the rest.
+A read matches if it starts at a message boundary and holds exactly the head and its declared body; anything
+else goes to the parser. For a chunked response only the head is compared, and `edge.wire.chunks` checks the
+rest.
 """
 
 from __future__ import annotations

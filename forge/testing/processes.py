@@ -1,8 +1,7 @@
 """Wait for the lab's processes to listen before `praxis-forge test` runs its command, and find their ports.
 
 `up` waits only for published ports, and a Procfile's line gets one only if it spells out `$PORT`. But `npm
-start`
-and `gunicorn app:app` read that variable themselves, and a database has a port of its own.
+start` and `gunicorn app:app` read that variable themselves, and a database has a port of its own.
 """
 
 from __future__ import annotations

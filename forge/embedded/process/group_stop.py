@@ -2,8 +2,7 @@
 
 The first process of `redis-server >>log` or `npm start` is a wrapper that the signal ends at once, while the
 server still saves its data. So the service counts as running until its last process has ended. A process that
-a signal
-handler starts, such as a last backup, gets the rest of the grace period but no signal.
+a signal handler starts, such as a last backup, gets the rest of the grace period but no signal.
 
 Meanwhile the supervisor adopts the orphans. Under Yama, as on Ubuntu, it may only serve the socket calls of
 its descendants, and a worker may need a new connection to hand its job back.

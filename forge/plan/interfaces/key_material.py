@@ -35,8 +35,7 @@ class KeyMaterial(Protocol):
 
         The key is kept while the subject is unchanged. The certificate is reissued near expiry or when its
         lifetime, subject, parent or path length changes.
-        Raises OperationFailed FG0771 if the key is lost or corrupt while
-        leaves that it signed exist.
+        Raises OperationFailed FG0771 if the key is lost or corrupt while leaves that it signed exist.
         """
         ...
 
