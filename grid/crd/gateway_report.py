@@ -22,9 +22,11 @@ class CandidateOutcome(ResourceModel):
     """The result of a gateway's latest requests to one candidate, which is one model at one provider."""
 
     candidate: str = Field(description="The candidate's stable ID in the overlay.")
-    answered: bool = Field(default=False, description="One was answered, and none has failed since.")
-    failures: Count = Field(default=0, description="How many have failed in a row, counted up to 10.")
-    cause: str = Field(default="", description="Why the latest one got no answer, such as `status 401`.")
+    answered: bool = Field(
+        default=False, description="Whether a request succeeded, and none has failed since."
+    )
+    failures: Count = Field(default=0, description="How many requests have failed in a row, up to 10.")
+    cause: str = Field(default="", description="Why the latest request failed, such as `status 401`.")
 
 
 class GatewayReport(ResourceModel):
@@ -33,14 +35,14 @@ class GatewayReport(ResourceModel):
     The report is absent for a gateway that has no statusEndpoint.
     """
 
-    answers: bool = Field(description="Whether its status can be read.")
-    not_ready: tuple[str, ...] = Field(default=(), description="Why it fails its readiness check.")
+    answers: bool = Field(description="Whether the gateway's status can be read.")
+    not_ready: tuple[str, ...] = Field(default=(), description="Why the gateway fails its readiness check.")
     missing_routes: Count = Field(default=0, description="How many of its required models are not open.")
     closed: tuple[str, ...] = Field(
         default=(), description="The models and tools in the overlay for which it takes no new sessions."
     )
     outcomes: tuple[CandidateOutcome, ...] | None = Field(
-        default=None, description="Of the candidates that have had requests; absent up to gateway 0.5.0."
+        default=None, description="One entry per candidate that has had requests; absent up to gateway 0.5.0."
     )
 
     @property

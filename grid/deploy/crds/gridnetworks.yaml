@@ -76,7 +76,7 @@ spec:
                 type: array
                 default: []
                 items:
-                  description: A gateway that receives a routing overlay, ranked as seen from localSiteName.
+                  description: 'A gateway that receives a routing overlay: the providers, ranked for the site localSiteName.'
                   type: object
                   required:
                   - name
@@ -120,8 +120,9 @@ spec:
                       pattern: ^[1-9][0-9]*(ms|s|m|h)$
                       default: 5m
                     consumerConfig:
-                      description: Renders the gateway's upstream clusters from the Active sites into a ConfigMap.
-                        A gateway with the `workload` profile also gets a whole praxis.yaml.
+                      description: Settings for a generated ConfigMap that lists the gateway's upstream clusters
+                        at the Active sites. For a gateway with the `workload` profile, the ConfigMap also has a
+                        complete praxis.yaml.
                       type: object
                       properties:
                         enabled:
@@ -150,8 +151,8 @@ spec:
                                 description: The `host:port` to connect to.
                                 type: string
                               transport:
-                                description: Transport security from a gateway to an upstream cluster. A cluster
-                                  without it is left out.
+                                description: Whether a gateway reaches an upstream cluster over mutual TLS or in
+                                  plaintext. A cluster without this setting is left out of the generated configuration.
                                 type: object
                                 required:
                                 - mode
@@ -284,7 +285,8 @@ spec:
                   message: weights requires strategy combined
                 nullable: true
               admissionPolicy:
-                description: Closes overloaded providers to new sessions.
+                description: Settings for when an overloaded provider stops taking new sessions, and when it takes
+                  them again.
                 type: object
                 properties:
                   mode:
@@ -355,7 +357,7 @@ spec:
                       message: exitThreshold must be less than enterThreshold
                 nullable: true
               budgetPolicy:
-                description: Tenant budgets.
+                description: The tenants' spending caps, and whether spend is tracked and the caps are enforced.
                 type: object
                 properties:
                   mode:
@@ -506,8 +508,8 @@ spec:
                         nullable: true
                     nullable: true
               trust:
-                description: Trusts each site without pinned certificates by a CA and its name, so that it can renew
-                  on its own.
+                description: The CA and DNS domain that identify sites, so that a site can renew its certificate
+                  on its own. They apply to each site that has no pinned certificates.
                 type: object
                 required:
                 - caBundle
@@ -538,7 +540,9 @@ spec:
                     maxItems: 1024
                     default: []
                     items:
-                      description: What a discovered site is granted now. It replaces the grant in the site's certificate.
+                      description: The region, zone and labels that the administrator assigns to one discovered
+                        site. They replace the region, zone and labels that the grid's CA wrote into the site's
+                        certificate.
                       type: object
                       required:
                       - site
@@ -686,16 +690,17 @@ spec:
                       type: integer
                       default: 0
                     report:
-                      description: What the gateway says at its statusEndpoint. It is absent without one.
+                      description: A gateway's readiness and latest request results, as read from its statusEndpoint.
+                        The report is absent for a gateway that has no statusEndpoint.
                       type: object
                       required:
                       - answers
                       properties:
                         answers:
-                          description: Whether its status can be read.
+                          description: Whether the gateway's status can be read.
                           type: boolean
                         notReady:
-                          description: Why it fails its readiness check.
+                          description: Why the gateway fails its readiness check.
                           type: array
                           default: []
                           items:
@@ -713,10 +718,11 @@ spec:
                           items:
                             type: string
                         outcomes:
-                          description: Of the candidates that have had requests; absent up to gateway 0.5.0.
+                          description: One entry per candidate that has had requests; absent up to gateway 0.5.0.
                           type: array
                           items:
-                            description: What the latest requests met at one candidate.
+                            description: The result of a gateway's latest requests to one candidate, which is one
+                              model at one provider.
                             type: object
                             required:
                             - candidate
@@ -725,17 +731,17 @@ spec:
                                 description: The candidate's stable ID in the overlay.
                                 type: string
                               answered:
-                                description: One was answered, and none has failed since.
+                                description: Whether a request succeeded, and none has failed since.
                                 type: boolean
                                 default: false
                               failures:
-                                description: How many have failed in a row, counted up to 10.
+                                description: How many requests have failed in a row, up to 10.
                                 type: integer
                                 minimum: 0
                                 maximum: 4294967295
                                 default: 0
                               cause:
-                                description: Why the latest one got no answer, such as `status 401`.
+                                description: Why the latest request failed, such as `status 401`.
                                 type: string
                                 default: ''
                           nullable: true
@@ -786,8 +792,8 @@ spec:
                 type: array
                 default: []
                 items:
-                  description: One tenant's cap, and a lower bound of its spend at all sites; zero unless spend
-                    is tracked.
+                  description: One tenant's spending cap, and a lower bound of its spend at all sites. The spend
+                    is zero unless budgetPolicy.mode is `report` or `enforce`.
                   type: object
                   required:
                   - tenantId
@@ -812,7 +818,8 @@ spec:
                       type: string
                       nullable: true
               spendLedger:
-                description: The operator's record of spend, from which a new leader continues.
+                description: The tenants' spend totals, which the operator stores so that the next leader can continue
+                  counting.
                 type: object
                 properties:
                   sites:
@@ -858,7 +865,7 @@ spec:
                     type: array
                     default: []
                     items:
-                      description: The last report of one gateway process.
+                      description: The spend by tenant that one gateway process last reported to the operator.
                       type: object
                       required:
                       - source
@@ -893,7 +900,9 @@ spec:
                     minimum: 0
                     default: 0
                   recovery:
-                    description: What lets a site add its spend from before a lost ledger to its spend since.
+                    description: Stored records with which sites restore their spend totals after a ledger is lost
+                      or rolled back. They hold the times of this site's recent spend, and copies of other sites'
+                      totals to send back to them.
                     type: object
                     properties:
                       recent:
@@ -901,7 +910,8 @@ spec:
                         type: array
                         default: []
                         items:
-                          description: A part of this site's spend, and the earliest time at which it can have happened.
+                          description: An amount that tenants recently spent through this site, and the earliest
+                            time it can date from.
                           type: object
                           required:
                           - since
@@ -935,7 +945,9 @@ spec:
                         type: array
                         default: []
                         items:
-                          description: The last totals that one leader of another site gossiped.
+                          description: A copy of the last spend totals that another site gossiped under one of its
+                            operator leaders. The copy is sent back to that site after its leader changes, in case
+                            it has lost its ledger.
                           type: object
                           required:
                           - site

@@ -140,7 +140,8 @@ spec:
                         nullable: true
                 nullable: true
               trust:
-                description: The site's pinned certificates, which take the place of its network's `trust`.
+                description: The site's pinned certificate fingerprints, and whether its gossip must be signed.
+                  A site with pins is verified by them instead of by the CA in its network's `trust`.
                 type: object
                 properties:
                   canonicalFingerprints:
@@ -211,7 +212,8 @@ spec:
                 description: What another site gossips, up to 256 KiB of names.
                 type: array
                 items:
-                  description: A provider, as its site gossips it.
+                  description: A summary of one InferenceProvider at another site, as that site reports it through
+                    gossip.
                   type: object
                   required:
                   - name

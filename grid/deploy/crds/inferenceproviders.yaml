@@ -97,12 +97,13 @@ spec:
                       maximum: 4294967295
                       nullable: true
               modelDiscovery:
-                description: Offers the models that the server lists, beside those in `models`.
+                description: Makes the provider also offer the models that its server lists, in addition to those
+                  in `models`.
                 type: object
                 properties:
                   openAiModels:
-                    description: An OpenAI-compatible model list, read with the provider's token unless `auth` is
-                      manual.
+                    description: The endpoint that lists the provider's models in the OpenAI format. The operator
+                      sends the provider's token with the request, unless `auth` is manual.
                     type: object
                     properties:
                       endpoint:
@@ -210,7 +211,8 @@ spec:
                         additionalProperties:
                           type: string
               auth:
-                description: The credential that the final hop sends. The operator reads it only for modelDiscovery.
+                description: The credential that the last gateway on a request's path sends to the provider. The
+                  operator itself reads the credential only for modelDiscovery.
                 type: object
                 required:
                 - strategy
@@ -408,7 +410,8 @@ spec:
                     maximum: 4294967295
                     nullable: true
                   signalNames:
-                    description: Metrics to use instead of the built-in ones. Each is a name, or selects as in `name{label="value"}`.
+                    description: The Prometheus metrics from which to read the provider's load, instead of the default
+                      metrics. Each is a metric name, or a selector such as `name{label="value"}`.
                     type: object
                     properties:
                       queueDepth:
