@@ -1,4 +1,7 @@
-"""The servers of a short form as clusters, with the filters that prepare a request for each of them."""
+"""Convert the servers of a short-form gateway configuration to upstream clusters and filters.
+
+The filters prepare a request for each of the servers.
+"""
 
 from __future__ import annotations
 

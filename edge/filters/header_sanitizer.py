@@ -20,7 +20,7 @@ _MAX_NAME: Final = 64  # bytes
 
 
 class _FilterMetadata:
-    """Class attributes read by the filter registry and the order check."""
+    """A filter's class attributes, such as its options model, which are read when a chain is built."""
 
     __slots__ = ()
 

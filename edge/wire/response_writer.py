@@ -273,10 +273,11 @@ class ResponseWriter:
         self._last, self._last_framed = piece if len(piece) <= _TAIL_BYTES else piece[-_TAIL_BYTES:], False
 
     def _track_chunks(self, chunks: bytes, data_bytes: int) -> None:
-        """Add the payload of whole HTTP chunks to the bytes sent, and remember its last 1 KiB.
+        """Count the payload of complete HTTP chunks as sent, and remember its last 1 KiB.
 
-        Short input is kept with its chunk framing, and decoded only if it is needed. The first piece of an
-        event stream also calls the handler's `on_first_event`.
+        That tail shows whether a stream breaks off in the middle of an event. Input of up to 1 KiB is stored
+        with its chunk framing, and is decoded only for that check. The first piece of an event stream also
+        calls the handler's `on_first_event`.
         """
         if len(chunks) > _TAIL_BYTES:
             self._track(b"".join(chunk_payloads(chunks)))

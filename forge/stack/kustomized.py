@@ -57,7 +57,10 @@ def build_kustomized(
 
 
 def unused_images(images: Iterable[ImageOverride], built: Sequence[Object]) -> Iterator[str]:
-    """Yield each entry of `images` that has had no effect. kustomize silently ignores a mistyped one."""
+    """Yield the name of each entry in `images` that has had no effect.
+
+    kustomize silently ignores an entry with a mistyped name.
+    """
     used = list(images_in(list(built)))
     for image in images:
         result = re.escape(image.new_name or re.sub(r"[:@][^/]*$", "", image.name))

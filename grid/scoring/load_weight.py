@@ -6,9 +6,10 @@
     1.5 or more, twice in a row    at most 50
     1 or less, for 20 s            one step up: 10, 25, 50, 100
 
-The excess is the backlog beyond twice that of the least loaded provider of the same model. A burst is the
-queue that chance alone causes. Gateways count their own requests and scrapes are old, so only gross
-differences count.
+The excess is a provider's backlog minus twice that of the least loaded provider of the same model. It is
+measured in bursts. A burst is the size of a normal random spike in the queue, which grows with the square
+root of the running requests. Only large differences matter, because scraped metrics lag, and each gateway
+already balances the load by its own request counts.
 """
 
 from __future__ import annotations

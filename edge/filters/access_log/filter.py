@@ -40,7 +40,7 @@ _NO_KEY: Final[_Key] = (b"", b"", None, "", None, None, None, None, None, False)
 
 
 class _FilterMetadata:
-    """Class attributes read by the filter registry and the order check."""
+    """A filter's class attributes, such as its options model, which are read when a chain is built."""
 
     __slots__ = ()
 

@@ -10,7 +10,9 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Responses of 500 and above are always logged.
+    """Options of the `access_log` filter.
+
+    Responses of 500 and above are always logged.
 
     client: how much of the client address is logged.
     sample_rate: the fraction of requests logged.

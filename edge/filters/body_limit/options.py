@@ -10,7 +10,9 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Error status: 413.
+    """Options of the `body_limit` filter.
+
+    Error status: 413.
 
     max_bytes: the largest request body allowed, in bytes.
     """

@@ -32,7 +32,9 @@ class ClusterBreakerOptions(StrictModel):
 
 
 class Options(StrictModel):
-    """Error status: 503.
+    """Options of the `circuit_breaker` filter.
+
+    Error status: 503.
 
     clusters: the breaker of each cluster; an unlisted cluster has none.
     """

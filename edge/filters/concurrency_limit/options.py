@@ -10,7 +10,9 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Needs at least one limit. Error status: 429.
+    """Options of the `concurrency_limit` filter.
+
+    Needs at least one limit. Error status: 429.
 
     max_requests: requests in flight, over all tenants and workers.
     max_per_tenant: requests in flight for one tenant, over all workers.

@@ -12,7 +12,9 @@ Origin = Annotated[str, Field(max_length=300, pattern=r"^(\*|[a-z][a-z0-9+.-]*:/
 
 
 class Options(StrictModel):
-    """Put it before `api_key_auth` and `jwt_auth`, since a preflight carries no key.
+    """Options of the `cors` filter.
+
+    Put it before `api_key_auth` and `jwt_auth`, since a preflight carries no key.
 
     allow_origins: exact origins such as `https://app.example`, or `*` for any.
     max_age_secs: seconds that a browser may cache a preflight.

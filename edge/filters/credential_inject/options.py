@@ -45,7 +45,9 @@ class Credential(StrictModel):
 
 
 class Options(StrictModel):
-    """Error status: 503.
+    """Options of the `credential_inject` filter.
+
+    Error status: 503.
 
     credentials: the providers' tokens; required unless the gateway has a `topology`.
     default: the `namespace/name/key` of the credential for routes that name none, except to a topology's

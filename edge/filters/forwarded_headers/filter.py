@@ -22,7 +22,7 @@ _MAX_CHAIN: Final = 32  # proxy hops; a longer chain is not genuine
 
 
 class _FilterMetadata:
-    """Class attributes read by the filter registry and the order check."""
+    """A filter's class attributes, such as its options model, which are read when a chain is built."""
 
     __slots__ = ()
 

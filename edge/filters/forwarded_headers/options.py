@@ -9,7 +9,9 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """The client address is the last X-Forwarded-For entry that is not a trusted proxy.
+    """Options of the `forwarded_headers` filter.
+
+    The client address is the last X-Forwarded-For entry that is not a trusted proxy.
 
     trusted_proxies: the CIDRs of peers whose forwarding headers are kept.
     use_standard_header: also write `Forwarded` (RFC 7239).

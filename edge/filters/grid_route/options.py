@@ -228,7 +228,9 @@ class LogicalModelOptions(StrictModel):
 
 
 class Options(StrictModel):
-    """Needs `overlay_file` or `candidates`. Error statuses: 400, 403, 404, 429, 503.
+    """Options of the `grid_route` filter.
+
+    Needs `overlay_file` or `candidates`. Error statuses: 400, 403, 404, 429, 503.
 
     candidates: a static ranked list, as an alternative to `overlay_file`.
     local_site: this gateway's site; required with `candidates`, while an overlay supplies its own.

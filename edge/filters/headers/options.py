@@ -9,7 +9,9 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Changes apply in the order remove, set, add.
+    """Options of the `headers` filter.
+
+    Changes apply in the order remove, set, add.
 
     request_add: request headers to add, keeping existing values.
     request_set: request headers to set, replacing existing values.

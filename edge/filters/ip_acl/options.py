@@ -9,7 +9,9 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Needs `allow` or `deny`. Error status: 403.
+    """Options of the `ip_acl` filter.
+
+    Needs `allow` or `deny`. Error status: 403.
 
     allow: the only CIDRs that pass. If it is set, `deny` is ignored.
     deny: the CIDRs that are refused.

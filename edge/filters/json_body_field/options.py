@@ -24,7 +24,9 @@ class FieldMapping(StrictModel):
 
 
 class Options(StrictModel):
-    """Needs `field` and `header`, or `fields`. Error statuses: 400, 413.
+    """Options of the `json_body_field` filter.
+
+    Needs `field` and `header`, or `fields`. Error statuses: 400, 413.
 
     field: the top-level field to read.
     header: the request header that gets its value.

@@ -9,7 +9,9 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Error statuses: 404 if no filter chose a cluster, 502, 503, 504.
+    """Options of the `load_balancer` filter.
+
+    Error statuses: 404 if no filter chose a cluster, 502, 503, 504.
 
     clusters: clusters in addition to the top-level ones, or repeating them without health checks.
     """

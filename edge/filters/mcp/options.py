@@ -11,7 +11,9 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Error statuses: 400, 403, 405. A request with an `Origin` needs a `cors` filter that allows it.
+    """Options of the `mcp` filter.
+
+    Error statuses: 400, 403, 405. A request with an `Origin` needs a `cors` filter that allows it.
 
     path: the path of the MCP endpoint.
     on_invalid: whether a POST that is not a valid message gets 400, or passes on as an ordinary request.

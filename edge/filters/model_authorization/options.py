@@ -12,7 +12,9 @@ Pattern = Annotated[str, Field(min_length=1, max_length=256)]
 
 
 class Options(StrictModel):
-    """In a pattern, `*` matches anything. Error status: 403.
+    """Options of the `model_authorization` filter.
+
+    In a pattern, `*` matches anything. Error status: 403.
 
     tenants: the model patterns that each tenant may use.
     default: the model patterns for unlisted tenants.

@@ -18,7 +18,7 @@ _CACHE_SIZE: Final = 1024  # certificates; a grid has a few dozen gateways, each
 
 
 class _FilterMetadata:
-    """Class attributes read by the filter registry and the order check."""
+    """A filter's class attributes, such as its options model, which are read when a chain is built."""
 
     __slots__ = ()
 

@@ -37,7 +37,9 @@ class TrustedPeer(StrictModel):
 
 
 class Options(StrictModel):
-    """Must be first in its chain, on listeners that require a client certificate. Error status: 403.
+    """Options of the `peer_identity_trust` filter.
+
+    Must be first in its chain, on listeners that require a client certificate. Error status: 403.
 
     trusted_peers: a certificate must match all fields of one of these.
     topology_peers: also admit the sites that the topology files list, which follow the GridNetwork's `trust`.

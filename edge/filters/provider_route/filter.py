@@ -69,7 +69,7 @@ The network ID b"" is for requests from edges that send none, and None is for ro
 
 
 class _FilterMetadata:
-    """Class attributes read by the filter registry and the order check."""
+    """A filter's class attributes, such as its options model, which are read when a chain is built."""
 
     __slots__ = ()
 

@@ -92,7 +92,9 @@ class RouteOptions(StrictModel):
 
 
 class Options(StrictModel):
-    """Needs `peer_identity_trust` first in its chain. Error statuses: 400, 403, 404, 429.
+    """Options of the `provider_route` filter.
+
+    Needs `peer_identity_trust` first in its chain. Error statuses: 400, 403, 404, 429.
 
     provider_id: sent to the backend in `x-ai-provider-attribution`.
     model_header: ignored; the model comes from `json_body_field`.

@@ -73,7 +73,7 @@ class Charge:
 
 
 class _FilterMetadata:
-    """Class attributes read by the filter registry and the order check."""
+    """A filter's class attributes, such as its options model, which are read when a chain is built."""
 
     __slots__ = ()
 

@@ -25,7 +25,9 @@ class Limits(StrictModel):
 
 
 class Options(StrictModel):
-    """Needs `default`, `tenants` or `prices`. Error statuses: 429, 503.
+    """Options of the `quota` filter.
+
+    Needs `default`, `tenants` or `prices`. Error statuses: 429, 503.
 
     window_secs: the length of a window in seconds; windows are aligned to Unix time.
     default: the limits of each unlisted tenant. An omitted limit is unlimited.

@@ -10,7 +10,9 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Error status: 429.
+    """Options of the `rate_limit` filter.
+
+    Error status: 429.
 
     mode: one bucket for all requests, for each client address or for each tenant.
     rate: requests per second.

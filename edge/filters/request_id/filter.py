@@ -18,7 +18,7 @@ _VALID_ID: Final = re.compile(rb"[A-Za-z0-9._:-]{1,128}")
 
 
 class _FilterMetadata:
-    """Class attributes read by the filter registry and the order check."""
+    """A filter's class attributes, such as its options model, which are read when a chain is built."""
 
     __slots__ = ()
 

@@ -7,7 +7,9 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """A valid ID has 1 to 128 letters, digits or `._:-`.
+    """Options of the `request_id` filter.
+
+    A valid ID has 1 to 128 letters, digits or `._:-`.
 
     header_name: the request and response header with the ID.
     trust_client: keep a valid ID sent by the client.

@@ -49,7 +49,7 @@ class RouteMatcher:
 
 
 class _FilterMetadata:
-    """Class attributes read by the filter registry and the order check."""
+    """A filter's class attributes, such as its options model, which are read when a chain is built."""
 
     __slots__ = ()
 

@@ -42,7 +42,9 @@ class RouteOptions(StrictModel):
 
 
 class Options(StrictModel):
-    """Exact paths win, then longer prefixes, then more constraints. Error status: 404.
+    """Options of the `router` filter.
+
+    Exact paths win, then longer prefixes, then more constraints. Error status: 404.
 
     routes: each has `path` or `path_prefix`. Among equals, the first wins.
     """

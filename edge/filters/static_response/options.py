@@ -11,7 +11,9 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Without `conditions`, it must be last in its chain.
+    """Options of the `static_response` filter.
+
+    Without `conditions`, it must be last in its chain.
 
     status: the response's HTTP status.
     headers: the response's headers.

@@ -14,7 +14,7 @@ from edge.filters.timeout.options import Options
 
 
 class _FilterMetadata:
-    """Class attributes read by the filter registry and the order check."""
+    """A filter's class attributes, such as its options model, which are read when a chain is built."""
 
     __slots__ = ()
 

@@ -7,7 +7,9 @@ from edge.config.values import Millis
 
 
 class Options(StrictModel):
-    """Error status: 504.
+    """Options of the `timeout` filter.
+
+    Error status: 504.
 
     timeout_ms: milliseconds to wait for the response head, if less than the cluster's
         `first_byte_timeout_ms`.

@@ -35,7 +35,7 @@ _RANDOM: Final = 2  # Level 2: the trace ID is random. Other flags must not be p
 
 
 class _FilterMetadata:
-    """Class attributes read by the filter registry and the order check."""
+    """A filter's class attributes, such as its options model, which are read when a chain is built."""
 
     __slots__ = ()
 

@@ -12,7 +12,9 @@ from edge.config.strict import StrictModel
 
 
 class Options(StrictModel):
-    """Needs the `otlp` extra.
+    """Options of the `tracing` filter.
+
+    Needs the `otlp` extra.
 
     endpoint: the collector's OTLP/HTTP URL, including `/v1/traces`.
     service_name: the `service.name` of the spans.

@@ -50,7 +50,9 @@ class ClusterRewrite(StrictModel):
 
 
 class Options(StrictModel):
-    """Responses are unchanged. Error statuses: 400, 404.
+    """Options of the `upstream_rewrite` filter.
+
+    Responses are unchanged. Error statuses: 400, 404.
 
     clusters: the rewrites for each cluster; requests to others are unchanged.
     allow_background: false refuses a response with `background: true`, for a gateway that cannot retrieve it.

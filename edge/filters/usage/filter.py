@@ -54,7 +54,7 @@ _ALL_THAT_IS_LEFT_USD: Final = 1e9
 
 
 class _FilterMetadata:
-    """Class attributes read by the filter registry and the order check."""
+    """A filter's class attributes, such as its options model, which are read when a chain is built."""
 
     __slots__ = ()
 

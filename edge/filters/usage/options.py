@@ -63,7 +63,9 @@ class PaidModel(Spending):
 
 
 class Options(StrictModel):
-    """Put it after routing and before `upstream_rewrite`. Error statuses: 429, 503.
+    """Options of the `usage` filter.
+
+    Put it after routing and before `upstream_rewrite`. Error statuses: 429, 503.
 
     file: the SQLite file that keeps usage by day, key and model across restarts, for `praxis-edge usage`.
     request_usage: the clusters that are asked for the usage of streams, or `*` for all, besides the priced

@@ -187,7 +187,8 @@ class Switch:
     def report(self) -> dict[str, object]:
         """Return the delays, loss and cuts in effect between services, and the traffic that escapes them.
 
-        `paths` has their settings, and `used` the time at which each pair of services last had traffic.
+        `paths` has their settings. `used` has the time at which each pair of services last connected, sent a
+        datagram, or had a connection open while the settings were reread.
         `unseen` says, by service, why some traffic is not intercepted. `localhost` lists the connections
         between services that went through the machine's localhost. `host` says, by service, why traffic from
         this machine escapes a fault.

@@ -366,8 +366,7 @@ def _next_command(task: StepTask, release: HelmRelease, arguments: list[str], *,
     """Delete the hooks left by failed attempts, and return the helm command line for the next attempt.
 
     That is `helm install --replace` if the lab's release has only failed or was uninstalled, and otherwise
-    `helm upgrade
-    --install`. For a release that is not *owned*, nothing is deleted.
+    `helm upgrade --install`. For a release that is not *owned*, nothing is deleted.
     """
     if not owned:
         return ["helm", "upgrade", "--install", *arguments]

@@ -48,7 +48,10 @@ _OTHER_FORMAT = re.compile(rb'\s*+(?:[\[<]|\{\s*+(?:\}|"[^"]*+"\s*+:))')
 
 
 class ScrapeRejected(Exception):
-    """A metrics response is unusable. The previous sample stays in use until it is stale."""
+    """A metrics response is unusable, or the credentials for a scrape or health check are.
+
+    A provider's previous metrics sample stays in use until it is stale.
+    """
 
     def __init__(self, reason: ScrapeReason) -> None:
         super().__init__(reason)

@@ -1,6 +1,6 @@
 """The Service strategy: defaults, cluster IP and node port allocation, and update rules.
 
-An address stays allocated as long as its Service exists.
+A cluster IP or node port stays allocated as long as a stored Service lists it.
 """
 
 from __future__ import annotations

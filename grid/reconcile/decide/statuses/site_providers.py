@@ -1,4 +1,4 @@
-"""List in a GridSite's status the providers that the site gossips, also those that no gateway can use."""
+"""List in a GridSite's status the providers that the site gossips, even those that no gateway can use."""
 
 from __future__ import annotations
 
