@@ -146,7 +146,7 @@ lint: $(TOOLS) site ## formatting, lint, types, import contracts, the manual's l
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 
-docs: $(TOOLS) ## regenerate docs/reference
+docs: $(TOOLS) ## regenerate docs/reference and the CRDs
 	$(BIN)/python -m tests.reference
 
 site: $(TOOLS) ## build the manual into .site; a broken link fails it

@@ -1,4 +1,4 @@
-"""Generate docs/reference from the models: `make docs`."""
+"""Generate docs/reference and the CRDs from the models: `make docs`."""
 
 from __future__ import annotations
 
@@ -31,6 +31,7 @@ from forge.spec.steps import STEP_TYPES
 from forge.testing import plugin
 from grid.admin.main import main as admin_main
 from grid.contract import inference
+from grid.crd import schema as crd_schema
 from grid.mesh.metrics import MeshMetrics
 from grid.reconcile.main import main as operator_main
 from grid.reconcile.metrics import OperatorMetrics
@@ -302,7 +303,8 @@ def filters():
         own = {title: node for title, node in schema.get("$defs", {}).items() if title != "Cluster"}
         summary = inspect.getmodule(kind).__doc__.splitlines()[0]
         phase = "body" if hasattr(kind, "on_body") else "head"
-        text = f"{summary} Phase: *{phase}*. {split_docstring(schema)[0]}"
+        notes = split_docstring(schema)[0].removeprefix(f"Options of the `{name}` filter.\n\n")
+        text = f"{summary} Phase: *{phase}*. {notes}"
         yield section(name, text, FIELDS, fields(schema, own)).replace("](#", "](gateway-config.md#")
 
 
@@ -488,6 +490,9 @@ def chart_inference():
 
 
 if __name__ == "__main__":
+    for crd in crd_schema.definitions():
+        plural = crd["spec"]["names"]["plural"]
+        (ROOT / f"grid/deploy/crds/{plural}.yaml").write_text(crd_schema.text(crd), "utf-8")
     CHART_INFERENCE.write_text(chart_inference(), "utf-8")
     for name in PAGES:
         (ROOT / f"docs/reference/{name}.md").write_text(page(name), "utf-8")
