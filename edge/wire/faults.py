@@ -1,7 +1,8 @@
 """Failure values passed through the engine.
 
-A LocalFault is a problem with the client's request. A RemoteFault is an upstream failure, and says whether
-failover is safe. Their codes are closed sets, suitable for metric labels.
+A LocalFault is the gateway's own refusal of a request, for example because the request is invalid, a limit is
+reached or the gateway is stopping. A RemoteFault is an upstream failure, and says whether failover is safe.
+Their codes are closed sets, suitable for metric labels.
 """
 
 from __future__ import annotations

@@ -79,7 +79,7 @@ UNKNOWN_NAME = ""
 
 @dataclass(frozen=True, slots=True)
 class VolumeClaims:
-    """The facts that decide whether `down -v` must spare a named volume that a plain `down` keeps.
+    """The facts that decide whether `down -v` may delete a named volume, which a plain `down` would keep.
 
     Attributes:
         declared: The volumes that the lab's files use now. As with Compose, no others are deleted.
@@ -87,7 +87,8 @@ class VolumeClaims:
         external: The volumes that a Compose file marks as `external`.
         own_ids: The ids of this folder's present and earlier labs.
         other_users: A description of each volume's other user, keyed by the volume's name on the engine.
-        other_names: For each of the lab's volumes, the other Compose volumes whose data it holds too.
+        other_names: For each volume, the other Compose volume names under which it was used while the lab ran
+            with other Compose files or variables. A volume with such a name is not deleted.
     """
 
     declared: Collection[str]

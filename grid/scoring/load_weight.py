@@ -36,8 +36,8 @@ class LoadWeight:
     """The percentage of its traffic weight that a provider keeps under load, and the state behind it.
 
     Attributes:
-        excess: How far its backlog exceeded that of other providers at the last scrape, or 0 if its load was
-            low.
+        excess: Its backlog at the last scrape minus twice that of the least loaded provider, in bursts (see
+            the module's docstring). It is 0 if that came to one burst or less.
         calm_since: When the wait for the next increase of `percent` began, or None if it is not recovering.
     """
 

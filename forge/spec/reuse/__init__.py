@@ -2,6 +2,7 @@
 
     expand           the passes, in order
     include          find and parse the included files
+    procfiles        translate an included Procfile
     kind_files       a path under `kindConfig`
     repeat           `repeat` and spec.lists
     merge            overrides and `extends`
