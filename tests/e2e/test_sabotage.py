@@ -9,11 +9,12 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from e2e.lab.grid_lab import CONTROL, EAST, EAST_B, EDGE, SYNC, WEST
+from e2e.lab.grid_lab import CONTROL, EAST, EAST_B, EDGE, EU, SYNC, WEST
+from e2e.lab.http_client import send
 from e2e.lab.kube import APPS, CORE
 from e2e.main import SCENARIOS
 from e2e.runner.recorder import run_scenarios
-from e2e.runner.scenario import Action, eventually
+from e2e.runner.scenario import Action, CheckPending, Evidence, eventually
 from e2e.runner.verdict import TIMES, TRAFFIC
 from e2e.steps import actions, checks
 from tests.e2e.kit.grid_labs import brought_up, copied, substitute, transcript
@@ -52,6 +53,18 @@ def stop_operator(cluster):
 
 def leak_api_key(run):
     patch(WEST, f"{CORE}/configmaps/provider-gateway", {"data": {"note": run.lab.api_key()}})(run)
+
+
+def leak_api_key_at_the_other_edge(run):
+    """The access log has each request's path."""
+    send(run.lab.public(EU), "GET", f"/{run.lab.api_key()}")
+    eventually(logged_at_the_other_edge, 30)(run)
+
+
+def logged_at_the_other_edge(run):
+    if run.lab.api_key() not in str(run.lab.log(f"grid-edge-{EU}")):
+        raise CheckPending("the request is not in the log yet")
+    return Evidence("the request is logged", "")
 
 
 def drop_west(run):
@@ -106,6 +119,7 @@ OTHERS = {
     "model-published": Sabotage("boundary", "Model servers are not", "LoadBalancer Service sim", ("manifests/sim.yaml", r"  selector: \{app", r"  type: LoadBalancer\n\g<0>")),
     "stranger-trusted": Sabotage("boundary", "Provider gateways", "another organization: got", (PROVIDER_CONFIG, r"( +)trusted_peers:\n", r"\g<0>\1  - {organization: somebody-else}\n")),
     "secret-leaked": Sabotage("boundary", "No secret", "demo-api-key is visible in provider-west ConfigMap", before=("No secret", leak_api_key)),
+    "secret-leaked-at-the-other-edge": Sabotage("boundary", "No secret", "demo-api-key is visible in log of grid-edge-eu-west", before=("No secret", leak_api_key_at_the_other_edge)),
     "topology-not-synced": Sabotage("site_join", "Without its", "still has gateway-provider-west", before=("Without its", forge("fault", "stop", SYNC))),
     "api-secret-not-mounted": Sabotage("api_fallback", "Add two APIs", "status 503", ("manifests/provider-gateway.yaml", "secretName: api-credentials", "secretName: other")),
     "zones-ignored": Sabotage("residency", "Set sovereignty", "it has gateway-provider-east", before=("Set sovereignty", stop_operator(CONTROL))),

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from e2e.lab.grid_lab import CLUSTERS, EDGE, SYNC, US, GridLab
+from e2e.lab.fleet import EDGES
+from e2e.lab.grid_lab import CLUSTERS, GridLab
 from e2e.lab.kube import CORE, GRID
 from e2e.runner.scenario import Check, CheckFailed, CheckPending, Evidence, ScenarioContext
 
@@ -17,8 +18,8 @@ def no_secret_visible(request: str) -> Check:
     """Return a check that no credential appears in the lab's logs, configuration or status pages.
 
     It searches for the client's API key, the provider's token, the affinity key and any secrets that the
-    scenario made. Of the edges, only us-east is searched. As a positive control, the search must find the ID
-    of the response stored as *request* in three places, one for each hop.
+    scenario made. As a positive control, the search must find the ID of the response stored as *request* in
+    three places, one for each hop.
     """
 
     def check(run: ScenarioContext) -> Evidence:
@@ -43,12 +44,12 @@ def _texts(lab: GridLab) -> dict[str, str]:
         "forge status": lab.forge("status", "--output", "json", codes=(0, 6)),
         "forge plan": lab.forge("plan", "--output", "json"),
         "forge state": _read(lab.state / "state.json"),
-        "edge /status": lab.admin(US, "/status").body.decode(),
-        "edge /config": lab.admin(US, "/config").body.decode(),
-        "edge /metrics": lab.admin(US, "/metrics").body.decode(),
-        "overlay file": _read(lab.overlay_file()),
     }
-    for service in (EDGE, SYNC):
+    for edge in EDGES:
+        for path in ("/status", "/config", "/metrics"):
+            texts[f"edge-{edge} {path}"] = lab.admin(edge, path).body.decode()
+        texts[f"overlay file of edge-{edge}"] = _read(lab.overlay_file(edge))
+    for service in lab.addresses:
         texts[f"log of {service}"] = "\n".join(line.text for line in lab.api.logs(service))
     for cluster in CLUSTERS:
         kube = lab.kube(cluster)
