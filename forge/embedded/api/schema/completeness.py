@@ -38,7 +38,7 @@ def check(root: Level, schema: Schema, path: str) -> list[Cause]:
 
 def _structure(level: Level, path: str, missing: str) -> Iterator[Cause]:
     yield from _check_type(level, path, missing)
-    yield from _junctors(level, level, path)
+    yield from _junctors(level, path, level, path)
     for name, below in (level.get("properties") or {}).items():
         yield from _structure(
             below, f"{path}.properties[{name}]", "must not be empty for specified object fields"
@@ -87,38 +87,36 @@ def _common(properties: Level, path: str) -> Iterator[Cause]:
         )
 
 
-def _junctors(level: Level, outside: Level, path: str) -> Iterator[Cause]:
+def _junctors(level: Level, path: str, outside: Level, outside_path: str) -> Iterator[Cause]:
     if level.get("x-kubernetes-int-or-string") and level is outside:
         return
     for junctor in JUNCTORS:
         for index, branch in enumerate(level.get(junctor) or ()):
-            yield from _branch(branch, outside, f"{path}.{junctor}[{index}]")
+            yield from _branch(branch, f"{path}.{junctor}[{index}]", outside, outside_path)
     if isinstance(level.get("not"), Mapping):
-        yield from _branch(level["not"], outside, f"{path}.not")
+        yield from _branch(level["not"], f"{path}.not", outside, outside_path)
 
 
-def _branch(branch: Level, outside: Level, path: str) -> Iterator[Cause]:
+def _branch(branch: Level, path: str, outside: Level, outside_path: str) -> Iterator[Cause]:
+    """Validate a schema within `allOf`, `anyOf`, `oneOf` or `not`.
+
+    *outside* is the schema of the same field outside those keywords, which must declare every property that
+    *branch* mentions.
+    """
     for key in OUTSIDE_ONLY:
         if branch.get(key):
             yield forbidden(f"{path}.{key}", "must be empty to be structural")
     for name, below in (branch.get("properties") or {}).items():
+        step = f".properties[{name}]"
         declared = (outside.get("properties") or {}).get(name)
         if declared is None:
             rendered = path.replace("spec.validation.openAPIV3Schema.", "", 1)
-            yield required(
-                f"{_outer(path)}.properties[{name}]",
-                f"because it is defined in {rendered}.properties[{name}]",
-            )
+            yield required(outside_path + step, f"because it is defined in {rendered}{step}")
         else:
-            yield from _branch(below, declared, f"{path}.properties[{name}]")
+            yield from _branch(below, path + step, declared, outside_path + step)
     if isinstance(branch.get("items"), Mapping) and isinstance(outside.get("items"), Mapping):
-        yield from _branch(branch["items"], outside["items"], f"{path}.items")
-    yield from _junctors({**branch, "x-kubernetes-int-or-string": False}, outside, path)
-
-
-def _outer(path: str) -> str:
-    """Strip the last `.allOf[i]`, `.anyOf[i]`, `.oneOf[i]`, `.not` or `.properties[x]` from a schema path."""
-    return path.rpartition(".")[0] if path.endswith(("]", ".not")) else path
+        yield from _branch(branch["items"], f"{path}.items", outside["items"], f"{outside_path}.items")
+    yield from _junctors({**branch, "x-kubernetes-int-or-string": False}, path, outside, outside_path)
 
 
 def _defaults(schema: Schema, path: str, *, root: bool = False) -> Iterator[Cause]:

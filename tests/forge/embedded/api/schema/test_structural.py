@@ -221,6 +221,15 @@ SHORT = [
         "Required value: because it is defined in properties[a].anyOf[0].properties[y]",
     ),
     (
+        {
+            "type": "object",
+            "properties": {"example.com/x": {"type": "object"}},
+            "anyOf": [{"properties": {"example.com/x": {"properties": {"y": {"minimum": 1}}}}}],
+        },
+        ".properties[example.com/x].properties[y]",
+        "Required value: because it is defined in properties[a].anyOf[0].properties[example.com/x].properties[y]",
+    ),
+    (
         {"type": "array", "items": {"type": "string"}, "not": {"items": {"default": "x"}}},
         ".not.items.default",
         "Forbidden: must be empty to be structural",
