@@ -98,6 +98,7 @@ def test_watch_follows_a_local_dependency_but_no_ignored_file(lab):
         "\ufeff*.md\n# a comment\n /top \nci/\r\nd/*.txt\n[^a-y]\\[x\n",
         "d\nt?p/\n\\!a\n",
         "!*[^d]\n",
+        "[!z]?x\n[\\!]a\n\\[^x\n",
     ],
 )
 def test_helmignore_excludes_what_helm_does(lab, rules):
@@ -113,6 +114,7 @@ def test_helmignore_excludes_what_helm_does(lab, rules):
         "!a",
         "z[x",
         "a[x",
+        "[^x",
         "templates/.a",
         ".b",
     ]:

@@ -18,6 +18,7 @@ from forge.plan.interfaces.files import ANY_ROOT, Files
 from forge.stack.directories import list_files
 
 _LOCAL = "file://"
+_ESCAPE_OR_SET = re.compile(r"\\(?P<escaped>.)|\[(?P<negated>\^?)(?P<members>(?:\\.|[^\]\\])+)\]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,5 +193,14 @@ def _from_go_glob(pattern: str) -> str:
 
     fnmatch negates a set with `!` instead of `^`, and has no backslash escapes.
     """
-    negated = pattern.replace("[^", "[!")
-    return re.sub(r"\\(.)", lambda escape: glob.escape(escape[1]), negated)
+
+    def translate(part: re.Match[str]) -> str:
+        if part["escaped"]:
+            return glob.escape(part["escaped"])
+        members = re.sub(r"\\(.)", r"\1", part["members"])
+        if part["negated"]:
+            return f"[!{members}]"
+        # In Go, a leading `!` is an ordinary member. No file name has a NUL, so one can safely come first.
+        return f"[\0{members}]" if members.startswith("!") else f"[{members}]"
+
+    return _ESCAPE_OR_SET.sub(translate, pattern)
