@@ -1,7 +1,7 @@
 """Derive a cluster's KIND configuration from forge.yaml.
 
 Malformed parts are left for kind to report. The exception is a malformed `extraPortMappings` on the node that
-gets the cluster's `ports`, which is dropped.
+gets the cluster's `ports`, which is dropped; validation warns about it.
 """
 
 from __future__ import annotations

@@ -63,6 +63,7 @@ RULES: tuple[Callable[[Environment, Source], Iterable[Problem]], ...] = (
     images.registries_are_distinct,
     clusters.settings_match_driver,
     clusters.node_counts_take_effect,
+    clusters.port_mappings_take_effect,
     clusters.metallb_has_addresses,
     clusters.subnet_is_large_enough,
     clusters.warn_about_podman_networks,

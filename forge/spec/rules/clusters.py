@@ -67,6 +67,27 @@ def node_counts_take_effect(environment: Environment, source: Source) -> Iterato
             yield source.warning("FG0125", message, path, help="list every node in kindConfig.nodes only")
 
 
+def port_mappings_take_effect(environment: Environment, source: Source) -> Iterator[Problem]:
+    """Warn about malformed `extraPortMappings` on the node that also gets the cluster's `ports`.
+
+    Forge rewrites that node's list and keeps only its mappings, so kind never sees the mistake.
+    """
+    for index, cluster in enumerate(environment.spec.clusters):
+        nodes = (cluster.kind_config or {}).get("nodes")
+        if not cluster.ports or not isinstance(nodes, list):
+            continue
+        for position, node in enumerate(nodes):
+            if not isinstance(node, dict) or node.get("role") == "worker":
+                continue
+            entries = node.get("extraPortMappings") or []
+            if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
+                message = "extraPortMappings must be a list of mappings; anything else in it is ignored"
+                at: Path = ("spec", "clusters", index, "kindConfig", "nodes", position, "extraPortMappings")
+                fix = "write each entry as `- {containerPort: 80, hostPort: 8080}`"
+                yield source.warning("FG0104", message, at, help=fix)
+            break
+
+
 def metallb_has_addresses(environment: Environment, source: Source) -> Iterator[Problem]:
     """Warn about an IPv6 or dual-stack cluster that uses MetalLB, whose pool Forge makes IPv4 only."""
     spec = environment.spec

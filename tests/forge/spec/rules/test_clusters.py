@@ -95,3 +95,24 @@ def test_the_subnet_must_be_large_enough(network: str, fits: bool) -> None:
 def test_settings_that_cannot_take_effect(settings, message):
     (line,) = told(f"  clusters: [{{name: a, {settings}}}]")
     assert message in line
+
+
+PORTS = "ports: [{host: 1, container: 1}]"
+MAPPING = "{hostPort: 2, containerPort: 2}"
+
+
+@pytest.mark.parametrize(
+    ("ports", "nodes", "warns"),
+    [
+        pytest.param(PORTS, f"{{extraPortMappings: {MAPPING}}}", True, id="a mapping without its dash"),
+        pytest.param(PORTS, f"{{extraPortMappings: [{MAPPING}, '3:3']}}", True, id="Compose's short form"),
+        pytest.param(PORTS, "{role: worker}, {extraPortMappings: ['3:3']}", True, id="after a worker"),
+        pytest.param(PORTS, f"{{extraPortMappings: [{MAPPING}]}}", False, id="well formed"),
+        pytest.param(PORTS, "{extraPortMappings: null}", False, id="empty"),
+        pytest.param(PORTS, "{}, {extraPortMappings: ['3:3']}", False, id="another node is left to kind"),
+        pytest.param("ports: []", "{extraPortMappings: ['3:3']}", False, id="without ports it is left to kind"),
+    ],
+)  # fmt: skip
+def test_port_mappings_that_the_clusters_ports_replace_get_a_warning(ports, nodes, warns):
+    found = told(f"  clusters: [{{name: a, {ports}, kindConfig: {{nodes: [{nodes}]}}}}]")
+    assert ["extraPortMappings" in line for line in found] == ([True] if warns else [])
