@@ -88,14 +88,30 @@ def test_a_request_hangs_and_completes_after_the_restore(lab, how, target, shown
     assert forge.data("plan")["changes"] == []
 
 
-@pytest.mark.parametrize(("how", "target"), [("partition", EAST_ECHO), ("pause", "east")])
-def test_an_unsupported_fault_is_refused_by_name(lab, how, target):
-    forge, _ = lab
-    error = forge("fault", how, "west" if how == "partition" else "door", target, check=2).stderr
+def assert_refused_by_name(forge, how, supported, unsupported):
+    error = forge("fault", how, supported, unsupported, check=2).stderr
     assert "FG0783" in error
     assert f"cannot inject `fault {how}` " in error
-    assert target in error
+    assert unsupported in error
     assert forge.data("fault", "list")["faults"] == []
+
+
+def test_pausing_a_cluster_is_refused_by_name(lab):
+    forge, _ = lab
+    assert_refused_by_name(forge, "pause", "door", "east")
+
+
+def test_a_workload_is_cut_off_on_kind_and_refused_on_embedded(lab):
+    forge, port = lab
+    if forge.env["FORGE_RUNTIME"] == "embedded":
+        assert_refused_by_name(forge, "partition", "west", EAST_ECHO)
+        return
+    forge("fault", "partition", EAST_ECHO)
+    try:
+        assert ask(port) is None
+    finally:
+        forge("fault", "restore", "--all")
+    eventually(lambda: ask(port) == WHOLE)
 
 
 def test_a_paused_service_can_be_stopped(lab):
