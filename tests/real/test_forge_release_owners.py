@@ -62,6 +62,8 @@ def test_after_a_loss_of_the_state_only_the_id_restores_ownership(lab, keeps_its
 def test_a_handover_that_succeeds_prints_no_error(lab):
     lab.write("m.yaml", MAP % ("a", "one"))
     lab.up(MANIFEST)
+    uid = lab.get("cm/a", ".metadata.uid")
     said = lab.up(HELM).stderr
-    assert "into release web" in said
+    assert lab.get("cm/a", ".metadata.uid") == uid
+    assert lab.get("cm/a", r".metadata.annotations.meta\.helm\.sh/release-name") == "web"
     assert "Error" not in said

@@ -274,7 +274,8 @@ class TestLoad:
 
     def test_a_load_leaves_no_files_on_disk(self, images: Images, cluster: Made, tag: Any) -> None:
         load(images, cluster, tag("one"))
-        records = {"node-images.json", "image-parents.json"}  # builds in this cluster's lab write the second
+        # A load writes the first of these records, and the builds in this cluster's lab write the others.
+        records = {"node-images.json", "image-parents.json", "image-inputs.json"}
         assert {path.name for path in (cluster.state_dir / "cache").iterdir()} <= records
 
 
