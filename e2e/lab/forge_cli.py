@@ -1,4 +1,4 @@
-"""Run the `praxis-forge` command as a subprocess, for output that is shown to the user or searched.
+"""Run `praxis-forge` as a subprocess, where a scenario must print or search the command's own output.
 
 For everything else, the verifier calls the Python API in `forge.api`.
 """

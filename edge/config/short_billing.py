@@ -68,10 +68,11 @@ def billing_warnings(short: ShortForm) -> Iterator[tuple[Path, str]]:
 
 
 def _is_asked_for_usage(upstream: Upstream, model: str, billing: Billing, *, has_budgets: bool) -> bool:
-    """Return whether streams of *model* at this server ask for token usage with `stream_options`.
+    """Return whether the gateway asks this server to report token usage in streamed answers of *model*.
 
-    An explicit `request_usage` decides. Otherwise they ask if the server is known to accept the field, if the
-    model has a price, or if budgets apply to a server that is assumed to bill.
+    It asks by adding `stream_options` to the request. An explicit `request_usage` decides. Otherwise it asks
+    if the server is known to accept the field, if the model has a price, or if budgets apply to a server that
+    is assumed to bill.
     """
     server = upstream.entries[model]
     if server.request_usage is not None:

@@ -1,6 +1,6 @@
 """The registry of validation rules that span several fields.
 
-Rules report problems by model path, which `Source` maps to a location. FILE_RULES also inspect referenced
+Rules report problems by field path, which `Source` maps to a location. FILE_RULES also inspect referenced
 files, and USE_RULES inspect each template in its scope.
 """
 

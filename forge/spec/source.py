@@ -1,6 +1,6 @@
 """Find the file, line and column of a field of forge.yaml, and build errors that point to it.
 
-A field is given as a model path: its camelCase keys and list indices in the validated model, such as
+A field is given as a field path: its camelCase keys and list indices in the validated model, such as
 `("spec", "services", 0)`. The indices differ from those in the file if validation removed invalid entries.
 """
 
@@ -40,7 +40,7 @@ def file_name(main: str, included: str) -> str:
 
 @dataclass(slots=True)
 class Source:
-    """A parsed configuration, which maps model paths to source positions and builds problems.
+    """A parsed configuration, which finds where each field is written and builds errors that point there.
 
     Attributes:
         hides: The paths of further values to mask in error excerpts, such as those under unknown keys.
@@ -137,7 +137,7 @@ class Source:
         return self.span(self.original(path)).is_compose
 
     def line(self, path: Path) -> str:
-        """Return the line of a model path as text for a message, such as `line 7`.
+        """Return where the field at *path* is written in forge.yaml, as text such as `line 7`.
 
         If the lab has several files, the text includes the file, as in `line 7 of db.yaml`.
         """
@@ -146,7 +146,7 @@ class Source:
         return f"line {span.line} of {file}" if len(self.documents) > 1 else f"line {span.line}"
 
     def original(self, path: Path) -> Path:
-        """Translate a model path to the path in the file, whose lists still have their invalid entries."""
+        """Return a field's path in the file, whose lists still have the entries that validation removed."""
         done: Path = ()
         for step in path:
             index = step

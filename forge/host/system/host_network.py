@@ -104,7 +104,9 @@ def loopback_listeners() -> Iterator[str]:
 
 
 def port_holder(bind: str, port: int) -> PortHolder | None:
-    """Return the process that holds the TCP port bind:port, or None if it is free or *bind* is not local.
+    """Return the process that is using TCP *port* on the address *bind*.
+
+    Returns None if the port is free, or if the address does not belong to this machine.
 
     The test binds with SO_REUSEADDR as servers do, so connections in TIME_WAIT do not count.
     """
