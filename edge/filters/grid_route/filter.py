@@ -7,7 +7,6 @@ never during a request.
 
 from __future__ import annotations
 
-import random
 from dataclasses import dataclass, field
 from functools import partial
 from typing import ClassVar, Final
@@ -16,38 +15,31 @@ from urllib.parse import unquote_to_bytes
 from edge.chain import WAIT, Chain, Exchange, Reply, Response, Traits, refuse
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.failure_policy import discourage_long_retry
+from edge.filters.grid_route.assembly import build_balancing, build_state, share_bindings
 from edge.filters.grid_route.balanced import start_failover
 from edge.filters.grid_route.budget import over_budget, within_budget
-from edge.filters.grid_route.decision_log import DecisionFormatter
 from edge.filters.grid_route.directed_probe import route_probe
 from edge.filters.grid_route.in_force import move_to_current_config
 from edge.filters.grid_route.mcp_catalog import ToolCatalog
 from edge.filters.grid_route.mcp_endpoint import McpEndpoint
 from edge.filters.grid_route.models_endpoint import AllowedModels, list_response, model_response
 from edge.filters.grid_route.options import AffinityOptions, Options, StoredResponseOptions
-from edge.filters.grid_route.outlier_detector import OutlierDetector, ProbeMemory
-from edge.filters.grid_route.queue_scheduler import QueueScheduler
 from edge.filters.grid_route.refusals import refusal
 from edge.filters.grid_route.route_headers import name_route
-from edge.filters.grid_route.shared_bindings import BindingBacklog, SharedBindings
-from edge.filters.grid_route.sources import overlay_file, read_secrets, server_ceilings, static_snapshot
-from edge.filters.grid_route.state import Balancing, RoutingState
+from edge.filters.grid_route.shared_bindings import SharedBindings
+from edge.filters.grid_route.sources import overlay_file, static_snapshot
+from edge.filters.grid_route.state import RoutingState
 from edge.filters.grid_route.stored_responses import StoredResponses
 from edge.filters.grid_route.targets import RouteTarget
 from edge.filters.model_field import replace_model_or_refuse
-from edge.filters.shared_load import load_of
 from edge.overlay_reload import OverlayFile
 from edge.routing.affinity import InvalidSessionId, read_session
-from edge.routing.attempts import RetryBudget
-from edge.routing.bindings import BindingLimits, SessionBindings
 from edge.routing.coverage import routable
 from edge.routing.decision import Reason
 from edge.routing.overlay_store import OverlayStore, OverlayView
-from edge.routing.placement import PlacementRules, Session
-from edge.routing.prefix_index import PrefixIndex
+from edge.routing.placement import Session
 from edge.routing.response_ids import ResponseIdCodec
 from edge.routing.restrictions import Restrictions
-from edge.routing.select import SelectionPolicy, Spread
 from edge.routing.snapshot import Snapshot
 from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 from grid.contract.probe_ticket import HEADER as PROBE_HEADER
@@ -114,13 +106,11 @@ class GridRoute(_FilterMetadata):
         )
         header = affinity.session_header.lower().encode() if affinity else b""
         restrictions = options.restrictions()
-        routing = _build_state(
-            options, view, file.accepted if file else OverlayStore(), restrictions, context
-        )
+        routing = build_state(options, view, file.accepted if file else OverlayStore(), restrictions, context)
         if affinity and affinity.is_shared(has_store=context.store is not None):
-            routing.shared = _share_bindings(routing, context)
+            routing.shared = share_bindings(routing, context)
         if options.spread == "least_request":
-            routing.balancing = _build_balancing(options, context)
+            routing.balancing = build_balancing(options, context)
             routing.outliers.load = routing.balancing.load
         stored, responses = options.stored_responses or StoredResponseOptions(), None
         has_secret = affinity is not None and bool(affinity.secret_file)
@@ -319,85 +309,3 @@ class GridRoute(_FilterMetadata):
         if name not in names:
             return refusal(exchange, Reason.UNKNOWN)
         return model_response(name, self.options.context_lengths)
-
-
-def _build_state(
-    options: Options,
-    view: OverlayView,
-    overlays: OverlayStore,
-    restrictions: Restrictions | None,
-    context: FilterContext,
-) -> RoutingState:
-    """Build the routing state, keeping bindings and health across reloads. Raises FilterConfigError."""
-    affinity = options.enabled_affinity
-    sites = None if options.sites is None else frozenset(options.sites)
-    # Grid can drain a provider to move its sessions. Nothing does that for static candidates.
-    holds_outside = options.overlay_file is not None
-    policy = SelectionPolicy(sites, Spread(options.spread), options.spill_to_external, holds_outside)
-    limits = affinity.limits if affinity else BindingLimits()
-    budget = options.retry_budget
-    state, filter_id = context.state, context.filter_id
-    memory = state.get_or_create(filter_id, ProbeMemory, ProbeMemory)
-    outliers = OutlierDetector(
-        state.health, overlays, view, memory, state.outbound, context.now, context.wall
-    )
-    outliers.has_other_workers = state.shared is not None
-    outliers.restrictions = restrictions
-    return RoutingState(
-        PlacementRules(policy, read_secrets(options, context), limits),
-        state.get_or_create(filter_id, SessionBindings, SessionBindings),
-        outliers,
-        view,
-        restrictions,
-        frozenset(options.provider_hop_clusters).union(
-            context.topology.provider_hops() if context.topology else ()
-        ),
-        context.clusters,
-        options.overlay_age.policy if options.overlay_file is not None else None,
-        options.max_attempts,
-        options.attempts_secs,
-        DecisionFormatter(options.local_site, options.local_region),
-        context.metrics,
-        context.now,
-        context.wall,
-        context.new_id,
-        options.overlay_file is not None and options.overlay_age.hard_expiry == "reject",
-        RetryBudget(budget.percent, budget.min_retries_per_second) if budget else None,
-        options.model_header.lower().encode(),
-        frozenset(options.retry_when_busy),
-        options.fallback_when_too_long,
-        filters_api_headers=context.topology is not None,
-        names_routes=options.route_headers,
-        overlays=overlays,
-    )
-
-
-def _build_balancing(options: Options, context: FilterContext) -> Balancing:
-    load, queue = load_of(context), options.queue
-    make_scheduler = partial(QueueScheduler, load, context.now, random.random)
-    scheduler = context.state.get_or_create(context.filter_id, QueueScheduler, make_scheduler)
-    prefixes = None
-    if options.prefix_affinity:
-        prefixes = context.state.get_or_create(context.filter_id, PrefixIndex, PrefixIndex)
-    return Balancing(
-        load,
-        scheduler,
-        queue.max_requests,
-        queue.timeout_secs,
-        prefixes,
-        options.prefix_min_bytes,
-        options.prefix_scopes,
-        random.random,
-        server_ceilings(options),
-    )
-
-
-def _share_bindings(routing: RoutingState, context: FilterContext) -> SharedBindings:
-    if context.store is None:
-        raise FilterConfigError("needs the top-level `store`", "affinity", "shared")
-    store, plan = context.store
-    backlog = context.state.get_or_create(context.filter_id, BindingBacklog, BindingBacklog)
-    shared = SharedBindings(store, plan, routing.rules, routing.bindings, backlog, context.now)
-    plan.users.append(shared)
-    plan.followers.append(shared.follow)
-    return shared
