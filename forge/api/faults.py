@@ -36,7 +36,7 @@ _AIM_S = 60.0
 
 
 class NothingDropped(AssertionError):
-    """Raised if a fault between pods dropped no packet, so that the test has proved nothing."""
+    """Raised if a fault dropped no packet or refused no connection, so that the test has proved nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,8 +132,8 @@ class Faults:
         if found.acts_on_traffic:
             self._timeline.watch_connections(injection.faults)
         if duration_s is not None:
-            is_between_pods = any(fault.pod_traffic for fault in injection.faults)
-            self._timeline.inspect_before(time.time() + duration_s, is_needed=is_between_pods)
+            must_hit = any(fault.must_hit for fault in injection.faults)
+            self._timeline.inspect_before(time.time() + duration_s, is_needed=must_hit)
         if any(fault.volumes for fault in injection.faults):
             self._timeline.find_crashes()  # notes that their services may exit from now on
         return injection
@@ -224,6 +224,16 @@ class Faults:
             "loss", *targets, duration=duration, percent=percent, peers=peers, direction=direction, pod=pod
         )
 
+    def refuse(
+        self, *targets: str, peers: str | Sequence[str] = (), duration: Duration | None = None
+    ) -> Injection:
+        """Reset the TCP connections that all others, or only *peers*, have to targets, and refuse new ones.
+
+        The targets keep running, and keep the connections that they have opened themselves. This machine is
+        refused only if `host` is in *peers*. The `with` block fails if nothing was reset or refused.
+        """
+        return self.inject("refuse", *targets, duration=duration, peers=peers)
+
     def random(
         self,
         *targets: str | Callable[[], object],
@@ -236,8 +246,8 @@ class Faults:
         """Inject and restore one random fault after another, and return the seed, which it prints first.
 
         Each is held for *hold*, give or take half, and followed by a rest of up to *hold*. *kinds* may also
-        have `stop`, `delay`, `loss`, `power-loss` and `disk-full`. Without *seed*, `FORGE_SEED` replays a
-        schedule. *whole_disk* is passed to `power_loss`.
+        have `stop`, `delay`, `loss`, `refuse`, `power-loss` and `disk-full`. Without *seed*, `FORGE_SEED`
+        replays a schedule. *whole_disk* is passed to `power_loss`.
 
         A target may be a function that returns a name, such as the leader's. It is called when its round
         begins, and again for up to a minute while it raises or returns nothing.
@@ -383,7 +393,7 @@ class Faults:
         """At the end of a fault's `with` block, let running traffic send requests, and check the faults.
 
         Raises AssertionError if a fault lost its effect or was ended early, other than by its own duration or
-        at this `Lab` object's request. Raises NothingDropped if a fault between pods dropped no packet.
+        at this `Lab` object's request. Raises NothingDropped if a fault that must hit something did not.
         """
         __tracebackhide__ = True
         if identities(faults) & identities(self.active()):
@@ -402,7 +412,7 @@ class Faults:
             if not has_expired and not identities([fault]) <= accounted_for:
                 why = "another command, a timer or the restore of another fault ended it"
                 raise AssertionError(f"{fault} did not last until its block ended: {why}")
-            if fault.pod_traffic and fault.name in idle:
+            if fault.must_hit and fault.name in idle:
                 raise NothingDropped(f"undecided: {fault} had nothing to act on: {idle[fault.name]}")
 
     def _end(self, own: Collection[str], replaced: list[Fault]) -> None:

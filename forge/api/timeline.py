@@ -40,10 +40,9 @@ from forge.threads import in_background
 _KEPT_FILES = 100
 _LAST_LOOK_S = 0.2
 _LAST_LOOK_AT_NODES_S = 1.0
-"""How many seconds before a fault between pods expires it is inspected for the last time.
+"""How many seconds before a fault that must hit something expires it is inspected for the last time.
 
-Reading the counters on a cluster's nodes takes longer than other checks, and must end before the restore
-begins.
+Reading its counters takes longer than other checks, and must end before the restore begins.
 """
 
 
@@ -165,7 +164,7 @@ class Timeline:
         Once a fault has ended, Forge cannot check whether it lasted or dropped any packets.
 
         Args:
-            is_needed: If True, inspect even if no traffic is running, as a fault between pods requires.
+            is_needed: If True, inspect even if no traffic is running, as `Fault.must_hit` requires.
         """
 
         def look() -> None:

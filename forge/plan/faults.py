@@ -3,8 +3,8 @@
 A fault lasts until `fault restore`, `up` or the end of its duration. `fault stop` shuts a target down
 gracefully, `fault kill` sends SIGKILL, `fault pause` freezes its processes and `fault partition` cuts a
 cluster off from the lab network. `fault delay`, `fault loss` and a partition of a service, with peers or a
-direction act on traffic instead (see links.py). `fault power-loss` and `fault disk-full` act on a service's
-named volumes. Targets are written as:
+direction act on traffic instead (see links.py), and so does `fault refuse`. `fault power-loss` and
+`fault disk-full` act on a service's named volumes. Targets are written as:
 
     web, service/web                            a service
     east, cluster/east                          a whole cluster
@@ -24,7 +24,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final
 
-from forge.plan.impairment import Impairment
+from forge.plan.impairment import CLEAR, Impairment
 from forge.plan.pod_traffic import PodTraffic
 from forge.plan.values import Change, Desired, Key, Need, Verb
 
@@ -52,6 +52,7 @@ class FaultMode(StrEnum):
     LOSS = "loss"
     POWER_LOSS = "power-loss"
     DISK_FULL = "disk-full"
+    REFUSE = "refuse"
 
     @property
     def outcome(self) -> str:
@@ -65,6 +66,7 @@ class FaultMode(StrEnum):
             "delay": "delayed",
             "loss": "made lossy",
             "disk-full": "filled",
+            "refuse": "refusing connections",
         }
         return outcomes.get(self, "impaired")
 
@@ -81,7 +83,7 @@ class Direction(StrEnum):
 class Traffic:
     """The effect of a network fault on the traffic between its target and the target's peers.
 
-    It applies in addition to any declared links.
+    It applies in addition to any declared links. A `refuse` fault impairs no packets, and so has no paths.
     """
 
     target: Key
@@ -96,6 +98,8 @@ class Traffic:
     @property
     def paths(self) -> dict[tuple[Key, Key], Impairment]:
         """The impairment of each affected direction, by (sender, receiver)."""
+        if self.impairment == CLEAR:
+            return {}
         sent = [(self.target, peer) for peer in self.peers if self.direction is not Direction.IN]
         received = [(peer, self.target) for peer in self.peers if self.direction is not Direction.OUT]
         return dict.fromkeys((*sent, *received), self.impairment)
@@ -228,6 +232,11 @@ class Fault:
     def has_named_peers(self) -> bool:
         """Whether this network fault was aimed at certain peers. Its name is then MODE:TARGET:PEERS."""
         return self.name.count(":") == 2
+
+    @property
+    def must_hit(self) -> bool:
+        """Whether a test gets a verdict only if this fault has dropped, reset or refused something."""
+        return self.pod_traffic is not None or self.mode is FaultMode.REFUSE
 
     @property
     def target(self) -> FaultTarget:

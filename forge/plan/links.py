@@ -12,7 +12,7 @@ from dataclasses import astuple, dataclass, field, replace
 from typing import Final
 
 from forge.errors import ToolMissing
-from forge.plan.faults import HOST, Direction, Fault
+from forge.plan.faults import HOST, Direction, Fault, FaultMode
 from forge.plan.impairment import CLEAR, Impairment, LinkResource
 from forge.plan.values import Change, Desired, Key, Recorded, RecordPhase
 
@@ -37,6 +37,27 @@ Directions with normal traffic are left out.
 
 
 @dataclass(frozen=True, slots=True)
+class Refusal:
+    """A `refuse` fault on a service, which resets and refuses the connections that its peers open to it.
+
+    Attributes:
+        name: The fault's name.
+        is_for_all: True if the user named no peer. The fault then also refuses containers that start later.
+    """
+
+    name: str
+    target: Key
+    peers: tuple[Key, ...]
+    is_for_all: bool = False
+
+
+def refusal_of(fault: Fault) -> Refusal:
+    if fault.traffic is None:
+        raise TypeError(f"{fault} is not a network fault of a service")
+    return Refusal(fault.name, fault.traffic.target, fault.traffic.peers, not fault.has_named_peers)
+
+
+@dataclass(frozen=True, slots=True)
 class Topology:
     """The delay, loss and rate limit between a lab's clusters and services, from its links and faults.
 
@@ -49,10 +70,14 @@ class Topology:
     paths: Paths
     names: Mapping[Key, str]
     to_all_others: Mapping[Key, Impairment] = field(default_factory=dict)
+    refusals: tuple[Refusal, ...] = ()
 
     @property
     def ends(self) -> set[Key]:
-        return {end for pair in self.paths for end in pair}
+        ends = {end for pair in self.paths for end in pair}
+        for refusal in self.refusals:
+            ends.update((refusal.target, *refusal.peers))
+        return ends
 
 
 def topology(records: Mapping[Key, Recorded], faults: Iterable[Fault]) -> Topology:
@@ -64,12 +89,15 @@ def topology(records: Mapping[Key, Recorded], faults: Iterable[Fault]) -> Topolo
     for layer in layers:
         paths |= {pair: paths.get(pair, CLEAR).then(how) for pair, how in layer.items()}
     to_all_others: dict[Key, Impairment] = {}
+    refusals = []
     for fault in faults:
         traffic = fault.traffic
-        if traffic and not fault.has_named_peers and traffic.direction is not Direction.IN:
+        if traffic and fault.mode is FaultMode.REFUSE:
+            refusals.append(refusal_of(fault))
+        elif traffic and not fault.has_named_peers and traffic.direction is not Direction.IN:
             to_all_others[traffic.target] = to_all_others.get(traffic.target, CLEAR).then(traffic.impairment)
     names = {key: record.name for key, record in records.items() if key.kind in (*END_KINDS, "network")}
-    return Topology(paths, names, to_all_others)
+    return Topology(paths, names, to_all_others, tuple(refusals))
 
 
 def ends_of(link: LinkResource) -> tuple[Key, Key]:

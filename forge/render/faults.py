@@ -42,7 +42,7 @@ def _details(fault: Fault, now: float) -> str:
         parts.append(f"only the pod {fault.pod}")
     elif fault.target.type is TargetType.WORKLOAD and fault.mode is not FaultMode.PAUSE:
         parts.append(f"had {fault.replicas} replica{'' if fault.replicas == 1 else 's'}")
-    if fault.traffic and fault.mode is not FaultMode.PARTITION:
+    if fault.traffic and fault.traffic.paths and fault.mode is not FaultMode.PARTITION:
         parts.append(str(fault.traffic.impairment))
     return ", ".join(filter(None, (*parts, ending(fault, now))))
 

@@ -120,12 +120,14 @@ def _network(lab: Snapshot, item: Item, chosen: Mapping[str, str]) -> tuple[list
     else:
         return [], []
     direction = Choice("direction", "Traffic", (("", "both ways"), ("out", ways[0]), ("in", ways[1])))
-    scope = {"peers": peer, "direction": direction.of(chosen), "duration": _DURATION.of(chosen)}
+    settings = {one.name: one.of(chosen) for one in (_DELAY, _LOSS)}
+    settings |= {"peers": peer, "direction": direction.of(chosen)}
+    target_type = target.partition("/")[0] if item.kind == "link" else item.kind
     found = []
     for kind in fault_kinds():
-        if kind.acts_on_traffic and (item.kind != "workload" or item.kind in kind.targets):
-            values = {one.name: one.of(chosen) for one in (_DELAY, _LOSS) if one.name in kind.settings}
-            found.append(_injection(kind.mode.value, target, **values, **scope))
+        if kind.acts_on_traffic and target_type in kind.targets:
+            values = {name: value for name, value in settings.items() if name in kind.settings}
+            found.append(_injection(kind.mode.value, target, **values, duration=_DURATION.of(chosen)))
     amounts = [_LOSS] if item.kind == "workload" else [_DELAY, _LOSS]
     return found, [*choices, direction, *amounts]
 

@@ -64,7 +64,7 @@ def lapse(fault: Fault, containers: Mapping[Key, ContainerInfo]) -> str:
         return f"{key} was started again outside Forge"
     if fault.mode is FaultMode.PAUSE and not container.is_up:
         return f"{key} was stopped outside Forge"
-    if fault.traffic and not fault.has_named_peers:
+    if fault.traffic and fault.traffic.paths and not fault.has_named_peers:
         for other_key, other in containers.items():
             shares_a_network = not other.networks.keys().isdisjoint(container.networks)
             if other.is_up and shares_a_network and other_key not in fault.traffic.ends:

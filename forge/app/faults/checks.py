@@ -88,13 +88,13 @@ def unaffected_client(
 def failures_are_evidence(lab: LocatedLab, name: str) -> bool:
     """Return True if a failed request is enough to show that the named fault had something to act on.
 
-    It is not enough for a power loss, which also kills the service, or for a fault between pods.
+    It is not enough for a power loss, which also kills the service, or for a fault that counts its hits.
     """
     state = lab.store.read()
     faults = state.faults if state is not None else ()
     named = [fault for fault in faults if fault.name == name]
-    # Between pods, the rules count the dropped packets, which is better evidence than a failure.
-    return all(KINDS[fault.mode].failures_are_evidence and not fault.pod_traffic for fault in named)
+    # A count of dropped packets or refused connections is better evidence than a failure.
+    return all(KINDS[fault.mode].failures_are_evidence and not fault.must_hit for fault in named)
 
 
 def _view(lab: LocatedLab, request: RunOptions, connections: OwnConnections | None = None) -> LabView | None:

@@ -1,14 +1,16 @@
-"""Build and validate the network faults `partition`, `delay` and `loss` from their options."""
+"""Build and validate the network faults `partition`, `delay`, `loss` and `refuse` from their options."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from forge.app.faults.targets import FaultContext
 from forge.errors import UsageError
 from forge.plan.attachment import Attachment, share_a_network, why_no_own_network
 from forge.plan.faults import HOST, Direction, Fault, FaultMode, Traffic
 from forge.plan.links import short_name
+from forge.plan.resources import Driver
 from forge.plan.values import Key
 
 
@@ -39,6 +41,16 @@ def has_named_peers(fault: Fault) -> bool:
     This is an alias of `Fault.has_named_peers`, kept because a release has published it.
     """
     return fault.has_named_peers
+
+
+def ends_on_lab_network(context: FaultContext) -> list[Key]:
+    """Return the services and clusters that can be the target or a peer of a network fault."""
+    state = context.state
+    ends = [Key("service", name) for name in state.allocation.addresses]
+    for key in state.resources:
+        if key.kind == "cluster" and context.adapters.clusters.driver(key.name) is not Driver.EXISTING:
+            ends.append(key)
+    return sorted(state.resources.keys() & ends)
 
 
 def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], at: float) -> Fault:

@@ -279,6 +279,29 @@ def loss(
     _inject(flags, names, "loss", timeout, duration, traffic=traffic, pod=pod)
 
 
+@app.command()
+@global_flags(*LAB, "output", "lock_timeout")
+def refuse(
+    flags: GlobalFlags,
+    *,
+    names: Targets,
+    peers: Peers = None,
+    duration: Duration = None,
+    timeout: Timeout = TIMEOUT_S,
+) -> None:
+    """Reset and refuse TCP connections until `fault restore`.
+
+    To its callers, the target seems to restart. It keeps running, with its data, its health checks and the
+    connections that it has opened itself. This machine is refused only with `--peer host`.
+
+    \b
+    Examples:
+      praxis-forge fault refuse db --for 5s
+      praxis-forge fault refuse db --peer web --peer host
+    """
+    _inject(flags, names, "refuse", timeout, duration, traffic=_traffic(peers, "both"))
+
+
 @app.command("power-loss")
 @global_flags(*LAB, "output", "lock_timeout")
 def power_loss(

@@ -23,7 +23,7 @@ from forge.host.clusters import embedded_faults
 from forge.host.embedded import host_peer
 from forge.plan.faults import HOST
 from forge.plan.impairment import CLEAR
-from forge.plan.links import Paths, Topology
+from forge.plan.links import Paths, Refusal, Topology
 from forge.plan.values import Key
 from forge.spec.model import Environment
 
@@ -93,6 +93,16 @@ class EmbeddedLinks:
         pairs = {frozenset((sender.name, receiver.name)) for sender, receiver in _between_services(paths)}
         used = self._report().get("used", ()) if pairs else ()
         return any(frozenset(names) in pairs and at >= since for *names, at in used)
+
+    def prepare_refusal(self, wanted: Topology, refusal: Refusal) -> list[str]:  # noqa: ARG002
+        what = f"cannot refuse the connections to {refusal.target}"
+        raise ToolMissing("FG0795", what, why="that needs --runtime docker", changed=False)
+
+    def refusal_lapse(self, wanted: Topology, refusal: Refusal) -> str:  # noqa: ARG002
+        return "the embedded runtime does not apply it"
+
+    def has_refused(self, wanted: Topology, refusal: Refusal, since: float) -> bool:  # noqa: ARG002
+        return False
 
     def _service_drift(self, wanted: Topology) -> dict[frozenset[Key], str]:
         paths = _in_supervisor(wanted.paths)

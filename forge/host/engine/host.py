@@ -28,7 +28,6 @@ from forge.host.engine import (
 from forge.host.engine.client import Engine
 from forge.host.engine.create_args import HostUser
 from forge.host.engine.disks import EngineDisks
-from forge.host.engine.host_faults import has_host_fault
 from forge.host.engine.listening import listening_ports
 from forge.host.engine.models import ContainerInfo
 from forge.host.engine.observed import (
@@ -40,6 +39,7 @@ from forge.host.engine.observed import (
 )
 from forge.host.engine.ports import find_holders
 from forge.host.images import pull
+from forge.host.links.applied import has_host_fault
 from forge.host.system import cpu_waits
 from forge.plan.interfaces.host import (
     AS_SERVICE,

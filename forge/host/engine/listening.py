@@ -11,15 +11,10 @@ from pathlib import Path
 
 from forge.host.engine.client import Engine
 from forge.host.system.cpu_waits import is_in_container
+from forge.plan import sockets
 from forge.plan.values import Observed
 
 _TABLES = ("net/tcp", "net/tcp6")
-_LISTENING = "0A"
-_DOCKER_RESOLVER = "0B00007F:"
-"""The address of Docker's DNS server in each container, 127.0.0.11, as /proc/net/tcp prints it.
-
-Its socket is not one of the service's.
-"""
 
 
 def listening_ports(engine: Engine, container: Observed) -> set[int] | None:
@@ -43,10 +38,4 @@ def listening_ports(engine: Engine, container: Observed) -> set[int] | None:
 
 
 def ports_in(tables: str) -> set[int]:
-    ports = set()
-    for line in tables.splitlines():
-        match line.split():
-            case [_, address, _, state, *_] if state == _LISTENING:
-                if not address.startswith(_DOCKER_RESOLVER):
-                    ports.add(int(address.rpartition(":")[2], 16))
-    return ports
+    return sockets.listening_ports(sockets.parse_tables(tables))

@@ -12,16 +12,39 @@ import shutil
 import sys
 import tarfile
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from forge.host import command
+from forge.host.engine import kernel
 from forge.host.engine.client import Engine
+from forge.host.engine.errors import EngineError
 
 _LDD_S: Final = 30.0
 _BUILD_S: Final = 1800.0
 """The timeout of a build, in seconds. It is long because a build waits for downloads."""
 _ALPINE: Final = "docker.io/library/alpine:3.22"
+
+
+def ensure(engine: Engine, tag: str, programs: Sequence[str], check: str, packages: str) -> None:
+    """Make the image *tag* with these programs, unless it exists. Raises EngineError.
+
+    Args:
+        check: A shell script that succeeds if this machine's programs run on the engine.
+        packages: Alpine's packages of the programs, which are used otherwise.
+    """
+    if engine.image_id(tag):
+        return
+    files = program_files(programs)
+    if files:
+        with suppress(EngineError):
+            engine.run("import", "--change=ENV PATH=/bin", "-", tag, stdin=archive(files))
+            kernel.run_as_admin(engine, tag, "none", check)
+            return
+        with suppress(EngineError):  # the engine runs on another architecture
+            engine.run("image", "rm", tag)
+    build_from_alpine(engine, tag, f"RUN apk add --no-cache {packages}")
 
 
 def program_files(programs: Sequence[str], others: Iterable[Path] = ()) -> dict[str, Path]:

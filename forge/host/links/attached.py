@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from ipaddress import ip_interface, ip_network
+from ipaddress import ip_network
 from pathlib import Path
 
 from forge.host.engine import Engine
 from forge.host.engine.models import ContainerInfo
 from forge.host.links import tc
-from forge.host.links.containers import Applied, ContainerLinks, Member, classes_of
+from forge.host.links.addresses import network_addresses
+from forge.host.links.applied import Applied
+from forge.host.links.containers import ContainerLinks, Member, classes_of
+from forge.host.links.refusals import Containers
 from forge.plan.impairment import Impairment
 from forge.plan.links import Paths, Topology
 from forge.plan.values import Key
@@ -32,15 +35,18 @@ class AttachedLinks(ContainerLinks):
         self, state_dir: Path, engine: Engine, containers: Callable[[], Mapping[Key, ContainerInfo]]
     ) -> None:
         super().__init__(state_dir, engine, images=tuple)
-        self._containers = containers
+        self._project = containers
 
     def has_met_traffic(self, wanted: Topology, paths: Paths, since: float) -> bool:
         to_others = {(sender, _OTHERS): how for (sender, _), how in paths.items()}
         return super().has_met_traffic(wanted, {**paths, **to_others}, since)
 
-    def _members(self, wanted: Topology) -> list[Member]:
-        running = {key: container for key, container in self._containers().items() if container.is_up}
-        known = self._read()
+    def _containers(self, wanted: Topology) -> Containers:  # noqa: ARG002 - Compose's labels say which they are
+        return list(self._project().items())
+
+    def _members(self, wanted: Topology, found: Containers) -> list[Member]:
+        running = {key: container for key, container in found if container.is_up}
+        known = self._file.read()
         members = []
         for key, container in running.items():
             applied = known.get(container.name, Applied())
@@ -67,15 +73,7 @@ def _class_of_others(container: ContainerInfo, how: Impairment) -> tc.TrafficCla
     The gateways are left out because this machine's requests come from them.
     """
     ranges: list[str] = []
-    for _, network in sorted(container.networks.items()):
-        for address, prefix, gateway in (
-            (network.ip_address, network.ip_prefix_length, network.gateway),
-            (network.global_ipv6_address, network.global_ipv6_prefix_length, network.ipv6_gateway),
-        ):
-            if not address:
-                continue
-            subnet = ip_interface(f"{address}/{prefix}").network
-            # An `internal` network reports no gateway, although this machine has its first address.
-            machine = ip_network(gateway or subnet[1])
-            ranges += map(str, sorted(subnet.address_exclude(machine)))  # type: ignore[arg-type]  # one family
+    for one in network_addresses(container):
+        others = one.subnet.address_exclude(ip_network(one.gateway))  # type: ignore[arg-type]  # one family
+        ranges += map(str, sorted(others))
     return tc.last_class(_OTHERS, ranges, how)

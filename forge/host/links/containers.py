@@ -13,34 +13,18 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Annotated
 
-from pydantic import Field, TypeAdapter, ValidationError
-
-from forge import atomic
-from forge.errors import OperationFailed
+from forge.errors import OperationFailed, UsageError
 from forge.host.clusters.kind import nodes
 from forge.host.engine import Engine, EngineError, kernel
-from forge.host.engine.host_faults import applied_rules_file
 from forge.host.engine.models import ContainerInfo
-from forge.host.links import host_peer, tc, tool_image
+from forge.host.links import host_peer, nft_image, tc, tool_image
+from forge.host.links.addresses import run_of
+from forge.host.links.applied import Applied, classes_file
+from forge.host.links.refusals import ContainerRefusals, Containers
 from forge.plan.faults import HOST
-from forge.plan.links import Paths, Topology
+from forge.plan.links import Paths, Refusal, Topology
 from forge.plan.values import Key
-
-
-@dataclass(frozen=True, slots=True)
-class Applied:
-    """The traffic classes that were last set in one container.
-
-    Attributes:
-        run: The container's id and start time when the classes were set, or "" while they are being changed.
-        shown: A hash of the rules that `tc` printed afterwards. It reveals drift on nodes.
-    """
-
-    run: str = ""
-    shown: str = ""
-    classes: Annotated[tuple[tc.TrafficClass, ...], Field(alias="lanes")] = ()  # its name in the file
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,10 +38,10 @@ class Member:
 
     @property
     def run(self) -> str:
-        return f"{self.container.id} {self.container.started_at}"
+        return run_of(self.container)
 
 
-_FILE = TypeAdapter(dict[str, Applied])
+_NETWORK = Key("network", "lab")
 
 
 class ContainerLinks:
@@ -67,7 +51,8 @@ class ContainerLinks:
     """
 
     def __init__(self, state_dir: Path, engine: Engine, images: Callable[[], Sequence[str]]) -> None:
-        self._path = applied_rules_file(state_dir)
+        self._file = classes_file(state_dir)
+        self._refusals = ContainerRefusals(state_dir, engine)
         self._engine = engine
         self._images = images
         self._found_image = ""
@@ -78,13 +63,17 @@ class ContainerLinks:
             self._image()
 
     def prepare_host(self, wanted: Topology, service: Key, *, is_cut: bool) -> Sequence[str]:  # noqa: ARG002 - tc does both
-        container = next((one.container for one in self._members(wanted) if one.end == service), None)
+        container = next((one for end, one in self._containers(wanted) if end == service and one.is_up), None)
         host_peer.require_local_bridge(self._engine, service, container)
         self._image()
         return ()
 
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:
-        members = self._members(wanted)
+        containers = self._containers(wanted)
+        self._apply_classes(self._members(wanted, containers), verify)
+        self._refusals.apply(wanted.refusals, containers, verify)
+
+    def _apply_classes(self, members: Sequence[Member], verify: Collection[Key]) -> None:
         known = {m.container.name: m.applied for m in members if m.applied.classes}
         # A container that has restarted has lost its rules, so they are set again even if they are unchanged.
         changing = {
@@ -101,7 +90,7 @@ class ContainerLinks:
             self._write(known | dict(zip(changing, pool.map(self._change, changing.values()), strict=True)))
 
     def drift(self, wanted: Topology) -> Mapping[frozenset[Key], str]:
-        members = [member for member in self._members(wanted) if member.classes]
+        members = [member for member in self._members(wanted, self._containers(wanted)) if member.classes]
         with ThreadPoolExecutor() as pool:
             intact = list(pool.map(self._is_intact, members))
         found = {}
@@ -116,7 +105,7 @@ class ContainerLinks:
 
     def has_met_traffic(self, wanted: Topology, paths: Paths, since: float) -> bool:  # noqa: ARG002 - a queue counts from its creation
         pairs = set(map(frozenset, paths))
-        for member in self._members(wanted):
+        for member in self._members(wanted, self._containers(wanted)):
             classes = [
                 c for c in member.applied.classes if frozenset((member.end, Key.parse(c.peer))) in pairs
             ]
@@ -125,25 +114,48 @@ class ContainerLinks:
                 return True
         return False
 
-    def _members(self, wanted: Topology) -> list[Member]:
-        """Return the lab's running node and service containers, with their applied and wanted `tc` rules.
+    def prepare_refusal(self, wanted: Topology, refusal: Refusal) -> Sequence[str]:
+        containers = self._containers(wanted)
+        target = next((one for end, one in containers if end == refusal.target and one.is_up), None)
+        if target is None:
+            what = f"cannot inject a fault into {refusal.target}"
+            raise UsageError("FG0781", what, why="it is not running", hint="start it first", changed=False)
+        if HOST in refusal.peers:
+            host_peer.require_local_bridge(self._engine, refusal.target, target)
+        nft_image.ensure(self._engine)
+        return ()
 
-        Paused services are included. Only containers on the lab's network count, because another lab's
-        cluster may have the same name.
+    def refusal_lapse(self, wanted: Topology, refusal: Refusal) -> str:
+        return self._refusals.lapse(refusal, self._containers(wanted))
+
+    def has_refused(self, wanted: Topology, refusal: Refusal, since: float) -> bool:  # noqa: ARG002 - a rule counts from its creation
+        return self._refusals.has_hit(refusal, self._containers(wanted))
+
+    def _containers(self, wanted: Topology) -> Containers:
+        """Return the lab's node and service containers, running or not.
+
+        Only containers on the lab's network count, because another lab's cluster may have the same name.
         """
-        network = wanted.names.get(Key("network", "lab"))
+        network = wanted.names.get(_NETWORK)
         ends = {(key.kind, name): key for key, name in wanted.names.items()}
-        found: list[tuple[Key, ContainerInfo]] = []
-        interfaces: dict[Key, list[tc.Interface]] = {}
-        for container in sorted(
-            self._engine.containers(("network", network)) if network else (), key=lambda c: c.name
-        ):
+        listed = self._engine.containers(("network", network)) if network else []
+        found = []
+        for container in sorted(listed, key=lambda one: one.name):
             cluster = container.labels.get(nodes.CLUSTER)
             end = ends.get(("cluster", cluster) if cluster else ("service", container.name))
             if end and container.labels.get(nodes.ROLE) != "external-load-balancer":
                 found.append((end, container))
-                interfaces.setdefault(end, []).append(_interface(container, str(network)))
-        known = self._read()
+        return found
+
+    def _members(self, wanted: Topology, found: Containers) -> list[Member]:
+        """Return the running containers among *found*, with their applied and wanted `tc` rules.
+
+        Paused services are included.
+        """
+        interfaces: dict[Key, list[tc.Interface]] = {}
+        for end, container in found:
+            interfaces.setdefault(end, []).append(_interface(container, wanted.names[_NETWORK]))
+        known = self._file.read()
         return [
             Member(end, container, applied, classes_of(end, container, wanted, interfaces, applied))
             for end, container in found
@@ -210,19 +222,8 @@ class ContainerLinks:
                 self._found_image = given[0] if given else tool_image.ensure(self._engine)
             return self._found_image
 
-    def _read(self) -> dict[str, Applied]:
-        try:
-            return _FILE.validate_json(self._path.read_bytes())
-        except (OSError, ValidationError):
-            return {}
-
     def _write(self, known: Mapping[str, Applied]) -> None:
-        try:
-            self._path.parent.mkdir(mode=0o700, exist_ok=True)
-            impaired = {name: one for name, one in known.items() if one.classes}
-            atomic.write(self._path, _FILE.dump_json(impaired, by_alias=True))
-        except OSError as error:
-            raise OperationFailed("FG0827", f"cannot write {self._path}", why=str(error)) from error
+        self._file.write({name: one for name, one in known.items() if one.classes})
 
 
 def classes_of(

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Iterator
-from ipaddress import ip_address, ip_interface
 
 from forge.errors import UsageError
 from forge.host.engine import Engine
 from forge.host.engine.models import ContainerInfo
 from forge.host.links import tc
+from forge.host.links.addresses import network_addresses
 from forge.host.system import host_network
 from forge.plan.values import Key
 from forge.probes.exemption import PROBE_PORTS, are_probe_ports_reserved
@@ -17,28 +16,20 @@ from forge.probes.exemption import PROBE_PORTS, are_probe_ports_reserved
 _DISCARD_PORT = 9
 
 
-def interfaces(container: ContainerInfo) -> list[tc.Interface]:
+def addresses(container: ContainerInfo) -> list[str]:
     """Return the source addresses that packets from this machine can have when they reach a container.
 
     Usually that is the gateway of one of its networks. But if a client calls a port that is published on
     another address of this machine, the engine keeps that address as the source.
     """
-    addresses = {gateway for _, gateway in _gateways(container)}
-    has_ipv6 = any(":" in address for address in addresses)
-    addresses.update(one for one in host_network.outer_addresses() if has_ipv6 or ":" not in one)
-    return [tc.Interface(ipv6=one) if ":" in one else tc.Interface(ipv4=one) for one in sorted(addresses)]
+    found = {one.gateway for one in network_addresses(container)}
+    has_ipv6 = any(":" in address for address in found)
+    found.update(one for one in host_network.outer_addresses() if has_ipv6 or ":" not in one)
+    return sorted(found)
 
 
-def _gateways(container: ContainerInfo) -> Iterator[tuple[str, str]]:
-    """Yield each address of the container with the gateway of its network."""
-    for network in container.networks.values():
-        for address, prefix, gateway in (
-            (network.ip_address, network.ip_prefix_length, network.gateway),
-            (network.global_ipv6_address, network.global_ipv6_prefix_length, network.ipv6_gateway),
-        ):
-            if address:
-                # An `internal` network reports no gateway, although this machine has its first address.
-                yield address, gateway or str(ip_interface(f"{address}/{prefix}").network[1])
+def interfaces(container: ContainerInfo) -> list[tc.Interface]:
+    return [tc.Interface(ipv6=one) if ":" in one else tc.Interface(ipv4=one) for one in addresses(container)]
 
 
 def require_local_bridge(engine: Engine, service: Key, container: ContainerInfo | None) -> None:
@@ -72,9 +63,9 @@ def _is_on_bridges(container: ContainerInfo) -> bool:
     It is if packets to the container would have the network's gateway as their source address. No packet is
     sent. A container without an IPv4 address gives False.
     """
-    pairs = [pair for pair in _gateways(container) if ip_address(pair[0]).version == 4]
-    for address, gateway in pairs:
+    own = [one for one in network_addresses(container) if one.subnet.version == 4]
+    for one in own:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
-            if udp.connect_ex((address, _DISCARD_PORT)) or udp.getsockname()[0] != gateway:
+            if udp.connect_ex((one.address, _DISCARD_PORT)) or udp.getsockname()[0] != one.gateway:
                 return False
-    return bool(pairs)
+    return bool(own)

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Final
 
 from forge.errors import UsageError
-from forge.host.engine import Engine, EngineError, kernel, local_image
+from forge.host.engine import Engine, EngineError, local_image
 
 IMAGE: Final = "localhost/praxis-forge-tc:1"
 _PROGRAMS: Final = ("sh", "ip", "tc")
@@ -19,18 +18,8 @@ def ensure(engine: Engine) -> str:
 
     Raises UsageError FG0826.
     """
-    if engine.image_id(IMAGE):
-        return IMAGE
-    files = local_image.program_files(_PROGRAMS)
-    if files:
-        with suppress(EngineError):
-            engine.run("import", "--change=ENV PATH=/bin", "-", IMAGE, stdin=local_image.archive(files))
-            kernel.run_as_admin(engine, IMAGE, "none", "tc -V && ip -V")
-            return IMAGE
-        with suppress(EngineError):  # the engine runs on another architecture
-            engine.run("image", "rm", IMAGE)
     try:
-        local_image.build_from_alpine(engine, IMAGE, "RUN apk add --no-cache iproute2")
+        local_image.ensure(engine, IMAGE, _PROGRAMS, "tc -V && ip -V", "iproute2")
     except EngineError as error:
         raise UsageError(
             "FG0826",

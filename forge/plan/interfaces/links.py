@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
-from forge.plan.links import Paths, Topology
+from forge.plan.links import Paths, Refusal, Topology
 from forge.plan.values import Key
 
 
 class Links(Protocol):
-    """Applies delay, loss and partitions to the traffic between clusters and services."""
+    """Applies delay, loss, partitions and refusals to the traffic between clusters and services."""
 
     def prepare(self, paths: Paths) -> None:
         """Check that the traffic on these paths can be delayed or dropped, and fetch the tools for that.
@@ -28,7 +28,7 @@ class Links(Protocol):
         ...
 
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:
-        """Set the delay, loss and partitions between the running clusters and services to match *wanted*.
+        """Set the delay, loss, partitions and refusals of the running clusters and services to *wanted*.
 
         Unchanged paths are not disturbed. The clusters and services in *verify* are also repaired if someone
         else changed their rules. This is not thread-safe. Raises OperationFailed.
@@ -47,4 +47,19 @@ class Links(Protocol):
 
         *paths* holds the fault's (sender, receiver) pairs, and *since* is the Unix time at which it began.
         """
+        ...
+
+    def prepare_refusal(self, wanted: Topology, refusal: Refusal) -> Sequence[str]:
+        """Check that a `refuse` fault can work, and fetch its tools. Raises ForgeError if it cannot.
+
+        Returns warnings about connections that the fault will not affect.
+        """
+        ...
+
+    def refusal_lapse(self, wanted: Topology, refusal: Refusal) -> str:
+        """Return why a peer can connect to the target of an active `refuse` fault, or "" if none can."""
+        ...
+
+    def has_refused(self, wanted: Topology, refusal: Refusal, since: float) -> bool:
+        """Return True if an active `refuse` fault has reset or refused a connection since it began."""
         ...

@@ -40,7 +40,8 @@ LAB = Snapshot(
             {"peer": "service/db"},
             (
                 "stop @; kill @; pause @; partition @ --peer service/db; "
-                "delay @ --by 200ms --peer service/db; loss @ --percent 10 --peer service/db"
+                "delay @ --by 200ms --peer service/db; loss @ --percent 10 --peer service/db; "
+                "refuse @ --peer service/db"
             ),
         ),
         (

@@ -8,6 +8,7 @@ from typing import Final
 from forge.app.faults.kind import FaultKind
 from forge.app.faults.kinds.disks import DiskFull, PowerLoss
 from forge.app.faults.kinds.halting import Kill, Pause, Stop
+from forge.app.faults.kinds.refuse import Refuse
 from forge.app.faults.kinds.traffic import Delay, Loss, Partition
 from forge.plan.faults import FaultMode
 
@@ -20,6 +21,7 @@ _ALL: Final[tuple[FaultKind, ...]] = (
     Loss(),
     PowerLoss(),
     DiskFull(),
+    Refuse(),
 )
 
 KINDS: Final[Mapping[FaultMode, FaultKind]] = {kind.mode: kind for kind in _ALL}

@@ -12,6 +12,7 @@ from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreCon
 from forge.app.faults.network import (
     ALL_TRAFFIC,
     TrafficOptions,
+    ends_on_lab_network,
     network_fault,
     refused,
     require_shared_networks,
@@ -30,7 +31,6 @@ from forge.app.reconcile.link_sync import LinkSync, unsupported_paths
 from forge.plan.faults import HOST, Fault, FaultMode, TargetType, Traffic
 from forge.plan.impairment import CUT, Impairment
 from forge.plan.links import topology
-from forge.plan.resources import Driver
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Key
 from forge.spec.links import MAX_DELAY_S
@@ -58,7 +58,7 @@ class TrafficFault(FaultKind):
         """
         options = request.traffic
         impairment = self.impairment(options)
-        ends = _on_lab_network(context)
+        ends = ends_on_lab_network(context)
         targets = sorted({recorded_key(context, name) for name in request.names})
         peers = sorted({host_peer.peer_key(context, name) for name in options.peers})
         new = []
@@ -110,15 +110,6 @@ class TrafficFault(FaultKind):
     def has_met_traffic(self, fault: Fault, lab: LabView) -> bool:
         paths = fault.traffic.paths if fault.traffic else {}
         return lab.adapters.links.has_met_traffic(lab.topology, paths, fault.at)
-
-
-def _on_lab_network(context: FaultContext) -> list[Key]:
-    state = context.state
-    ends = [Key("service", name) for name in state.allocation.addresses]
-    for key in state.resources:
-        if key.kind == "cluster" and context.adapters.clusters.driver(key.name) is not Driver.EXISTING:
-            ends.append(key)
-    return sorted(state.resources.keys() & ends)
 
 
 def _prepare_host(context: FaultContext, targets: list[Key], impairment: Impairment) -> None:

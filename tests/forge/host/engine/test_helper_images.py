@@ -6,7 +6,7 @@ import pytest
 
 from forge.host.command import CommandOutput
 from forge.host.engine import Engine, disk_image, local_image
-from forge.host.links import tool_image
+from forge.host.links import nft_image, tool_image
 
 
 class SlowLink(Engine):
@@ -22,7 +22,7 @@ class SlowLink(Engine):
         return CommandOutput(0, "", "")
 
 
-@pytest.mark.parametrize("helper", [tool_image, disk_image], ids=["tc", "disk"])
+@pytest.mark.parametrize("helper", [tool_image, nft_image, disk_image], ids=["tc", "nft", "disk"])
 def test_a_slow_download_is_no_lost_engine(monkeypatch, tmp_path, helper):
     monkeypatch.setattr(local_image, "program_files", lambda *_: {})
     engine = SlowLink(socket=str(tmp_path / "unused"))

@@ -1,0 +1,57 @@
+"""Read a container's addresses, subnets and gateways from the engine's description of it. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from ipaddress import IPv4Network, IPv6Network, ip_interface
+
+from forge.host.engine.models import ContainerInfo
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkAddress:
+    """One IPv4 or IPv6 address of a container. *gateway* is this machine's address in that subnet."""
+
+    network: str
+    address: str
+    subnet: IPv4Network | IPv6Network
+    gateway: str
+
+
+def network_addresses(container: ContainerInfo) -> Iterator[NetworkAddress]:
+    """Yield the addresses that a container has now, in the order of its networks' names."""
+    for name, network in sorted(container.networks.items()):
+        for address, prefix, gateway in (
+            (network.ip_address, network.ip_prefix_length, network.gateway),
+            (network.global_ipv6_address, network.global_ipv6_prefix_length, network.ipv6_gateway),
+        ):
+            if address:
+                subnet = ip_interface(f"{address}/{prefix}").network
+                # An `internal` network reports no gateway, although this machine has its first address.
+                yield NetworkAddress(name, address, subnet, gateway or str(subnet[1]))
+
+
+def addresses_on(container: ContainerInfo, networks: Collection[str]) -> list[str]:
+    """Return a container's addresses on these networks, and the fixed ones that it has whenever it runs."""
+    found = [one.address for one in network_addresses(container) if one.network in networks]
+    for name in networks:
+        found += _fixed_addresses(container, name)
+    return list(dict.fromkeys(found))
+
+
+def may_move(container: ContainerInfo, networks: Collection[str]) -> bool:
+    """Whether a container's restart policy may bring it back at another address on one of these networks."""
+    if container.restart_policy == "no":
+        return False
+    return any(name in container.networks and not _fixed_addresses(container, name) for name in networks)
+
+
+def _fixed_addresses(container: ContainerInfo, network: str) -> list[str]:
+    settings = container.networks[network].ipam_config if network in container.networks else None
+    return list(filter(None, (settings.ipv4_address, settings.ipv6_address))) if settings else []
+
+
+def run_of(container: ContainerInfo) -> str:
+    """Return a text that changes whenever the container starts again, and so loses its network rules."""
+    return f"{container.id} {container.started_at}"

@@ -1,0 +1,101 @@
+"""Reset the open TCP connections of a container or a pod, at both ends.
+
+A firewall rule leaves an idle connection open, and `ss -K` needs a kernel option that WSL2 and Docker Desktop
+lack. So a Perl program copies each socket out of its process (`pidfd_getfd`, Linux 5.6) and disconnects the
+copy. The server's socket fails at once, and the kernel sends the client a reset.
+"""
+
+from __future__ import annotations
+
+import shlex
+import time
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from typing import Final
+
+from forge.plan import sockets
+from forge.plan.sockets import TcpSocket
+
+SOCKET_TABLES: Final = "cat /proc/net/tcp; cat /proc/net/tcp6 2>/dev/null || :"
+"""A shell script that prints the TCP sockets of its network namespace."""
+
+_ACCEPT_S: Final = 3.0
+"""How long a server gets to accept its waiting connections. Until then they have no socket to copy."""
+_POLL_S: Final = 0.1
+_INODES_AT_ONCE: Final = 5000
+
+# The arguments are inodes. The two system calls have the same numbers on all of Docker's architectures.
+_DISCONNECT: Final = r"""
+my ($PIDFD_OPEN, $PIDFD_GETFD, $AF_UNSPEC) = (434, 438, pack("x16"));
+my %is_left = map { $_ => 1 } @ARGV;
+opendir(my $processes, "/proc") or die "/proc: $!\n";
+for my $pid (grep { /^[0-9]+$/ } readdir $processes) {
+  last unless %is_left;
+  opendir(my $descriptors, "/proc/$pid/fd") or next;
+  for my $number (readdir $descriptors) {
+    my ($inode) = readlink("/proc/$pid/fd/$number") =~ /^socket:\[([0-9]+)\]$/;
+    next unless $is_left{$inode};
+    my ($process, $socket);
+    my $is_copied = open($process, "<&=", checked(syscall($PIDFD_OPEN, 0 + $pid, 0)))
+      && open($socket, "+<&=", checked(syscall($PIDFD_GETFD, fileno($process), 0 + $number, 0)));
+    next unless $is_copied;
+    # The process may have closed the socket meanwhile, and have given its number to another.
+    next unless (stat $socket)[1] == $inode;
+    delete $is_left{$inode};
+    print connect($socket, $AF_UNSPEC) ? "reset\n" : "error: cannot disconnect a socket: $!\n";
+  }
+}
+sub checked { print "error: cannot copy a socket: $!\n" if $_[0] < 0; return $_[0] }
+"""
+
+Run = Callable[[str], str]
+"""A function that runs a shell script and returns its output."""
+
+
+@dataclass(frozen=True, slots=True)
+class Resets:
+    """The number of connections that were reset, and why others are still open, if any are."""
+
+    count: int
+    problem: str = ""
+
+
+def reset_connections(
+    read_tables: Callable[[], str], run: Run, is_refused: Callable[[TcpSocket], bool]
+) -> Resets:
+    """Reset the inbound connections that *is_refused* selects, and check that none is left.
+
+    New connections must already be refused.
+
+    Args:
+        read_tables: Returns the output of SOCKET_TABLES in the server's network namespace.
+        run: Runs a script in a place that sees the server's processes.
+    """
+    lines: list[str] = []
+    tried: set[int] = set()
+    deadline = time.monotonic() + _ACCEPT_S
+    while True:
+        inbound = sockets.inbound(sockets.parse_tables(read_tables()))
+        left = [one for one in inbound if one.is_open and is_refused(one)]
+        untried = sorted({one.inode for one in left if one.inode} - tried)
+        if untried:
+            batch = untried[:_INODES_AT_ONCE]
+            lines += run(shlex.join(["perl", "-e", _DISCONNECT, *map(str, batch)])).splitlines()
+            tried.update(batch)
+        elif any(not one.inode for one in left) and time.monotonic() < deadline:
+            time.sleep(_POLL_S)
+        else:
+            return Resets(lines.count("reset"), _problem(left, lines))
+
+
+def _problem(left: Collection[TcpSocket], output: Collection[str]) -> str:
+    if not left:
+        return ""
+    errors = [line.removeprefix("error: ") for line in output if line.startswith("error: ")]
+    if not any(one.inode for one in left):
+        cause = "the server does not accept them, as when it is paused"
+    elif errors:
+        cause = errors[-1]
+    else:
+        cause = "Forge cannot see the process that holds them"
+    return f"{len(left)} of its connections stayed open: {cause}"
