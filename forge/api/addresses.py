@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
-from forge.app.attach.lookup import refresh
 from forge.app.lab import LocatedLab, open_host
 from forge.app.service_ports import published_ports
+from forge.app.systems import system_of
 from forge.errors import UsageError
 from forge.plan.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
 from forge.plan.listeners import main_port
@@ -53,7 +53,7 @@ class Addresses:
         A service with ports wins over a forward of the same name. Raises UsageError FG0408.
         """
         lab = self._lab
-        refresh(lab)  # in an attachment, an automatic host port changes with each start
+        system_of(lab).refresh()  # in an attachment, an automatic host port changes with each start
         spec = lab.load().environment.spec
         service = next((service for service in spec.services if service.name == name), None)
         forward = next((forward for forward in spec.forwards if forward.name == name), None)
@@ -113,9 +113,8 @@ def _say_which(name: str) -> str:
 
 def _main_port(lab: LocatedLab, service: Service, ports: tuple[PortBinding, ...]) -> PortBinding:
     published = [port.target for port in port_bindings(service, lab.state().allocation.ports)]
-    # The engine does not keep the order of the ports in the Compose file, so none of several counts as the
-    # first.
-    if lab.is_attached:
+    # If their order is unknown, none of several ports counts as the first.
+    if not system_of(lab).traits.has_ordered_ports:
         published = published if len(set(published)) == 1 else []
     found = main_port(ports, [*published, service.env.get("PORT", "")])
     if found is None:

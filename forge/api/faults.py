@@ -26,6 +26,7 @@ from forge.app.faults.kind import FaultKind
 from forge.app.faults.kinds import KINDS as REGISTRY
 from forge.app.faults.targets import parse_target
 from forge.app.logs.bundle import workload_logs
+from forge.app.systems import system_of
 from forge.errors import LockHeld, UsageError
 from forge.plan.faults import Fault, FaultMode, matching_faults
 
@@ -357,7 +358,7 @@ class Faults:
         If the lab is attached to the user's own project, a warning is also added to the timeline, because a
         service's new address may explain a failure.
         """
-        if self._runner.lab.is_attached and text.startswith("warning: "):
+        if text.startswith("warning: ") and not system_of(self._runner.lab).traits.keeps_addresses:
             self._timeline.events.append(TimelineEvent(time.time(), NOTE, text.removeprefix("warning: ")))
             self._runner.note(text.removeprefix("warning: "))
         else:

@@ -5,22 +5,20 @@ from __future__ import annotations
 import base64
 from collections.abc import Iterable, Mapping
 from contextlib import closing
-from itertools import pairwise
 
 from forge.app.adapters import Adapters, namespaces
 from forge.app.lab import LocatedLab
+from forge.app.systems import system_of
 from forge.errors import ForgeError
-from forge.plan.attachment import Attachment
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Desired, Key, Owner
 from forge.spec.load import Loaded
-from forge.spec.redaction.origins import KnownValues, is_harmless_setting, known_values
+from forge.spec.redaction.origins import KnownValues, known_values
 from forge.stack.service_env import read_env_file, secret_path
 from forge.state.model import State
-from forge.threads import IMPORT_LOCK
 
 _PUBLIC_ENTRIES = {"ca.crt", "tls.crt", "namespace"}
 
@@ -56,35 +54,8 @@ def lab_secrets(lab: LocatedLab, loaded: Loaded, state: State | None, adapters: 
     secrets in its containers' variables and arguments are added.
     """
     known = local_secrets(loaded, state, adapters)
-    attachment = lab.attachment
-    if attachment is not None and attachment.containers:
-        _add_container_values(known, attachment)
+    system_of(lab).add_secrets(known)
     return known
-
-
-def _add_container_values(known: KnownValues, attachment: Attachment) -> None:
-    """Add the secrets in the variables and arguments of an attached project's containers to *known*."""
-    with IMPORT_LOCK:
-        from forge.host.engine import Engine, compose_containers
-
-    container_ids = [container.id for container in attachment.containers]
-    variables, words = compose_containers.read_settings(Engine(attachment.runtime), container_ids)
-    known.names.update(container.service for container in attachment.containers)
-    for variable in variables:
-        if variable.is_from_image or is_harmless_setting(variable.name, variable.value):
-            known.add_credentials(variable.name, variable.value)
-        else:
-            known.add(variable.name, variable.value)
-    for previous, word in pairwise(["", *words]):
-        is_flag_value = previous.startswith("--") and not word.startswith("-")  # as in `--requirepass VALUE`
-        known.add_credentials(_flag_as_variable(previous) if is_flag_value else "", word)
-        flag, has_value, value = word.partition("=")
-        if flag.startswith("--") and has_value:
-            known.add_credentials(_flag_as_variable(flag), value)
-
-
-def _flag_as_variable(flag: str) -> str:
-    return flag.removeprefix("--").replace("-", "_")
 
 
 def captured_secrets(state: State) -> KnownValues:

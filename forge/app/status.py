@@ -14,8 +14,9 @@ from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories, load_desired_state
 from forge.app.restarts.tracker import RestartTracker
 from forge.app.run_options import DEFAULTS, RunOptions
+from forge.app.systems import system_of
+from forge.app.systems.base import System
 from forge.errors import ForgeError, UsageError
-from forge.plan.attachment import Attachment
 from forge.plan.faults import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.resource_kind import LabAdapters
@@ -44,16 +45,13 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
 
     This does not take the lab's lock, and changes none of its resources.
     """
-    if lab.is_attached:
-        with IMPORT_LOCK:
-            from forge.app.attach.lookup import refresh
-
-        refresh(lab)
+    system = system_of(lab)
+    system.refresh()
     state = lab.store.read()
     factories = request.factories(lab, state.owner if state is not None else Owner("", ""))
     asked_at = now()
     early = begin_observing(state, factories.host)
-    desired_state, host, config_error = _try_load(lab, state, note, factories)
+    desired_state, host, config_error = _try_load(lab, system, state, note, factories)
     if host is None or state is None:
         name = desired_state.environment if desired_state else state.owner.environment if state else ""
         rows = tuple(
@@ -77,10 +75,11 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
         state.key,
         state.faults,
     )
-    if lab.is_attached:
-        observed = _observe_attached(live_state, desired, early)
-    else:
+    is_declared = system.traits.is_declared
+    if is_declared:
         observed = observe_lab(live_state, desired, clusters, early=early)
+    else:
+        observed = _observe_attached(live_state, desired, early)
     live = {k: o for k, o in observed.items() if o.owner in (state.owner, None) or k in desired}
     look = Look(asked_at, faults_ended_at(state))
     probes = _judge_services(host, desired, live, look)
@@ -99,7 +98,7 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
         )
         for key in keys
     )
-    if not lab.is_attached:
+    if is_declared:
         triggers = RestartTracker(lab.state_dir, live_state, desired, clusters, observed).triggers()
         rows = tuple(_with_changed_inputs(one, triggers) for one in rows)
     last = state.last_operation
@@ -119,7 +118,7 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
     return LabStatus(
         name,
         state.runtime,
-        bool(state.resources) or lab.is_attached,
+        bool(state.resources) or not is_declared,
         operation,
         rows,
         config_error,
@@ -128,7 +127,7 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
         overdue,
         _lapses(lab, request) if state.faults else (),
         is_suspended,
-        str(lab.attachment or ""),
+        "" if is_declared else str(system),
     )
 
 
@@ -140,16 +139,21 @@ def _lapses(lab: LocatedLab, request: RunOptions) -> tuple[tuple[str, str], ...]
 
 
 def _try_load(
-    lab: LocatedLab, state: State | None, note: Callable[[str], None], factories: RuntimeFactories
+    lab: LocatedLab,
+    system: System,
+    state: State | None,
+    note: Callable[[str], None],
+    factories: RuntimeFactories,
 ) -> tuple[DesiredState | None, Host | None, ForgeError | None]:
     """Return the desired state, the host adapter, and the error that kept forge.yaml from loading, if any.
 
     After such an error, the desired state is None and the host is that of the recorded runtime. The error is
     raised instead if the lab has no recorded runtime.
     """
-    attachment = lab.attachment
-    if attachment is not None:
-        return _attached_state(lab, attachment), factories.host(attachment.runtime), None
+    found = system.found_resources()
+    if found is not None:
+        attached = _attached_state(lab, found)
+        return attached, factories.host(attached.runtime), None
     try:
         desired_state, host = load_desired_state(lab, state, factories, note)
     except ForgeError as error:
@@ -179,13 +183,10 @@ def _observe_attached(
     return observed
 
 
-def _attached_state(lab: LocatedLab, attachment: Attachment) -> DesiredState:
+def _attached_state(lab: LocatedLab, resources: dict[Key, Desired]) -> DesiredState:
     """Build the desired state of an attached project or cluster from its record, as it has no forge.yaml."""
-    with IMPORT_LOCK:
-        from forge.plan.attached_lab import desired_resources
-
+    attachment = lab.required_attachment()
     loaded = lab.load()
-    resources = desired_resources(attachment)
     return DesiredState(
         attachment.name, attachment.runtime, Allocation(), resources, {}, loaded.environment, loaded
     )

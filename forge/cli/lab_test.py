@@ -17,13 +17,13 @@ from typer import Exit
 
 from forge import api
 from forge.app import one_offs
-from forge.app.attach.lookup import refresh
 from forge.app.compose_project import refuse_project_variable
 from forge.app.faults.checks import lapses
 from forge.app.lab import LocatedLab
 from forge.app.logs.bundle import export_logs
 from forge.app.outsiders import refuse_held_ports
 from forge.app.run_options import RunListener, RunOptions
+from forge.app.systems import system_of
 from forge.app.up import up
 from forge.cli.console import Console
 from forge.cli.progress import Detail
@@ -145,9 +145,10 @@ class LabTest:
 
         That happens, for example, when Compose replaces the container.
         """
-        if not self.lab.is_attached:
+        system = system_of(self.lab)
+        if system.traits.is_declared:
             return
-        refresh(self.lab)
+        system.refresh()
         lapsed = lapses(self.lab, self.options)
         if lapsed:
             why = "\n".join(f"{name}: {reason}" for name, reason in lapsed.items())

@@ -9,6 +9,7 @@ from contextlib import nullcontext
 from typer import Exit
 
 from forge.app.run_options import RunListener
+from forge.app.systems import system_of
 from forge.cli.console import Console
 from forge.cli.progress import Detail, ProgressDisplay
 from forge.cli.session import exit_code
@@ -21,7 +22,6 @@ from forge.render.object_diff import diff_json, diff_lines
 from forge.render.plan import changed_lines, loss_lines, plan_json, plan_lines
 from forge.render.run import address_lines, not_ready_line, outcome_json, summary_lines
 
-_IF_ATTACHED = "`praxis-forge status` shows which faults are still active"
 RunCall = Callable[[RunListener, SignalCancel], tuple[Plan, RunOutcome] | None]
 
 
@@ -128,8 +128,8 @@ def _print_outcome(
             if error.changed or outcome.done or len(outcome.failed) > 1:
                 error.changed = None  # the last line says what the run as a whole has changed
             console.text_error(error)
-        is_attached = console.lab is not None and console.lab.is_attached
-        console.progress(console.hint(_IF_ATTACHED if is_attached else _resume_hint(verb, outcome)))
+        advice = system_of(console.lab).wording.after_failed_run if console.lab else ""
+        console.progress(console.hint(advice or _resume_hint(verb, outcome)))
     raise Exit(_exit_code(outcome, signal_number))
 
 

@@ -64,9 +64,10 @@ def session(
             console.note(f"using the running lab {console.lab.config}")
         if console.lab.is_attached:
             admit(console.lab, flags.command)
-        elif has_other_flags(console.lab):
-            require_same_project(console.lab)
-        _check_project_variable(flags, console.lab, console)
+        else:
+            if has_other_flags(console.lab):
+                require_same_project(console.lab)
+            _check_project_variable(flags, console.lab, console)
         yield console.lab, console
     except ForgeError as error:
         console.error(error)
@@ -76,12 +77,10 @@ def session(
 def _check_project_variable(flags: GlobalFlags, lab: LocatedLab, console: Console) -> None:
     """Raise an error if COMPOSE_PROJECT_NAME names another Compose project than the lab's.
 
-    A read-only command only gets a warning, and an attached folder is not checked.
+    A read-only command only gets a warning.
     """
     from forge.app.compose_project import refuse_project_variable
 
-    if lab.is_attached:
-        return
     try:
         refuse_project_variable(lab)
     except ForgeError as error:

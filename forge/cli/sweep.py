@@ -18,7 +18,7 @@ from typing import Any
 from rich.console import Console as RichConsole
 from typer import Exit
 
-from forge.api import Address, Lab
+from forge.api import Address
 from forge.app.outsiders import refuse_held_ports, refuse_other_copies
 from forge.cli.console import Console
 from forge.cli.progress import ProgressDisplay
@@ -61,19 +61,20 @@ class SweepOptions:
 
 def sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
     """Run `fault sweep`. Raises Exit unless the sweep passes."""
-    with _restored_after_a_kill(rounds.lab, console):
+    with _restored_after_a_kill(rounds, console):
         _sweep(rounds, console, options)
 
 
 @contextmanager
-def _restored_after_a_kill(lab: Lab, console: Console) -> Iterator[None]:
+def _restored_after_a_kill(rounds: Rounds, console: Console) -> Iterator[None]:
     """Make sure that a killed sweep leaves no fault in an attached Compose project or kind cluster.
 
     Earlier faults are ended first. A watchdog then runs for the length of the block, and ends the sweep's
     fault if this process is killed. No later `up` would do that, and a paused container makes `docker compose
     up` fail. In an ordinary lab this does nothing.
     """
-    if not lab.is_attached:
+    lab = rounds.lab
+    if rounds.system.traits.is_declared:
         yield
         return
     if earlier := lab.fault.active():
@@ -90,14 +91,14 @@ def _restored_after_a_kill(lab: Lab, console: Console) -> Iterator[None]:
 def _sweep(rounds: Rounds, console: Console, options: SweepOptions) -> None:
     lab = rounds.lab
     landing = probes.Landing()
-    open_probe = _probe_opener(lab, options, landing)
+    open_probe = _probe_opener(rounds, options, landing)
     if options.report is not None:
         _clear_report(options.report)
     foreseen = foresee_experiments(lab)
     # The targets are checked before the lab is brought up, so that a typo fails at once and starts nothing.
     if foreseen is not None:
         select(foreseen, options.only, options.skipped, options.expected)
-    result = SweepResult(attachment=rounds.located.attachment)
+    result = SweepResult(presumed_jobs=rounds.presumed_jobs(), system=rounds.system)
     try:
         with raise_on_signal(console.note_from_signal), _warnings_shown(console):
             _bring_up(rounds, console, options)
@@ -159,7 +160,7 @@ def _read_edits(
     if rounds.survey.reset_method is ResetMethod.RESTART:
         outdated = {one.service for one in newer} | code.files.keys()
         restarted = outdated - rounds.facts.tmpfs.keys() - rounds.facts.jobs
-    elif edited and not rounds.lab.is_attached:
+    elif edited and rounds.system.traits.is_declared:
         chosen = select(list_experiments(rounds.lab), options.only, options.skipped, options.expected)
         killed = {one.target for one in chosen if one.fault == "kill" and not one.skip_reason}
         restarted = {name for name in edited if f"service/{name}" in killed}
@@ -179,7 +180,7 @@ def _read_edits(
 
 
 def _probe_opener(
-    lab: Lab, options: SweepOptions, landing: probes.Landing
+    rounds: Rounds, options: SweepOptions, landing: probes.Landing
 ) -> Callable[[], AbstractContextManager[probes.Probe]]:
     """Check the flags `--url` and `--command`, and return a function that opens the sweep's probe.
 
@@ -188,7 +189,11 @@ def _probe_opener(
     """
     if options.url and not options.command:
         url = probes.parse_url(options.url)
-        return partial(probes.url_probe, lab, url, options.request_timeout_s, options.shape, landing)
+        may_move = not rounds.system.traits.keeps_addresses
+        timeout_s = options.request_timeout_s
+        return partial(
+            probes.url_probe, rounds.lab, url, timeout_s, options.shape, landing, may_move=may_move
+        )
     if options.command and options.shape != PLAIN_GET:
         hint = "give them to the program in --command"
         raise UsageError("FG0941", "-H, -d, -X and -k apply only to --url", hint=hint, changed=False)
@@ -250,7 +255,7 @@ def _run_rounds(
             result.final_problem = run.finish()
             if rounds.survey.reset_method is not ResetMethod.DISCARD:
                 rounds.note_late_jobs()
-                result.not_started = sorted(rounds.facts.jobs | rounds.facts.exited)
+                result.not_started = rounds.unstarted()
             if result.final_problem:
                 result.repair_command = rounds.repair_command()
             if rounds.survey.reset_method is not announced.reset_method:
@@ -267,11 +272,12 @@ def _choose_experiments(
     rounds: Rounds, console: Console, options: SweepOptions, result: SweepResult
 ) -> list[Experiment]:
     lab = rounds.lab
-    possible = list_experiments(lab, rounds.has_nodes)
+    traits = rounds.system.traits
+    possible = list_experiments(lab, rounds.has_nodes, traits)
     experiments = select(possible, options.only, options.skipped, options.expected)
     if requests := requests_for_more(possible, options.only, options.skipped):
         result.command_for_more = lab.masker()(_command_line(options, requests))
-    with_kills = [one for one in experiments if one.fault == "kill" or not lab.is_attached]
+    with_kills = [one for one in experiments if one.fault == "kill" or traits.is_declared]
     for folder, targets in writable_folders(lab, with_kills).items():
         console.note(
             f"warning: {', '.join(targets)} can write {folder}, so a kill may cut a write there short"
@@ -375,10 +381,8 @@ def _write_report(
 def _print_result(console: Console, result: SweepResult, data: dict[str, Any]) -> None:
     if result.final_problem:
         console.line(console.hint("See what is wrong with `praxis-forge status`."))
-    elif result.attachment is not None:
-        console.line(console.hint("No fault is left. `praxis-forge detach` ends the attachment."))
     else:
-        console.line(console.hint("The lab is still up. Remove it with `praxis-forge down`."))
+        console.line(console.hint(result.system.wording.after_sweep))
     if result.passes:
         console.result((), data)
     else:

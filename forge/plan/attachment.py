@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from forge.errors import UsageError
 from forge.plan.objects import ObjectRef
 from forge.plan.resources import PortBinding
-from forge.plan.values import Owner
+from forge.plan.values import Key, Owner
 from forge.spec.compose.project import lab_name
 
 
@@ -246,3 +246,21 @@ def why_no_own_network(container: ProjectContainer, others: Iterable[ProjectCont
 
 def share_a_network(first: ProjectContainer, second: ProjectContainer) -> bool:
     return not first.own_networks.keys().isdisjoint(second.own_networks)
+
+
+def why_no_network_fault(attachment: Attachment, target: Key, peers: Sequence[Key]) -> str:
+    """Return why a network fault cannot act between these attached containers, or an empty string.
+
+    The target and each peer need a network stack of their own, and each peer must share a network with the
+    target. An attached kind cluster is always refused as a target.
+    """
+    if attachment.is_cluster:
+        return f"{target} is a whole cluster, which Forge did not create"
+    containers = {one.name: one for one in attachment.containers}
+    for end in (target, *peers):
+        if why := why_no_own_network(containers[end.name], attachment.containers):
+            return why
+    for peer in peers:
+        if not share_a_network(containers[target.name], containers[peer.name]):
+            return f"{target.name} and {peer.name} share no network"
+    return ""

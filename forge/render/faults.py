@@ -11,9 +11,14 @@ from forge.render.style import seconds as duration
 
 
 def faults_lines(
-    faults: Sequence[Fault], now: float, style: Style, *, is_attached: bool = False
+    faults: Sequence[Fault], now: float, style: Style, *, ends_faults: str = "up"
 ) -> tuple[str, ...]:
-    """Format each fault's type, target and age. *now* is in Unix seconds."""
+    """Format each fault's type, target and age.
+
+    Args:
+        now: Unix seconds.
+        ends_faults: The command that also ends all faults.
+    """
     if not faults:
         return ("No active faults.",)
     width = max(len(fault.name) for fault in faults)
@@ -23,7 +28,7 @@ def faults_lines(
     ]
     return (
         *lines,
-        f"End them with `praxis-forge fault restore --all` or `{'detach' if is_attached else 'up'}`.",
+        f"End them with `praxis-forge fault restore --all` or `{ends_faults}`.",
     )
 
 

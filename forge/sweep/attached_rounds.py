@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from forge.api.runner import OnEvent
 from forge.app.attach.checks import refuse_running_jobs, require_working
@@ -42,11 +42,15 @@ class AttachedRounds(Rounds):
     def await_first_jobs(self, timeout_s: float) -> None:
         refuse_running_jobs(self.located.required_attachment(), self.await_jobs(timeout_s))
 
+    def presumed_jobs(self) -> Sequence[str]:
+        return self.located.required_attachment().presumed_jobs
+
+    def unstarted(self) -> list[str]:
+        return []
+
     def repair_command(self) -> str:
         attachment = self.located.required_attachment()
-        if attachment.is_cluster:
-            return "`kubectl rollout restart` for the workloads that do not work"
-        if not attachment.containers:
+        if not attachment.containers and not attachment.is_cluster:
             return f"`{attachment.runtime} compose up -d --wait`"
         ended = self._running - self.facts.jobs - self.services_in(Phase.RUNNING)
-        return attachment.compose_command("restart", ended or self.servers)
+        return self.system.restart_command(ended or self.servers)

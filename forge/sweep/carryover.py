@@ -139,13 +139,13 @@ def remembered_round(
     return None
 
 
-def with_carryover_judged(row: Row, remembered: Experiment | None, *, is_attached: bool = False) -> Row:
+def with_carryover_judged(row: Row, remembered: Experiment | None, *, can_reset: bool = True) -> Row:
     """Change an unexpected outage to `not-judged` if the earlier fault *remembered* may have caused it."""
     is_outage = row.outcome is Outcome.DOWN or (row.outcome is Outcome.BROKEN and row.failed > 0)
     if remembered is None or not is_outage or row.experiment.is_outage_expected:
         return row
     other_ways = f"pass --restart, or sweep only {row.experiment} on a newly started lab"
-    if is_attached:  # an attachment refuses --restart
+    if not can_reset:
         other_ways = f"or restart the services yourself and sweep only {row.experiment}"
     return replace(row, outcome=Outcome.NOT_JUDGED).with_notes(
         f"requests failed, but the lab may still remember {remembered}; raise --recovery above its "

@@ -14,7 +14,7 @@ from enum import StrEnum
 from forge.api import verdicts
 from forge.api.evidence import Recording, missed_rate, missing_evidence
 from forge.api.observations import FaultSpan, Request
-from forge.plan.attachment import Attachment
+from forge.app.systems.base import OWN_LAB, System
 from forge.sweep.intervals import Interval
 from forge.sweep.reset import LabSurvey, ResetMethod
 from forge.sweep.selection import Experiment
@@ -102,7 +102,8 @@ class SweepResult:
         edited_code: The files that the user chose to ignore with `--ignore-edits`, by service.
         not_started: The jobs and other exited services that the sweep did not start again.
         command_for_more: The command that also runs the opt-in faults that this sweep left out.
-        attachment: The user's own Compose project or kind cluster, if the sweep did not run on a lab.
+        presumed_jobs: The services that were left alone only because they had exited with 0.
+        system: What the sweep ran on, which words the advice.
     """
 
     rows: list[Row] = field(default_factory=list)
@@ -115,7 +116,8 @@ class SweepResult:
     edited_code: Mapping[str, Sequence[str]] = field(default_factory=dict)
     not_started: Sequence[str] = ()
     command_for_more: str = ""
-    attachment: Attachment | None = None
+    presumed_jobs: Sequence[str] = ()
+    system: System = OWN_LAB
 
     @property
     def late_failures(self) -> list[Interval]:

@@ -93,10 +93,13 @@ def url_probe(
     timeout_s: float,
     shape: RequestShape = PLAIN_GET,
     landing: Landing | None = None,
+    *,
+    may_move: bool = False,
 ) -> Iterator[Probe]:
     """Yield a function that sends the request on a new connection, and raises an error if it fails.
 
-    If the URL's host is the name of a service or a forward, the request goes to its published port.
+    If the URL's host is the name of a service or a forward, the request goes to its published port. With
+    *may_move*, it follows a port that changes when its container starts again.
     """
     spec = lab.spec()
     names = {forward.name: forward.name for forward in spec.forwards}
@@ -111,7 +114,7 @@ def url_probe(
     # A transport of its own also keeps the client from using a proxy.
     limits = httpx.Limits(max_connections=None, max_keepalive_connections=0)
     with httpx.HTTPTransport(limits=limits, verify=shape.is_verified) as transport:
-        current_url = _following_port(lab, url) if lab.is_attached else lambda: url
+        current_url = _following_port(lab, url) if may_move else lambda: url
         where = landing or Landing()
         yield lambda: _send(transport, current_url(), timeout_s, shape, where)
 

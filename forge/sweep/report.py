@@ -8,7 +8,7 @@ from typing import Any
 
 from forge import api
 from forge.plan.lifetimes import command_to_run
-from forge.render.edited_code import edit_warning, restart_command
+from forge.render.edited_code import edit_warning
 from forge.render.style import Style
 from forge.sweep.outcomes import Outcome, Row, SweepResult
 from forge.sweep.reset import LabSurvey, ResetMethod
@@ -128,21 +128,18 @@ def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
 
 
 def _differences_from_a_fresh_lab(result: SweepResult) -> Iterator[str]:
-    attachment = result.attachment
-    if attachment is not None and attachment.presumed_jobs:
+    if result.presumed_jobs:
         yield (
-            f"These had exited with 0, and were left alone as jobs: {', '.join(attachment.presumed_jobs)}. "
+            f"These had exited with 0, and were left alone as jobs: {', '.join(result.presumed_jobs)}. "
             "If one is a stopped server, start it, and then detach and attach again."
         )
-    if result.not_started and attachment is None:
+    if result.not_started:
         yield (
             f"These had exited, and did not run again: {', '.join(result.not_started)}. "
             f"If the lab lacks their work, run {command_to_run(result.not_started)}."
         )
     for service, files in result.unread_edits:
-        restart = (
-            attachment.compose_command("restart", [service]) if attachment else restart_command([service])
-        )
+        restart = result.system.restart_command([service])
         yield (
             f"{first_few(files)} had changed since {service} started. "
             f"If that is an edit that it must read, run {restart}."

@@ -24,6 +24,8 @@ from forge.app.masker import Masker
 from forge.app.restarts.edited_code import EditedCode, find_edited_code
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.secrets import all_secrets
+from forge.app.systems import system_of
+from forge.app.systems.base import System
 from forge.errors import ForgeError
 from forge.host.mount_writes import MountWatch
 from forge.plan.faults import FaultTarget
@@ -74,8 +76,20 @@ class Rounds:
         self.is_halted = False
 
     @property
+    def system(self) -> System:
+        return system_of(self.located)
+
+    @property
     def survey(self) -> LabSurvey:
         return survey_of(self.facts, may_restart=self._may_restart)
+
+    def presumed_jobs(self) -> Sequence[str]:
+        """Return the services that count as jobs only because they had exited with 0 when first seen."""
+        return ()
+
+    def unstarted(self) -> list[str]:
+        """Return the jobs and exited services that the sweep did not start, although `up` would have."""
+        return sorted(self.facts.jobs | self.facts.exited)
 
     def begin(self, on_plan: Callable[[Plan], None], on_event: OnEvent) -> None:
         """Inspect the lab's existing state, and bring it up.
@@ -256,7 +270,7 @@ class Rounds:
         ended = sorted(self._running - self.facts.jobs - self.services_in(Phase.RUNNING))
         if not ended and (self.lab.spec().clusters or not self.servers):
             return "`praxis-forge stop`, and then `praxis-forge start`"
-        return f"`praxis-forge service restart {' '.join(ended or self.servers)}`"
+        return self.system.restart_command(ended or self.servers)
 
     def last_errors(self, since: float) -> list[str]:
         """Return the last error lines that services logged after the Unix time *since*, with secrets masked.

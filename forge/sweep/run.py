@@ -96,6 +96,7 @@ class Sweep:
     ) -> None:
         self._lab = rounds.lab
         self._rounds = rounds
+        self._is_declared = rounds.system.traits.is_declared
         self._traffic = traffic
         self._sender = sender_of(traffic)
         self._timing = timing
@@ -205,7 +206,7 @@ class Sweep:
         if problem:
             raise _LabDoesNotWork(problem)
         remembered = remembered_round(experiment, earlier, self._rounds.survey, self._layout)
-        row = with_carryover_judged(self._round(experiment), remembered, is_attached=self._lab.is_attached)
+        row = with_carryover_judged(self._round(experiment), remembered, can_reset=self._is_declared)
         if self._has_met_a_fault:
             if not self._is_first_fault:
                 row = replace(row, carried_data=self._rounds.survey.carried_data)
@@ -308,7 +309,7 @@ class Sweep:
         if row.outcome is Outcome.BROKEN:
             row = row.with_notes(*self._rounds.last_errors(period.began))
         # In an attachment, the damage after a lapse may be the work of `docker compose down`.
-        if lapse and (not damage or self._lab.is_attached):
+        if lapse and (not damage or not self._is_declared):
             notes = (lapse, damage) if damage else (lapse,)
             return replace(row, outcome=Outcome.NOT_JUDGED, notes=notes, recovered_after_s=None)
         remarks = [one.text for one in recording.events if one.lane == NOTE and one.at >= period.began]
@@ -377,7 +378,7 @@ class Sweep:
                 continue
             if ServiceRun(row.live).is_dead:
                 may_be_a_job = row.live.exit_code == 0 and not (
-                    self._has_met_a_fault or self._lab.is_attached
+                    self._has_met_a_fault or not self._is_declared
                 )
                 advice = f": it exited with 0; {IF_A_JOB}" if may_be_a_job else ""
                 return f"{row.key} is not running{advice}"
@@ -416,7 +417,7 @@ def _no_baseline(problem: str, rounds: Rounds) -> Unhealthy:
     ended = rounds.facts.exited or rounds.services_in(Phase.COMPLETED)
     if "CERTIFICATE_VERIFY_FAILED" in problem:
         hint = "to accept a certificate that this machine does not trust, pass -k"
-    elif ended and not rounds.lab.is_attached:
+    elif ended and rounds.system.traits.is_declared:
         hint += f". If it needs what has exited, run {command_to_run(ended)}"
     what = "the lab does not work without faults, so the sweep did not begin"
     return Unhealthy("FG0940", what, why=problem, hint=hint)

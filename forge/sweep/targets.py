@@ -9,6 +9,7 @@ from dataclasses import replace
 from forge.api import Lab, fault_kinds
 from forge.app.faults.kind import FaultKind
 from forge.app.faults.workloads import ANY_POD, replicas
+from forge.app.systems.base import OWN_LAB, Traits
 from forge.app.user_folders import user_folders
 from forge.plan.faults import KINDS, FaultMode, TargetType
 from forge.plan.values import Phase
@@ -27,15 +28,13 @@ from forge.sweep.workloads import (
 )
 
 _SHARED_CLUSTER = "Forge did not create its cluster, which others may use"
-_KILLS_CONTAINER = OptIn(
-    "a kill runs its entrypoint again on your data, so it must be asked for", has_row=True
-)
-_KILLS_PODS = OptIn("a kill replaces your pods, so it must be asked for", has_row=True)
 _CUTS_OFF_MEMBERS = OptIn("it cuts a pod off from its siblings", has_row=False, own_target="*/statefulset/*")
 _PAUSES_FOREIGN_PODS = OptIn(_SHARED_CLUSTER, has_row=False)
 
 
-def list_experiments(lab: Lab, has_nodes: Callable[[str], bool] = lambda _: False) -> list[Experiment]:
+def list_experiments(
+    lab: Lab, has_nodes: Callable[[str], bool] = lambda _: False, traits: Traits = OWN_LAB.traits
+) -> list[Experiment]:
     """Return every fault and target that a sweep could try on the running lab.
 
     Jobs, Forge's helpers and Kubernetes' own workloads are never targets.
@@ -60,7 +59,7 @@ def list_experiments(lab: Lab, has_nodes: Callable[[str], bool] = lambda _: Fals
         label = f"service/{service.name}" if service.name in ambiguous else service.name
         experiments += _of_service(service, spec.volumes, label, has_twin=images[service.image] > 1)
     if not spec.clusters:
-        return _with_kills_opt_in(experiments, _KILLS_CONTAINER) if lab.is_attached else experiments
+        return _with_kills_opt_in(experiments, traits)
 
     items = list_items(lab)
     workloads = running_workloads(lab, items)
@@ -68,23 +67,23 @@ def list_experiments(lab: Lab, has_nodes: Callable[[str], bool] = lambda _: Fals
         if cluster.kind != "cluster":
             continue
         own = [workload for workload in workloads if workload.target.cluster == cluster.name]
-        is_reachable = cluster.attached or has_nodes(cluster.name)
+        is_reachable = cluster.on_lab_network or has_nodes(cluster.name)
         for workload in own:
-            experiments += _of_workload(workload, has_nodes=is_reachable, is_attached=lab.is_attached)
-            if is_reachable and (lab.runtime != "embedded" or not cluster.attached):
+            experiments += _of_workload(workload, has_nodes=is_reachable, is_users_own=traits.kills_on_nodes)
+            if is_reachable and (lab.runtime != "embedded" or not cluster.on_lab_network):
                 experiments += _partitions_of_members(workload)
-        if cluster.attached:
+        if cluster.on_lab_network:
             experiments += _of_cluster(
                 cluster.id, cluster.id if cluster.name in ambiguous else cluster.name, own
             )
-    return _with_kills_opt_in(experiments, _KILLS_PODS) if lab.is_attached else experiments
+    return _with_kills_opt_in(experiments, traits)
 
 
-def _with_kills_opt_in(experiments: Sequence[Experiment], opt_in: OptIn) -> list[Experiment]:
-    """Return the experiments, with those that kill processes set to run only on request.
-
-    In an attached Compose project or kind cluster, a kill acts on the user's real data.
-    """
+def _with_kills_opt_in(experiments: Sequence[Experiment], traits: Traits) -> list[Experiment]:
+    """Return the experiments, with those that kill processes set to run only on request, if they must."""
+    if not traits.why_kills_are_opt_in:
+        return list(experiments)
+    opt_in = OptIn(traits.why_kills_are_opt_in, has_row=True)
     kills = {kind.mode.value for kind in fault_kinds() if kind.ends_processes}
     return [replace(one, opt_in=opt_in) if one.fault in kills else one for one in experiments]
 
@@ -135,7 +134,7 @@ def _of_service(
 
 
 def _of_workload(
-    workload: Workload, *, has_nodes: bool = False, is_attached: bool = False
+    workload: Workload, *, has_nodes: bool = False, is_users_own: bool = False
 ) -> Iterator[Experiment]:
     if workload.target.kind not in KINDS:
         return
@@ -147,7 +146,7 @@ def _of_workload(
         hits_one_pod = count > 1 and "pod" in kind.settings
         skip_reason = ""
         opt_in = None
-        if not (workload.is_in_own_cluster or is_attached):
+        if not (workload.is_in_own_cluster or is_users_own):
             if kind.ends_processes:
                 skip_reason = _SHARED_CLUSTER
             elif has_nodes:

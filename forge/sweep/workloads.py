@@ -59,7 +59,7 @@ def running_workloads(lab: Lab, items: Sequence[Item]) -> list[Workload]:
             for manifest in lab.objects(
                 cluster.name, f"{item.caption.lower()}/{item.name}", namespace=namespace
             ):
-                found.append(Workload(target, manifest, cluster.attached))
+                found.append(Workload(target, manifest, cluster.on_lab_network))
     return found
 
 
@@ -116,7 +116,7 @@ def setup_obstacles(lab: Lab, items: Sequence[Item], records: Iterable[Recorded]
     """
     own_clusters = set()
     for item in items:
-        if item.kind == "cluster" and item.attached:
+        if item.kind == "cluster" and item.on_lab_network:
             own_clusters.add(item.name)
         elif item.kind == "cluster":
             yield f"Forge did not create cluster {item.name}"

@@ -21,6 +21,7 @@ from forge.api.bounds import invalid
 from forge.app import lab as labs
 from forge.app.lab import LabOptions, find
 from forge.app.services import service_runs
+from forge.app.systems import system_of
 from forge.errors import ForgeError
 from forge.render.problems import error_text
 from forge.testing.old_code import old_code_warning
@@ -104,7 +105,7 @@ class Run:
     def _revive(self, lab: Lab) -> None:
         """Start the services that crashed in an earlier test, so that this one is not blamed for it."""
         dead = [name for name, run in service_runs(_located(lab)).items() if run.is_dead]
-        if dead and not lab.is_attached:
+        if dead and system_of(_located(lab)).traits.is_declared:
             self._say(f"starting {', '.join(dead)} again after a crash")
             lab.start(*dead)
 

@@ -35,6 +35,7 @@ from forge.app.attach.checks import require_working
 from forge.app.compose_volumes import require_recorded_names
 from forge.app.retention import Retention, existing_volumes
 from forge.app.run_options import DEFAULTS
+from forge.app.systems import system_of
 from forge.errors import ForgeError, OperationFailed
 from forge.state.lock import host_directory
 
@@ -132,7 +133,7 @@ class SharedLab:
         """
         lab = self._lab
         up = up or lab.up
-        if lab.is_attached:
+        if not system_of(self._located).traits.is_declared:
             # Forge does not restart the crashed containers of an attached project, so they are checked before
             # each test.
             require_working(self._located)

@@ -14,6 +14,7 @@ from forge import atomic
 from forge.api.addresses import Address, address_of
 from forge.app import clusters
 from forge.app.lab import TESTED_LAB, LocatedLab
+from forge.app.systems import system_of
 from forge.plan.host_ports import host_ports
 from forge.plan.kubeconfigs import combine_kubeconfigs
 from forge.plan.listeners import main_port
@@ -107,9 +108,9 @@ def _addresses(lab: LocatedLab) -> Iterator[tuple[str, Address]]:
     allocated = lab.state().allocation.ports
     named: set[str] = set()
     environment = lab.load().environment
-    # The engine does not keep the order of the ports in the Compose file. An attached service with several
-    # ports therefore has no first port, and gets no variable without a port number.
-    if lab.is_attached:
+    # If their order is unknown, a service with several ports has no first one, and so gets no variable
+    # without a port number.
+    if not system_of(lab).traits.has_ordered_ports:
         named.update(
             one.name for one in environment.spec.services if len({p.container for p in one.ports}) > 1
         )

@@ -92,7 +92,7 @@ def _modes(item: Item) -> tuple[str, ...]:
     cluster only if it is on the lab's network.
     """
     is_scalable = item.kind == "workload" and item.caption in _SCALABLE
-    is_own_cluster = item.kind == "cluster" and item.attached
+    is_own_cluster = item.kind == "cluster" and item.on_lab_network
     if item.health not in _RUNS or not (item.kind == "service" or is_scalable or is_own_cluster):
         return ()
     modes = []
@@ -112,7 +112,7 @@ def _network(lab: Snapshot, item: Item, chosen: Mapping[str, str]) -> tuple[list
             return [], []
         peers = Choice("peer", "With", (("", "all others"), *_peers_in_cluster(lab, item)))
         target, peer, choices, ways = item.id, peers.of(chosen), [peers], ("outgoing", "incoming")
-    elif item.attached and item.health in _RUNS:
+    elif item.on_lab_network and item.health in _RUNS:
         peers = Choice("peer", "With", (("", "all others"), *_peers(lab, item)))
         target, peer, choices, ways = item.id, peers.of(chosen), [peers], ("outgoing", "incoming")
         if len(peers.values) == 1:
@@ -134,7 +134,7 @@ def _network(lab: Snapshot, item: Item, chosen: Mapping[str, str]) -> tuple[list
 
 def _peers(lab: Snapshot, item: Item) -> Iterator[tuple[str, str]]:
     for other in lab.items:
-        if other.attached and other.health is not ItemHealth.ABSENT and other.id != item.id:
+        if other.on_lab_network and other.health is not ItemHealth.ABSENT and other.id != item.id:
             yield other.id, other.name
 
 

@@ -28,12 +28,10 @@ _CONTROLLERS = ("ReplicaSet", "StatefulSet", "DaemonSet", "Job", "Node")
 def refresh(lab: LocatedLab) -> None:
     """Look an attachment's containers or workloads up again, and save them in its record.
 
-    For an ordinary lab, do nothing. This does not take the lab's lock, but it waits for any other lookup.
+    This does not take the lab's lock, but it waits for any other lookup.
     Raises UsageError FG0972 if the shell now selects another engine, or ToolMissing if the engine does not
     answer.
     """
-    if not lab.is_attached:
-        return
     with _one_lookup_at_a_time(lab) as is_needed:
         known = lab.attachment
         # The attachment is None if another command has detached the folder while this one waited.

@@ -1,8 +1,4 @@
-"""The special rules for faults in an attached Compose project, which Compose may change at any time.
-
-A fault records the container that it hit, and that container's start time. Forge then knows when Compose has
-ended the fault early, and a restore never touches the container's successor.
-"""
+"""End the faults of an attached Compose project, which Compose may have changed meanwhile."""
 
 from __future__ import annotations
 
@@ -10,9 +6,9 @@ import threading
 import time
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from dataclasses import replace
 from ipaddress import ip_address
 
+from forge.app.attach.container_runs import lapse, target_key, with_container
 from forge.app.attach.lookup import refresh
 from forge.app.journal import Journal
 from forge.app.lab import LocatedLab
@@ -24,61 +20,12 @@ from forge.host.engine.attached_host import AttachedHost, is_healthy
 from forge.host.engine.models import ContainerInfo
 from forge.plan.attached_lab import desired_resources
 from forge.plan.attachment import Attachment, address_changes
-from forge.plan.faults import ContainerRun, Fault, FaultMode
+from forge.plan.faults import Fault
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.values import Change, Condition, Key, Verb
 
 _ENGINE_CHECK_S = 60.0
 _POLL_S = 0.25
-
-
-def with_container(fault: Fault, containers: Mapping[Key, ContainerInfo]) -> Fault:
-    """Return the fault with the id and start time of its target's container, if that exists."""
-    container = containers.get(_target(fault))
-    return fault if container is None else replace(fault, container=_run_of(container))
-
-
-def _run_of(container: ContainerInfo) -> ContainerRun:
-    return ContainerRun(container.id, container.started_at or 0.0)
-
-
-def _target(fault: Fault) -> Key:
-    return Key("service", fault.target.name)
-
-
-def lapse(fault: Fault, containers: Mapping[Key, ContainerInfo]) -> str:
-    """Return how a change outside Forge has ended a fault early, or "" if the fault still holds.
-
-    For example, the user's `docker compose up` may have replaced or restarted the target's container.
-    """
-    hit = fault.container
-    if hit is None:
-        return ""
-    key = _target(fault)
-    container = containers.get(key)
-    if container is None:
-        return f"the container of {key} was removed"
-    if container.id != hit.id:
-        return f"the container of {key} was replaced"
-    if _run_of(container) != hit and not _was_about_to_restart(fault, container):
-        return f"{key} was started again outside Forge"
-    if fault.mode is FaultMode.PAUSE and not container.is_up:
-        return f"{key} was stopped outside Forge"
-    if fault.traffic and fault.traffic.paths and not fault.has_named_peers:
-        for other_key, other in containers.items():
-            shares_a_network = not other.networks.keys().isdisjoint(container.networks)
-            if other.is_up and shares_a_network and other_key not in fault.traffic.ends:
-                return f"{other_key} was started after the fault began"
-    return ""
-
-
-def _was_about_to_restart(fault: Fault, container: ContainerInfo) -> bool:
-    """Whether a container's new start time is probably due to its restart policy, and not to the user.
-
-    The policy may start a crashing container once more just before a fault stops it. This is assumed if the
-    container is down and has restarted before, and the fault is not a network fault.
-    """
-    return fault.traffic is None and not container.is_up and container.restarts > 0
 
 
 class ContainerRestore:
@@ -168,7 +115,7 @@ class ContainerRestore:
     def _keep_network_faults(self, key: Key) -> None:
         """Reapply the rules of a container's active network faults, which it lost when it was restarted."""
         for fault in self._journal.state.faults:
-            if fault.traffic and _target(fault) == key:
+            if fault.traffic and target_key(fault) == key:
                 self._journal.replace_fault(with_container(fault, self._host.containers()))
         self._links.after(Change(Verb.START, key, ""))
 

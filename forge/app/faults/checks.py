@@ -11,10 +11,10 @@ from forge.app.faults.entrances import OwnConnections, reaches_through_relay
 from forge.app.faults.host_peer import unaffected_client_warning
 from forge.app.faults.kinds import KINDS
 from forge.app.faults.view import LabView
-from forge.app.lab import LocatedLab, open_attached_host
+from forge.app.lab import LocatedLab
 from forge.app.run_options import DEFAULTS, RunOptions
+from forge.app.systems import system_of
 from forge.plan.faults import HOST, Fault
-from forge.threads import IMPORT_LOCK
 
 
 def lapses(lab: LocatedLab, request: RunOptions = DEFAULTS) -> dict[str, str]:
@@ -25,14 +25,9 @@ def lapses(lab: LocatedLab, request: RunOptions = DEFAULTS) -> dict[str, str]:
     view = _view(lab, request)
     if view is None:
         return {}
-    found = {fault.name: KINDS[fault.mode].lapse(fault, view) for fault in view.state.faults}
-    if lab.is_attached and view.state.faults:
-        with IMPORT_LOCK:
-            from forge.app.faults import attached
-
-        containers = open_attached_host(view.state.runtime, lab.state_dir).containers()
-        for fault in view.state.faults:
-            found[fault.name] = attached.lapse(fault, containers) or found[fault.name]
+    found = dict(system_of(lab).outside_lapses(view.state.faults))
+    for fault in view.state.faults:
+        found[fault.name] = found.get(fault.name) or KINDS[fault.mode].lapse(fault, view)
     return {name: lapse for name, lapse in found.items() if lapse}
 
 

@@ -11,17 +11,17 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 
 from forge.app.adapters import tool_images
-from forge.app.attach.lookup import refresh
 from forge.app.faults import pod_network, timer
-from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
+from forge.app.faults.kind import FaultKind, FaultRequest, RestoreContext
 from forge.app.faults.kinds import KINDS
 from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, refused
 from forge.app.faults.restore import end_faults
 from forge.app.faults.targets import FaultContext, parse_target, refusal, target_type
 from forge.app.journal import Journal
-from forge.app.lab import LocatedLab, now, open_attached_host, require_running
+from forge.app.lab import LocatedLab, now, require_running
 from forge.app.reconcile.link_sync import LinkSync
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
+from forge.app.systems import system_of
 from forge.errors import ForgeError, UsageError
 from forge.plan.faults import (
     Fault,
@@ -33,7 +33,6 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Observed, Plan
 from forge.retry import Deadline
-from forge.threads import IMPORT_LOCK
 
 
 def active_faults(lab: LocatedLab) -> tuple[Fault, ...]:
@@ -79,34 +78,24 @@ def inject(  # noqa: PLR0913 - the options of every fault command
     with locked_context(lab, command, listener, limit, grace_s, request) as context:
         for name in asked.names:
             _require_supported_target_type(kind, context, name)
-        if context.attachment is not None and kind.acts_on_volumes:
-            hint = "use a lab, whose volumes Forge creates"
-            raise refused(how, "an attachment has no disk faults, which would damage your real data", hint)
+        why_no_disk_faults = context.system.traits.why_no_disk_faults
+        if why_no_disk_faults and kind.acts_on_volumes:
+            raise refused(how, why_no_disk_faults, "use a lab, whose volumes Forge creates")
         injections = kind.injections(context, asked)
-        if context.attachment is not None:
-            injections = _with_containers(lab, injections)
+        faults = context.system.with_container_ids([fault for fault, _ in injections])
 
         def record(fault: Fault) -> Fault:
             return context.journal.add_fault(replace(fault, until=duration_s and now() + duration_s))
 
-        with timer.started(lab, [fault.name for fault, _ in injections]) if duration_s else nullcontext():
+        with timer.started(lab, [fault.name for fault in faults]) if duration_s else nullcontext():
             injected = []
-            for fault, act in injections:
+            for fault, (_, act) in zip(faults, injections, strict=True):
                 injected.append(record(replace(fault, at=now())))
                 act(injected[-1])
             context.journal.activity.injected(injected)
             # Injecting can take a while, so the faults are recorded again with a deadline that counts from
             # here.
             return tuple(map(record, injected) if duration_s else injected)
-
-
-def _with_containers(lab: LocatedLab, injections: Sequence[Injection]) -> list[Injection]:
-    """Return the injections with the ID and start time of each target's container added to its fault."""
-    with IMPORT_LOCK:
-        from forge.app.faults.attached import with_container
-
-    containers = open_attached_host(lab.state().runtime, lab.state_dir).containers()
-    return [(with_container(fault, containers), act) for fault, act in injections]
 
 
 def _check_settings(kind: FaultKind, request: FaultRequest, duration_s: float | None) -> None:
@@ -230,10 +219,11 @@ def locked_context(
 ) -> Iterator[FaultContext]:
     environment = lab.state().owner.environment
     with lab.locked(environment, command, listener.note, cancel.is_set, if_attached=True):
-        refresh(lab)
+        system = system_of(lab)
+        system.refresh()
         state = lab.state()
         require_running(state)
         factories = request.factories(lab, state.owner)
         journal = Journal(lab.store, state, now)
         host, adapters = factories.host(state.runtime), factories.adapters(state.runtime)
-        yield FaultContext(journal, host, adapters, listener.note, cancel, grace_s, lab.attachment)
+        yield FaultContext(journal, host, adapters, listener.note, cancel, grace_s, system)

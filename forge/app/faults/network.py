@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from forge.app.faults.targets import FaultContext
 from forge.errors import UsageError
-from forge.plan.attachment import Attachment, share_a_network, why_no_own_network
+from forge.plan.attachment import Attachment, why_no_network_fault
 from forge.plan.faults import HOST, Direction, Fault, FaultMode, Traffic
 from forge.plan.links import short_name
 from forge.plan.resources import Driver
@@ -80,20 +80,9 @@ def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], at: flo
 def require_shared_networks(
     how: FaultMode, attachment: Attachment, target: Key, peers: Sequence[Key]
 ) -> None:
-    """Raise UsageError FG0783 unless a network fault can act between these attached containers.
-
-    The target and each peer need a network stack of their own, and each peer must share a network with the
-    target. An attached kind cluster is always refused as a target.
-    """
-    if attachment.is_cluster:
-        raise refused(how, f"{target} is a whole cluster, which Forge did not create")
-    containers = {one.name: one for one in attachment.containers}
-    for end in (target, *peers):
-        if why := why_no_own_network(containers[end.name], attachment.containers):
-            raise refused(how, why)
-    for peer in peers:
-        if not share_a_network(containers[target.name], containers[peer.name]):
-            raise refused(how, f"{target.name} and {peer.name} share no network")
+    """Raise UsageError FG0783 unless a network fault can act between these attached containers."""
+    if why := why_no_network_fault(attachment, target, peers):
+        raise refused(how, why)
 
 
 def refused(how: FaultMode, why: str, hint: str = "") -> UsageError:

@@ -12,13 +12,13 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 
-from forge.app.attach.lookup import refresh
 from forge.app.faults.ending import restore_fault
 from forge.app.journal import Journal
 from forge.app.lab import LocatedLab, now, open_attached_host
 from forge.app.observed import ObservedState, observe_lab
 from forge.app.reconcile.link_sync import LinkSync
 from forge.app.run_options import RunListener, RunOptions
+from forge.app.systems import system_of
 from forge.app.up import up
 from forge.app.user_folders import FOLDER_IN_USE
 from forge.errors import ForgeError, Interrupted, LockHeld, OperationFailed
@@ -64,7 +64,7 @@ def end_faults(
     any change, and may raise to call the restore off.
     """
     keys = tuple(dict.fromkeys(fault.key for fault in faults)) + _may_have_exited(lab, faults)
-    if lab.is_attached:
+    if not system_of(lab).traits.is_declared:
         return _restore_attached(lab, keys, listener, cancel, request, once_locked)
     plan, outcome = _restore(lab, keys, listener, cancel, request, once_locked)
     state = lab.store.read()
@@ -164,7 +164,7 @@ def _restore_attached(
     name = lab.state().owner.environment
     with lab.locked(name, f"praxis-forge {_COMMAND}", listener.note, cancel.is_set, if_attached=True):
         once_locked()
-        refresh(lab)
+        system_of(lab).refresh()
         return _AttachedRestore(lab, listener, cancel, request, keys).run(keys)
 
 
@@ -274,9 +274,9 @@ class _AttachedRestore(_StateRestore):
         self._containers = attached.ContainerRestore(lab, host, self._journal, self._links, keys)
         self._faults_remain = any(fault.key not in keys for fault in state.faults)
         self._is_cluster_deleted = is_cluster_deleted(lab.required_attachment())
-        containers = host.containers()
+        lapses = system_of(lab).outside_lapses(state.faults)
         for fault in state.faults:
-            if fault.key in keys and (why := attached.lapse(fault, containers)):
+            if fault.key in keys and (why := lapses.get(fault.name)):
                 listener.note(f"warning: {fault} had already lost its effect, because {why}")
 
     def run(self, keys: Collection[Key]) -> tuple[Plan, RunOutcome]:

@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
 from forge.app.journal import Journal
+from forge.app.systems.base import OWN_LAB, System
 from forge.errors import UsageError
-from forge.plan.attachment import Attachment
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults import (
     POD,
@@ -36,7 +36,7 @@ class FaultContext:
     note: Callable[[str], None]
     cancel: Cancel
     grace_s: float = 10.0
-    attachment: Attachment | None = None
+    system: System = OWN_LAB
 
     @property
     def state(self) -> State:
@@ -113,7 +113,7 @@ def _unknown_target(context: FaultContext, name: str) -> UsageError:
     there = ", ".join(sorted(key.name for key in context.state.resources if key.kind in kinds)) or "none"
     return UsageError(
         "FG0780",
-        f"{context.attachment or 'this lab'} has no service or cluster called {name!r}",
+        f"{context.system} has no service or cluster called {name!r}",
         hint=f"available services and clusters: {there}; a workload is written CLUSTER/KIND/NAME",
         changed=False,
     )
@@ -166,7 +166,7 @@ def find_workload(context: FaultContext, target: FaultTarget) -> Object:
     if len(there) == 1:
         return there[0]
     names = ", ".join(str(replace(target, namespace=instance["metadata"]["namespace"])) for instance in there)
-    listing = "status" if context.attachment else "stack status"
+    listing = context.system.wording.lists_workloads
     raise UsageError(
         "FG0780",
         f"{target} was not found" if not there else f"{target} exists in several namespaces",

@@ -18,6 +18,7 @@ from forge.app.lab import LocatedLab, require_running
 from forge.app.live_services import observe_services
 from forge.app.secrets import add_cluster_secrets, add_service_values, lab_secrets, local_secrets
 from forge.app.status import status
+from forge.app.systems import system_of
 from forge.errors import ForgeError, OperationFailed, UsageError
 from forge.plan.faults import POD, FaultTarget, parse
 from forge.plan.interfaces.kube import Kube
@@ -159,7 +160,7 @@ def _collect(lab: LocatedLab, tail: int) -> LogBundle:
     with bundle.part("all logs, because their secrets are unknown"):
         loaded = lab.load()
         bundle.known = lab_secrets(lab, loaded, state, adapters)
-        if not lab.is_attached:
+        if system_of(lab).traits.is_declared:
             bundle.files["config.json"] = config(loaded)
         with bundle.part("services"):
             if rows is not None:

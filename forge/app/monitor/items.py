@@ -208,12 +208,12 @@ def _services(found: LabObservations) -> Iterator[Item]:
         is_declared = found.spec and any(
             s.name == name and s.network == "environment" for s in found.spec.services
         )
-        attached = name in found.state.allocation.addresses or bool(is_declared)
+        on_lab_network = name in found.state.allocation.addresses or bool(is_declared)
         _, address = next(host_addresses(found.spec, found.state, item))
         live = (found.services.value or {}).get(key)
         if live is not None and live.endpoints:
             address = live.endpoints[0]
-        yield replace(item, caption=address, attached=attached)
+        yield replace(item, caption=address, attached=on_lab_network)
 
 
 def _service(found: LabObservations, key: Key) -> Verdict:

@@ -18,7 +18,6 @@ from functools import partial
 from typing import Any, TypeVar
 
 from forge.app.adapters import Adapters
-from forge.app.attach.lookup import refresh
 from forge.app.lab import LocatedLab, open_host
 from forge.app.masker import Masker
 from forge.app.monitor import timeline
@@ -33,8 +32,8 @@ from forge.app.monitor.services import LiveService, ServiceReader
 from forge.app.monitor.views import Details, Item, ItemHealth, LogTail, Notice, Snapshot
 from forge.app.reconcile.desired import RuntimeFactories, load_desired_state
 from forge.app.secrets import add_service_values
+from forge.app.systems import system_of
 from forge.errors import ForgeError
-from forge.plan.attached_lab import desired_resources
 from forge.plan.objects import ObjectRef
 from forge.plan.values import Desired, Key, RecordPhase
 from forge.render.problems import error_text
@@ -222,9 +221,9 @@ class Monitor:
         drift = session.drift.result
         if drift.value and drift.stamp == self._files.stamp:
             return drift.value.desired
-        attachment = self._lab.attachment
-        if attachment is not None:
-            return desired_resources(attachment)
+        found = system_of(self._lab).found_resources()
+        if found is not None:
+            return found
         with closing(Adapters(self._lab, state.runtime, state.owner)) as adapters:
             factories = RuntimeFactories(lambda _: session.host, lambda _: adapters)
             return load_desired_state(self._lab, state, factories, lambda _: None)[0].resources
@@ -307,7 +306,7 @@ class Monitor:
     def _read_services(
         self, session: _Session, state: State, desired: Mapping[Key, Desired]
     ) -> dict[Key, LiveService]:
-        refresh(self._lab)  # Compose may have added a replica to an attached project
+        system_of(self._lab).refresh()  # Compose may have added a replica to an attached project
         return session.service_reader.services(state, desired)
 
     def _read_drift(self, session: _Session, state: State) -> Drift:
@@ -330,10 +329,8 @@ class Monitor:
         if files.state_error:
             excerpt = self.mask(error_text(files.state_error))
             yield Notice(ItemHealth.FAILING, "The lab's state cannot be read", excerpt=excerpt)
-        elif phase == "down" and (attachment := self._lab.attachment):
-            yield Notice(ItemHealth.ABSENT, f"The project {attachment.name} has no containers")
         elif phase == "down":
-            yield Notice(ItemHealth.ABSENT, "The lab is down", "`praxis-forge up` creates it.")
+            yield Notice(ItemHealth.ABSENT, *system_of(self._lab).wording.when_down)
         elif phase == "stopped":
             yield Notice(ItemHealth.STOPPED, "The lab is stopped", "`praxis-forge start` resumes it.")
         elif phase == "suspended":

@@ -33,7 +33,7 @@ class Item:
         system: True for a workload that is part of Kubernetes itself.
         faults: The names of the item's active faults.
         ends: The ids of the two items that a link joins.
-        attached: True for a service or cluster that is on the lab network.
+        attached: The name of `on_lab_network` in the constructor and in JSON.
         isolated: True for a cluster that a partition has cut off from the whole lab network.
     """
 
@@ -52,6 +52,11 @@ class Item:
     one_way: bool = False
     attached: bool = False
     isolated: bool = False
+
+    @property
+    def on_lab_network(self) -> bool:
+        """Whether this service or cluster is on the lab network. Such a cluster is one that Forge created."""
+        return self.attached
 
 
 @dataclass(frozen=True, slots=True)

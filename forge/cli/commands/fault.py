@@ -459,9 +459,10 @@ def list_(flags: GlobalFlags) -> None:
       praxis-forge fault list --output json
     """
     from forge.app.faults.inject import active_faults
+    from forge.app.systems import system_of
     from forge.render.faults import faults_json, faults_lines
 
     with session(flags, search=()) as (lab, console):
         held = active_faults(lab)
-        lines = faults_lines(held, time.time(), console.out, is_attached=lab.is_attached)
+        lines = faults_lines(held, time.time(), console.out, ends_faults=system_of(lab).wording.ends_faults)
         console.result(map(console.hint, lines), faults_json(held))

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from forge.api import FaultSpan, Request
 from forge.api.evidence import Recording
 from forge.api.observations import NOTE, TimelineEvent
+from forge.app.systems.base import OWN_LAB
 from forge.plan.reports.status import Health
 from forge.plan.values import Key, Observed, Phase
 from forge.spec.services import Service
@@ -87,7 +88,7 @@ class VirtualTraffic:
 class ScriptedLab:
     """Both the `Lab` and the `Rounds` of a sweep. Each fault has the next of `effects`."""
 
-    is_attached = False
+    system = OWN_LAB
 
     def __init__(self, monkeypatch):
         self.lab = self.fault = self

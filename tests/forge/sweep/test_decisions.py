@@ -136,10 +136,10 @@ def test_an_outage_is_judged_unless_an_earlier_round_may_have_caused_it(survey, 
     assert with_carryover_judged(outage, remembered).outcome == expected
 
 
-@pytest.mark.parametrize("is_attached", [False, True])
-def test_only_a_lab_is_advised_to_pass_restart(is_attached):
-    (note,) = with_carryover_judged(row("b"), SURVIVED.experiment, is_attached=is_attached).notes
-    assert ("--restart" in note) != is_attached
+@pytest.mark.parametrize("can_reset", [False, True])
+def test_only_a_lab_is_advised_to_pass_restart(can_reset):
+    (note,) = with_carryover_judged(row("b"), SURVIVED.experiment, can_reset=can_reset).notes
+    assert ("--restart" in note) == can_reset
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,6 @@ class LabWithData:
     def __init__(self, folder):
         self.config = folder / "forge.yaml"
         self.state_dir = folder / ".forge"
-        self.is_attached = False
         self.is_up = False
         self.has_data = True
 

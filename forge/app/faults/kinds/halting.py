@@ -205,7 +205,7 @@ class Kill(HaltingFault):
     def _of_workload(self, context: FaultContext, target: FaultTarget, pod: str) -> Injection:
         fault, act = super()._of_workload(context, target, pod)
         # In a lab, a kill needs no access to the nodes: on an existing cluster it deletes the pods instead.
-        if context.attachment is None:
+        if not context.system.traits.kills_on_nodes:
             return fault, act
         _require_nodes(context, fault, "stop the workload instead")
         applying = context.apply_context(fault.name)

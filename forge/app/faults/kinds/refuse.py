@@ -7,7 +7,7 @@ from typing import final
 
 from forge.app.faults import host_peer
 from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
-from forge.app.faults.network import ends_on_lab_network, network_fault, refused, require_shared_networks
+from forge.app.faults.network import ends_on_lab_network, network_fault, refused
 from forge.app.faults.targets import FaultContext, recorded_key
 from forge.app.faults.view import LabView
 from forge.app.lab import now
@@ -49,10 +49,8 @@ class Refuse(FaultKind):
     def _of_service(self, context: FaultContext, request: FaultRequest, name: str) -> Fault:
         target = recorded_key(context, name)
         peers = sorted({host_peer.peer_key(context, one) for one in request.traffic.peers})
-        if context.attachment is not None:
-            require_shared_networks(
-                self.mode, context.attachment, target, [one for one in peers if one != HOST]
-            )
+        if why := context.system.why_no_network_fault(target, [one for one in peers if one != HOST]):
+            raise refused(self.mode, why)
         traffic = Traffic(target, tuple(peers), Direction.BOTH, CLEAR)
         ends = set(ends_on_lab_network(context))
         # A Compose container that waits for its restart has no address, but is about to call again.

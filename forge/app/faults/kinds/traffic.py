@@ -15,7 +15,6 @@ from forge.app.faults.network import (
     ends_on_lab_network,
     network_fault,
     refused,
-    require_shared_networks,
 )
 from forge.app.faults.targets import (
     FaultContext,
@@ -65,10 +64,8 @@ class TrafficFault(FaultKind):
         for target in targets:
             if HOST in peers:
                 host_peer.require_service(self.mode, target)
-            if context.attachment is not None:
-                require_shared_networks(
-                    self.mode, context.attachment, target, [one for one in peers if one != HOST]
-                )
+            if why := context.system.why_no_network_fault(target, [one for one in peers if one != HOST]):
+                raise refused(self.mode, why)
             traffic = Traffic(target, tuple(peers), options.direction, impairment)
             new.append(network_fault(self.mode, traffic, ends, now()))
         _prepare_links(context, request, new)
