@@ -9,7 +9,7 @@ import json
 from collections.abc import Collection, Mapping
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
 from forge import atomic
 from forge.embedded.lb import encounters, impairments, partition
@@ -103,6 +103,9 @@ class EmbeddedLinks:
 
     def has_refused(self, wanted: Topology, refusal: Refusal, since: float) -> bool:  # noqa: ARG002
         return False
+
+    def watch_calls(self, wanted: Topology) -> NoReturn:  # noqa: ARG002
+        raise ToolMissing("FG0795", "cannot observe calls", why="that needs --runtime docker", changed=False)
 
     def _service_drift(self, wanted: Topology) -> dict[frozenset[Key], str]:
         paths = _in_supervisor(wanted.paths)

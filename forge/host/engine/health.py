@@ -79,14 +79,14 @@ def probe(
     service: ServiceResource,
     check: HealthCheck,
     known: ContainerInfo | None = None,
-    has_host_fault: Callable[[str], bool] = lambda _: False,
+    needs_probe_port: Callable[[str], bool] = lambda _: False,
 ) -> ProbeResult:
     """Run a service's health check once, and return the result.
 
     Args:
         known: The container, if it was inspected a moment ago.
-        has_host_fault: Returns whether a network fault lies between this machine and the container with a
-            given name. The check then bypasses that fault.
+        needs_probe_port: Returns whether the check of the container with a given name must come from a
+            reserved port, by which a network fault or a watch of calls recognizes it.
     """
     try:
         check = with_image_check(engine, observed, check)
@@ -100,7 +100,9 @@ def probe(
         container = known or engine.container(observed.id)
         if container is None or not container.is_up:
             return ProbeResult(ok=False, detail="the container is not running")
-        return _probe_port(engine, container, service, check, must_pass_fault=has_host_fault(container.name))
+        return _probe_port(
+            engine, container, service, check, from_probe_port=needs_probe_port(container.name)
+        )
     except OperationFailed as error:
         return ProbeResult(ok=False, detail=error.why)
 
@@ -173,7 +175,7 @@ def _probe_port(
     service: ServiceResource,
     check: HealthCheck,
     *,
-    must_pass_fault: bool,
+    from_probe_port: bool,
 ) -> ProbeResult:
     address = container.address or "127.0.0.1"
     if service.network is NetworkMode.HOST:
@@ -186,7 +188,7 @@ def _probe_port(
     )
     if target is None:
         return _probe_inside(engine, container.id, address, check)
-    exempt = bind_to_probe_port if must_pass_fault and is_direct else None
+    exempt = bind_to_probe_port if from_probe_port and is_direct else None
     if check.type is ProbeType.TCP:
         return probes.tcp(*target, check.timeout_s, proxied=not is_direct, exempt=exempt)
     return probes.http(*target, check.path, check.timeout_s, exempt=exempt)

@@ -40,6 +40,7 @@ from forge.host.engine.observed import (
 from forge.host.engine.ports import find_holders
 from forge.host.images import pull
 from forge.host.links.applied import has_host_fault
+from forge.host.links.watch_lock import is_watched
 from forge.host.system import cpu_waits
 from forge.plan.interfaces.host import (
     AS_SERVICE,
@@ -282,9 +283,10 @@ class ContainerHost:
         inspected_at, container = self._inspected.get(observed.id, (0.0, None))
         is_recent = time.monotonic() - inspected_at < _FRESH_S
         known = container if is_recent else None
-        return health.probe(
-            self._engine, observed, wanted, check, known, lambda name: has_host_fault(self._state_dir, name)
-        )
+        return health.probe(self._engine, observed, wanted, check, known, self._needs_probe_port)
+
+    def _needs_probe_port(self, container_name: str) -> bool:
+        return is_watched(self._state_dir) or has_host_fault(self._state_dir, container_name)
 
     def logs(
         self,

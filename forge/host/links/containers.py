@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import hashlib
 import threading
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -21,9 +22,12 @@ from forge.host.engine.models import ContainerInfo
 from forge.host.links import host_peer, nft_image, tc, tool_image
 from forge.host.links.addresses import run_of
 from forge.host.links.applied import Applied, classes_file
+from forge.host.links.call_watch import ContainerCallWatch
 from forge.host.links.refusals import ContainerRefusals, Containers
+from forge.host.links.watch_lock import watching
 from forge.plan.faults import HOST
-from forge.plan.links import Paths, Refusal, Topology
+from forge.plan.interfaces.calls import CallWatch
+from forge.plan.links import END_KINDS, Paths, Refusal, Topology
 from forge.plan.values import Key
 
 
@@ -51,6 +55,7 @@ class ContainerLinks:
     """
 
     def __init__(self, state_dir: Path, engine: Engine, images: Callable[[], Sequence[str]]) -> None:
+        self._state_dir = state_dir
         self._file = classes_file(state_dir)
         self._refusals = ContainerRefusals(state_dir, engine)
         self._engine = engine
@@ -130,6 +135,14 @@ class ContainerLinks:
 
     def has_refused(self, wanted: Topology, refusal: Refusal, since: float) -> bool:  # noqa: ARG002 - a rule counts from its creation
         return self._refusals.has_hit(refusal, self._containers(wanted))
+
+    @contextmanager
+    def watch_calls(self, wanted: Topology) -> Iterator[CallWatch]:
+        ends = [key for key in wanted.names if key.kind in END_KINDS]
+        watch = ContainerCallWatch(self._engine, ends, lambda: self._containers(wanted))
+        with watching(self._state_dir), closing(watch):
+            watch.start()
+            yield watch
 
     def _containers(self, wanted: Topology) -> Containers:
         """Return the lab's node and service containers, running or not.

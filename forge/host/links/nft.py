@@ -1,6 +1,6 @@
-"""Build the nftables rules that refuse a container's new TCP connections. No I/O.
+"""Build the nftables rules that refuse a container's new TCP connections, or count its calls. No I/O.
 
-Each fault has a table of its own in the container's network namespace, so that several faults overlap.
+Each fault and each watch has a table of its own in the container's network namespace, so they can overlap.
 """
 
 from __future__ import annotations
@@ -45,8 +45,7 @@ def table_of(fault_name: str) -> str:
 
 def refuse_script(table: str, callers: Callers) -> str:
     """Return a script that prints a fault's earlier table, if any, and replaces it in one transaction."""
-    rules = ["iif lo accept"]
-    rules += [f"{source} tcp sport >= {PROBE_PORTS[0]} accept" for source in sources(callers.machine)]
+    rules = _health_checks(callers.machine)
     rules += [f"{source} accept" for source in sources(callers.spared)]
     rules += [f"{source} {IS_SYN} counter reject with tcp reset" for source in sources(callers.refused)]
     commands = [
@@ -56,6 +55,44 @@ def refuse_script(table: str, callers: Callers) -> str:
         *(f"add rule {table} input {rule}" for rule in rules),
     ]
     return f"{show_script(table)}\n{transaction(commands)}"
+
+
+def count_script(table: str, ports: Collection[int], machine: Collection[str]) -> str:
+    """Return a script that begins to count inbound packets that open a connection or carry data.
+
+    They are counted by source address and called port. Only the listening *ports* count, and those that are
+    called later, because the answers to the container's own connections are no calls.
+    """
+    rules = [*_health_checks(machine), f"{IS_SYN} add @ports {{ tcp dport }}"]
+    commands = [
+        f"add table {table}",
+        f"add set {table} ports {{ type inet_service; flags dynamic; size 65535; }}",
+        *(f"add element {table} ports {{ {port} }}" for port in ports),
+    ]
+    for family, address_type in (("ip", "ipv4_addr"), ("ip6", "ipv6_addr")):
+        name = f"calls_{family}"
+        commands.append(
+            f"add set {table} {name} {{ type {address_type} . inet_service; flags dynamic; size 65535; }}"
+        )
+        count = f"update @{name} {{ {family} saddr . tcp dport counter }}"
+        rules.append(f"tcp dport @ports tcp flags & (syn | psh) != 0 {count}")
+    # This chain comes before those that refuse, so a refused attempt counts too.
+    commands.append(f"add chain {table} input {{ type filter hook input priority -20; }}")
+    return transaction([*commands, *(f"add rule {table} input {rule}" for rule in rules)])
+
+
+def packet_counts(listing: str) -> dict[tuple[str, int], int]:
+    """Return the counters of `count_script` by source address and called port, given the table's listing."""
+    found = re.findall(r"([0-9a-f.:]+) \. (\d+) counter packets (\d+)", listing)
+    return {(str(ip_address(address)), int(port)): int(count) for address, port, count in found}
+
+
+def _health_checks(machine: Collection[str]) -> list[str]:
+    """Return the rules that skip a container's calls to itself, and Forge's checks from this machine."""
+    return [
+        "iif lo accept",
+        *(f"{source} tcp sport >= {PROBE_PORTS[0]} accept" for source in sources(machine)),
+    ]
 
 
 def show_script(table: str) -> str:

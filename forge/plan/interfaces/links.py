@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import AbstractContextManager
 from typing import Protocol
 
+from forge.plan.interfaces.calls import CallWatch
 from forge.plan.links import Paths, Refusal, Topology
 from forge.plan.values import Key
 
@@ -62,4 +64,8 @@ class Links(Protocol):
 
     def has_refused(self, wanted: Topology, refusal: Refusal, since: float) -> bool:
         """Return True if an active `refuse` fault has reset or refused a connection since it began."""
+        ...
+
+    def watch_calls(self, wanted: Topology) -> AbstractContextManager[CallWatch]:
+        """Observe who calls the lab's services, from entering the block to leaving it. Raises ForgeError."""
         ...

@@ -1,9 +1,16 @@
-"""`fault refuse` in a project that real Compose runs, whose containers restart and change addresses."""
+"""`fault refuse` and the watch of calls in a real Compose project, whose containers change addresses."""
+
+import subprocess
+import sys
 
 import pytest
 
 from forge.api import open_lab
+from forge.api.call_watch import watch_calls
 from forge.errors import OperationFailed
+from forge.host.engine.kernel import run_as_admin
+from forge.host.links import nft_image
+from forge.plan.calls import Call
 from tests.forge.attach.test_compose_project import GET, Project
 from tests.forge.kit.compose import BOX, box_image, compose_environ, write_files
 from tests.kit.docker_engine import new_name
@@ -120,3 +127,54 @@ def test_a_connection_that_cannot_be_reset_fails_the_fault_and_leaves_no_rule(pr
         assert "the server does not accept them" in failure.value.why
         assert [fault.name for fault in lab.fault.active()] == ["service/web"]
     assert project.reaches("first-1", "web-1") == {True}
+
+
+def test_a_watch_follows_a_caller_and_a_callee_to_their_new_addresses(project, lab):
+    call = Call("worker", "db", 81)
+    with watch_calls(lab) as watch:
+        first = watch.read()
+        assert (len(first.calls[call].open), first.listening["db"]) == (1, {80, 81})
+        assert list(first.unobserved) == ["sidecar"]
+        project.compose("stop", "worker", "web")
+        project.compose("start", "web")  # which takes the worker's address
+        project.compose("up", "-d", "--no-deps", "worker")
+        eventually(lambda: list(watch.read().unobserved) == ["sidecar"])
+        eventually(lambda: watch.read().calls[call].open - first.calls[call].open)
+        assert project.reaches("worker-1", "web-1") == {True}
+        assert set(watch.read().calls) == {call, Call("worker", "web", 80)}
+
+
+WATCH = """
+import sys
+from forge.api import open_lab
+from forge.api.call_watch import watch_calls
+with open_lab(sys.argv[1]) as lab, watch_calls(lab):
+    print("watching", flush=True)
+    input()
+"""
+
+
+@pytest.mark.usefixtures("lab")
+def test_a_killed_watch_leaves_no_helper_and_no_counter(project, docker):
+    networks = {
+        f"container:{project.inspect(f'{name}-1')['Id']}" for name in ("first", "db", "worker", "web")
+    }
+
+    def helpers():
+        return [
+            one for one in docker.containers(("ancestor", nft_image.IMAGE)) if one.network_mode in networks
+        ]
+
+    def tables():
+        return run_as_admin(
+            docker, nft_image.IMAGE, f"container:{project.inspect('db-1')['Id']}", "nft list tables"
+        )
+
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with subprocess.Popen([sys.executable, "-c", WATCH, project.folder], **pipes) as forge:
+        assert forge.stdout.readline() == b"watching\n"
+        assert len(helpers()) == 4
+        assert "forge_watch" in tables()
+        forge.kill()
+    eventually(lambda: not helpers())
+    assert "forge_watch" not in tables()

@@ -1,0 +1,174 @@
+"""Observe who calls a lab's service containers.
+
+A helper container stays in each service's network namespace. Its nftables counters see even the shortest
+connection, and the socket tables add the idle ones. The helper deletes its counters and exits when its input
+closes, also if Forge is killed.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Collection, Iterator, Mapping
+from concurrent.futures import Future, wait
+from dataclasses import dataclass, field
+from functools import partial
+
+from forge.host.engine import Engine, EngineError
+from forge.host.engine.models import ContainerInfo
+from forge.host.links import host_peer, nft, nft_image
+from forge.host.links.addresses import network_addresses, run_of
+from forge.host.links.refusals import Containers
+from forge.host.links.resets import SOCKET_TABLES
+from forge.plan import links, sockets
+from forge.plan.calls import HOST, Call, CallLog, CallSnapshot, Sighting
+from forge.plan.values import Key
+from forge.probes.exemption import PROBE_PORTS
+from forge.threads import in_background, parallel_map
+
+_WORKERS = 8
+
+
+@dataclass(frozen=True, slots=True)
+class _Reading:
+    """One look into a container. *new_packets* is keyed by the caller's address and the called port."""
+
+    sockets: Collection[sockets.TcpSocket] = ()
+    new_packets: Mapping[tuple[str, int], int] = field(default_factory=dict)
+    error: str = ""
+
+
+class _Helper:
+    """The helper container beside one run of a service's container. It starts in the background."""
+
+    def __init__(self, engine: Engine, container: ContainerInfo) -> None:
+        self.run = run_of(container)
+        self.machine = host_peer.addresses(container)
+        self._table = f"inet forge_watch_{secrets.token_hex(6)}"
+        self._shell = nft_image.shell_beside(engine, container.id, at_exit=nft.remove_script(self._table))
+        self._counted: Mapping[tuple[str, int], int] = {}
+        self.started = in_background(self._start)
+
+    def _start(self) -> None:
+        ports = sockets.listening_ports(sockets.parse_tables(self._shell.run(SOCKET_TABLES)))
+        self._shell.run(nft.count_script(self._table, ports, self.machine))
+
+    def read(self) -> _Reading:
+        if not self.started.done():
+            return _Reading(error="it has just started")
+        try:
+            self.started.result()
+            output = self._shell.run(f"{SOCKET_TABLES}\nnft list table {self._table}")
+        except EngineError as error:
+            return _Reading(error=error.reason)
+        counted = nft.packet_counts(output)
+        new_packets = {key: count - self._counted.get(key, 0) for key, count in counted.items()}
+        self._counted = counted
+        return _Reading(sockets.parse_tables(output), new_packets)
+
+    def close(self) -> None:
+        wait([self.started])
+        self._shell.close()
+
+
+class ContainerCallWatch:
+    """A `CallWatch` of service containers. It follows their restarts and their changes of address.
+
+    Args:
+        ends: The lab's services and clusters. A cluster can only be a caller.
+        containers: Returns the lab's containers as they are now.
+    """
+
+    def __init__(self, engine: Engine, ends: Collection[Key], containers: Callable[[], Containers]) -> None:
+        self._engine = engine
+        self._names = {end: links.short_name(end, ends) for end in ends}
+        self._containers = containers
+        self._helpers: dict[Key, _Helper] = {}
+        self._closing: list[Future[None]] = []
+        self._last_owners: dict[str, str] = {}
+        self._log = CallLog(counts_packets=True)
+
+    def start(self) -> None:
+        """Start the helpers, and wait until they count. Raises UsageError FG0826."""
+        nft_image.ensure(self._engine)
+        containers = self._containers()
+        self._last_owners = self._owners(containers)
+        self._follow(containers)
+        wait([helper.started for helper in self._helpers.values()])
+
+    def read(self) -> CallSnapshot:
+        helpers = dict(self._helpers)
+        readings = parallel_map(_Helper.read, [*helpers.values()], _WORKERS)
+        containers = self._containers()
+        present_owners = self._owners(containers)
+        # A caller that has just exited has lost the address from which its last packets came.
+        owners = self._last_owners | present_owners
+        self._last_owners = present_owners
+        unobserved = self._follow(containers)
+        sightings: list[Sighting] = []
+        listening = {}
+        for (end, helper), reading in zip(helpers.items(), readings, strict=True):
+            name = self._names[end]
+            sightings += _sightings(name, reading, owners, helper.machine)
+            if reading.error:
+                unobserved.setdefault(name, reading.error)
+            elif name not in unobserved:
+                listening[name] = frozenset(sockets.listening_ports(reading.sockets))
+        return self._log.add(sightings, listening, unobserved)
+
+    def close(self) -> None:
+        for end in list(self._helpers):
+            self._dismiss(end)
+        wait(self._closing)
+
+    def _owners(self, containers: Containers) -> dict[str, str]:
+        owners: dict[str, str] = {}
+        for end, container in containers:
+            if end in self._names:
+                owners |= {one.address: self._names[end] for one in network_addresses(container)}
+        return owners
+
+    def _follow(self, containers: Containers) -> dict[str, str]:
+        """Give each running service a helper for its present run. Return why others are not observed now."""
+        by_end = dict(containers)
+        unobserved = {}
+        for end in (one for one in self._names if one.kind == "service"):
+            container = by_end.get(end)
+            why = _why_unobservable(container)
+            if container is None or why:
+                self._dismiss(end)
+                unobserved[self._names[end]] = why
+            elif end not in self._helpers or self._helpers[end].run != run_of(container):
+                self._dismiss(end)
+                self._helpers[end] = _Helper(self._engine, container)
+                unobserved[self._names[end]] = "it has just started"
+        return unobserved
+
+    def _dismiss(self, end: Key) -> None:
+        if end in self._helpers:
+            self._closing.append(in_background(partial(_Helper.close, self._helpers.pop(end))))
+
+
+def _why_unobservable(container: ContainerInfo | None) -> str:
+    if container is None:
+        return "it has no container on the lab network"
+    if not container.is_up:
+        return "it is not running"
+    if container.network_mode.startswith("container:"):
+        return "it uses the network of another container, which its calls are counted for"
+    if not any(network_addresses(container)):
+        return "it has no network of its own"
+    return ""
+
+
+def _sightings(
+    callee: str, reading: _Reading, owners: Mapping[str, str], machine: Collection[str]
+) -> Iterator[Sighting]:
+    """Yield the calls in one reading. Callers outside the lab, such as `compose run`, are left out."""
+    callers = {**owners, **dict.fromkeys(machine, HOST)}
+    for (address, port), count in reading.new_packets.items():
+        if count and address in callers:
+            yield Sighting(Call(callers[address], callee, port), new_packets=count)
+    for one in sockets.inbound(reading.sockets):
+        is_health_check = one.remote_address in machine and one.remote_port in PROBE_PORTS
+        if one.state == sockets.ESTABLISHED and one.remote_address in callers and not is_health_check:
+            yield Sighting(Call(callers[one.remote_address], callee, one.port), open_port=one.remote_port)
