@@ -13,7 +13,7 @@ A resource also *follows* the sources of its values: it is re-evaluated when the
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
 
@@ -48,19 +48,6 @@ def reruns(step: Step) -> bool:
     return step.RERUNS
 
 
-def _self_contained(steps: Sequence[tuple[Key, StepResource]], files: Files | None) -> set[Key]:
-    """Return the keys of the steps whose result does not depend on the cluster's state.
-
-    A pinned Helm chart is an example. Such a step runs again after an earlier step only if that ran a
-    command.
-    """
-    found = set()
-    for key, resource in steps:
-        if not isinstance(resource.step, ForEachStep) and resource.step.is_self_contained(files):
-            found.add(key)
-    return found
-
-
 def with_dependencies(
     spec: Environment,
     desired: Mapping[Key, Desired],
@@ -74,8 +61,7 @@ def with_dependencies(
     """
     producers = _capture_producers(steps)
     readable = None if files is None else files.within(spec.spec.root)
-    self_contained = _self_contained(steps, readable)
-    links = StepDependencies(spec, steps, self_contained)
+    links = StepDependencies(spec, steps)
     outputs = [*_material_paths(spec), *links.written_files()]
     found: dict[Key, _Edges] = {key: _Edges() for key in desired}
     for key in desired:
@@ -86,7 +72,7 @@ def with_dependencies(
     for cluster in spec.spec.clusters:
         own = [(key, step) for key, step in steps if step.cluster == cluster.name and key in desired]
         _add_step_edges(cluster, own, desired, producers, found)
-        _add_rerun_edges(own, self_contained, found)
+        _add_rerun_edges(own, found)
         _add_file_edges(cluster, own, outputs, found)
         if balancer := desired.get(Key("balancer", cluster.name)):
             cni = _cni_steps(cluster, own, readable) if _installs_metallb(balancer) else []
@@ -99,11 +85,6 @@ def with_dependencies(
             _add_service_edges(service, outputs, desired, steps, edges)
             _add_template_edges(_service_paths(service, spec), producers, desired, edges)
     merged = links.add_to({key: _merge_edges(d, found[key]) for key, d in desired.items()})
-    commands = {key for key, step in steps if _runs_a_command(step)}
-    for key in self_contained & merged.keys():
-        # It may still follow a capture or a file, and then runs only if the value has changed.
-        if commands.isdisjoint(merged[key].follows):
-            merged[key] = replace(merged[key], always_runs=False)
     return with_late_certificates(merged, [key for key, _ in steps])
 
 
@@ -173,27 +154,13 @@ def _add_step_edges(
         before.append(key)
 
 
-def _add_rerun_edges(
-    own: Sequence[tuple[Key, StepResource]], self_contained: Collection[Key], found: Mapping[Key, _Edges]
-) -> None:
-    """Add the dependencies that make steps such as `wait` run again after an earlier step of their stack.
-
-    A step in *self_contained*, such as one with a pinned Helm chart, runs again only after `exec` steps.
-    """
+def _add_rerun_edges(own: Sequence[tuple[Key, StepResource]], found: Mapping[Key, _Edges]) -> None:
+    """Add the dependencies that make steps such as `wait` run again after an earlier step of their stack."""
     since_rerun: dict[str, list[Key]] = {}  # by stack; the steps before these are followed transitively
-    commands: dict[str, list[Key]] = {}
     for key, step in own:
-        if key in self_contained:
-            found[key].follows.update(commands.get(step.stack, ()))
-        elif reruns(step.step):
+        if reruns(step.step):
             found[key].follows.update(since_rerun.pop(step.stack, ()))
         since_rerun.setdefault(step.stack, []).append(key)
-        if _runs_a_command(step):
-            commands.setdefault(step.stack, []).append(key)
-
-
-def _runs_a_command(resource: StepResource) -> bool:
-    return any(leaf.RUNS_COMMAND for leaf in resource.step.leaves())
 
 
 def _add_file_edges(

@@ -6,7 +6,7 @@ A cluster whose kubeconfig a step writes also waits for that step.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from forge.plan.resources import StepResource
@@ -31,13 +31,7 @@ class StepDependencies:
     `steps` lists the steps of every cluster, in apply order.
     """
 
-    def __init__(
-        self,
-        spec: Environment,
-        steps: Sequence[tuple[Key, StepResource]],
-        self_contained: Container[Key] = (),
-    ) -> None:
-        self._self_contained = self_contained
+    def __init__(self, spec: Environment, steps: Sequence[tuple[Key, StepResource]]) -> None:
         self._spec = spec
         self._steps = dict(steps)
         self._keys = dict(zip(step_ids(spec), self._steps, strict=True))
@@ -85,9 +79,7 @@ class StepDependencies:
         commands = [k for k in awaited if any(one.RUNS_COMMAND for one in self._steps[k].step.leaves())]
         for key in self._stack(link.step):
             leaves = self._steps[key].step.leaves()
-            if key in self._self_contained:
-                yield key, commands
-            elif any(leaf.RERUNS for leaf in leaves):
+            if any(leaf.RERUNS for leaf in leaves):
                 yield key, awaited
             elif any(one.IS_PATH for leaf in leaves for one in leaf.inputs()):
                 yield key, commands  # a command may write any file

@@ -92,8 +92,7 @@ class StepType(BaseStep):
     RERUNS: ClassVar[bool] = False
     """True if the step runs again whenever an earlier step of its stack does.
 
-    Such a step reads live state or remote files. A step for which `is_self_contained` is true is an
-    exception.
+    Such a step reads live state or remote files.
     """
     ONLY_WAITS: ClassVar[bool] = False
     """True if the step only waits, and changes nothing in the cluster.
@@ -194,14 +193,6 @@ class StepType(BaseStep):
         Creating a LoadBalancer Service needs neither, because it gets its address once the pool exists.
         """
         return True
-
-    def is_self_contained(self, files: Files | None) -> bool:
-        """Whether the step's result does not depend on the cluster's state, as with a pinned Helm chart.
-
-        Such a step runs again after an earlier step only if that one runs a command, even if its type sets
-        `RERUNS`.
-        """
-        return False
 
     def may_install_cni(self) -> bool:
         """Whether the step may be part of installing a CNI, and so may run before MetalLB is ready."""

@@ -50,12 +50,8 @@ def plan_changes(
         found = _as_broken(observed, causes)
         changes = diff(live.owner, desired.values(), found, live.recorded, triggers)
         restarting = restart_steps(changes, live, desired, found) - forced
-        with_old_hooks = hooked_steps(changes)
-        hooked = restarting & with_old_hooks
+        hooked = restarting & hooked_steps(changes)
         running = _steps_that_run(changes)
-        if later := _after_running_steps(with_old_hooks - running.keys() - causes.keys(), running, desired):
-            causes.update(dict.fromkeys(later, "upgrades, because a hook runs a rebuilt image"))
-            continue
         # A command may rewrite the files or values of any later step, which then runs after all.
         if not any(runs_a_command(desired[key]) for key in running.keys() & desired.keys()):
             for key in restarting - hooked:
@@ -79,24 +75,7 @@ def plan_changes(
         else:
             final.append(replace(change, only_restarts=change.key in restarting))
     with_losses = LossFinder(live, desired, observed, clusters.view_of).mark(final, forced)
-    return with_losses, frozenset(forced | (with_old_hooks & _steps_that_run(changes).keys()))
-
-
-def _after_running_steps(
-    steps: Iterable[Key], running: Collection[Key], desired: Mapping[Key, Desired]
-) -> list[Key]:
-    """Return those of *steps* that come after one of the *running* steps in the same stack.
-
-    *running* are the steps that the plan will execute.
-    """
-    position = {key: index for index, key in enumerate(desired)}
-    found = []
-    for step in position.keys() & set(steps):
-        stack = step.name.rpartition("/")[0]
-        in_stack = (key for key in running if key in position and key.name.rpartition("/")[0] == stack)
-        if any(key.kind == "step" and position[key] < position[step] for key in in_stack):
-            found.append(step)
-    return found
+    return with_losses, frozenset(forced)
 
 
 class _Clusters:

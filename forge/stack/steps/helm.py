@@ -30,7 +30,6 @@ from forge.stack.helm.chart_build import may_have_crds, needs_download
 from forge.stack.helm.client import HelmClient, set_status
 from forge.stack.helm.crds import apply_crds
 from forge.stack.helm.handover import ReleaseObjects, is_known, reset_adopted, take_into_chart
-from forge.stack.helm.reproducible import is_reproducible
 from forge.stack.helm.tracking import track_foreign, track_own
 from forge.stack.helm.watch import ReleaseWatch
 from forge.stack.helm.webhooks import (
@@ -212,9 +211,6 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         )
         if not self.repo and found not in (None, self.chart):
             yield f"chart {self.chart} is not next to forge.yaml; write `chart: {found}` and widen spec.root"
-
-    def is_self_contained(self, files: Files | None) -> bool:
-        return files is not None and is_reproducible(self.chart_options(), files)
 
     def may_install_cni(self) -> bool:
         return True
