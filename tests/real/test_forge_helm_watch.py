@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.real.stack_lab import BOTH_HELMS, HELM
+from tests.real.stack_lab import BOTH_HELMS, HELM, MANIFEST
 
 pytestmark = pytest.mark.apiserver
 
@@ -49,6 +49,7 @@ def in_state(**state):
 
 
 NOT_ON_THE_NODE = in_state(waiting={"reason": "ErrImageNeverPull"})
+CRASHING = {"phase": "Running", **in_state(waiting={"reason": "CrashLoopBackOff"})}
 
 
 def up(lab, statuses, *flags, check=0):
@@ -122,3 +123,36 @@ def test_a_timeout_names_every_object_and_await_ready_is_honoured(lab):
     assert [words for words in expected if words not in error] == [], said
     assert "waiting for release web: " in said
     assert "Installing it now" not in said
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        pytest.param([f"{HELM}, wait: true, timeout: 60s"], id="helm waits"),
+        pytest.param([MANIFEST], id="a manifest"),
+        pytest.param([HELM], id="Forge waits for a chart", marks=pytest.mark.long),
+        pytest.param(
+            [
+                MANIFEST,
+                "type: wait, resource: statefulset/web, namespace: NS, condition: available, timeout: 60s",
+            ],
+            id="a wait step",
+            marks=pytest.mark.long,
+        ),
+    ],
+)
+def test_a_fix_reaches_a_stateful_set_whose_pod_crashes(lab, steps):
+    def write(image):
+        text = (WORKLOAD % "StatefulSet").replace("{{ .Values.image }}", image)
+        lab.write("chart/templates/web.yaml", text)
+        lab.write("m.yaml", text.replace("{name: web}", "{name: web, namespace: NS}"))
+
+    write("web:crashing")
+    lab.up(f"{steps[0].replace('wait: true', 'wait: false')}, awaitReady: false")
+    lab.run("kubectl wait --for=create pod/web-0")
+    patch = json.dumps({"status": CRASHING}, separators=(",", ":"))
+    lab.run(f"kubectl patch pod/web-0 --subresource=status --type=merge -p {patch}")
+    write("web:1")
+    lab.configure(*steps)
+    up(lab, {"web:1": READY}, "--wait", "--timeout", "90")
+    assert lab.get("pod/web-0", ".spec.containers[0].image") == "web:1"

@@ -128,3 +128,126 @@ def test_someone_elses_failed_release_is_only_upgraded(lab):
     lab.write("chart/templates/hook.yaml", GOOD_HOOK)
     lab.up(HELM)
     assert (statuses(lab)[-1], lab.get("cm/seed")) == ("deployed", "")
+
+
+GENERATED = "{{ randAlpha 16 | b64enc }}"
+SECRET = "apiVersion: v1\nkind: Secret\nmetadata: {name: db, annotations: {%s}}\ndata:\n  v: %s\n"
+HOOK_SECRET = SECRET % ("helm.sh/hook: pre-install, helm.sh/resource-policy: keep", GENERATED)
+LOOKED_UP = '{{ (lookup "v1" "Secret" "NS" "db").data.v }}'
+FIRST_TIME_SECRET = SECRET % (
+    "",
+    "{{ if .Release.IsInstall }}" + GENERATED + "{{ else }}" + LOOKED_UP + "{{ end }}",
+)
+SERVICE = "apiVersion: v1\nkind: Service\nmetadata: {name: web}\nspec: {ports: [{port: %d}]}\n"
+DATABASE = """\
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db}
+spec:
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata: {labels: {app: db}}
+    spec: {containers: [{name: main, image: "db:1"}]}
+  volumeClaimTemplates:
+  - metadata: {name: rows}
+    spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}}
+"""
+MIGRATION = """\
+apiVersion: batch/v1
+kind: Job
+metadata: {name: "migrate-{{ .Release.Revision }}"}
+spec:
+  template: {spec: {restartPolicy: Never, containers: [{name: main, image: "%s"}]}}
+"""
+
+
+def fail_and_fix_a_hook(lab, **templates):
+    """Let a first installation fail in its last hook, correct the hook, and return the password."""
+    for name, text in templates.items():
+        lab.write(f"chart/templates/{name}.yaml", text)
+    lab.write("chart/templates/hook.yaml", BAD_HOOK)
+    lab.configure(f"{HELM}, awaitReady: false")
+    assert "post-install" in lab.forge("up", check=1).stderr
+    lab.write("chart/templates/hook.yaml", GOOD_HOOK)
+    return lab.get("secret/db")
+
+
+@BOTH_HELMS
+def test_a_release_whose_install_hooks_have_succeeded_is_upgraded(lab):
+    lab.write("chart/templates/secret.yaml", HOOK_SECRET)
+    lab.write("chart/templates/claim.yaml", CLAIM % ("rows", ""))
+    lab.write("chart/templates/web.yaml", SERVICE % 80800)
+    lab.configure(f"{HELM}, awaitReady: false")
+    lab.forge("up", check=1)
+    password = lab.get("secret/db")
+    assert "80800" in lab.forge("up", check=1).stderr
+    lab.write("chart/templates/web.yaml", SERVICE % 80)
+    lab.forge("up")
+    assert (statuses(lab)[-1], lab.get("secret/db")) == ("deployed", password)
+    assert password
+
+
+@BOTH_HELMS
+def test_a_hooks_secret_stays_until_the_user_gives_up_a_stateful_sets_data(lab):
+    password = fail_and_fix_a_hook(lab, secret=HOOK_SECRET, db=DATABASE)
+    lab.run("kubectl wait --for=create pvc/rows-db-0")
+    refusal = " ".join(lab.forge("up", check=1).stderr.split())
+    assert "FG0768" in refusal
+    assert f"Secret {lab.namespace}/db" in refusal
+    assert password not in refusal
+    assert lab.get("secret/db") == password
+    lab.forge(*refusal.partition("run `praxis-forge ")[2].partition("`")[0].split())
+    lab.forge("up")
+    assert lab.get("cm/seed") == "1"
+
+
+@pytest.mark.long
+@BOTH_HELMS
+def test_a_generated_password_stays_and_the_advised_upgrade_keeps_the_data(lab):
+    password = fail_and_fix_a_hook(lab, secret=FIRST_TIME_SECRET, claim=CLAIM % ("rows", ""))
+    refusal = " ".join(lab.forge("up", check=1).stderr.split())
+    assert "FG0768" in refusal
+    advice = refusal.partition("`helm ")[2].partition("`")[0]
+    lab.run(f"helm {advice}".replace(" chart ", f" {lab.forge.folder}/chart "))
+    lab.forge("up")
+    assert lab.get("secret/db") == password
+
+
+@pytest.mark.long
+@BOTH_HELMS
+@pytest.mark.parametrize("secret", [HOOK_SECRET, FIRST_TIME_SECRET], ids=["hook", "ordinary"])
+def test_a_release_without_a_claim_gets_a_new_password(lab, secret):
+    password = fail_and_fix_a_hook(lab, secret=secret)
+    lab.forge("up")
+    assert lab.get("cm/seed") == "1"
+    assert lab.get("secret/db") not in ("", password)
+
+
+@pytest.mark.long
+def test_a_value_that_the_user_has_edited_is_not_generated(lab):
+    fail_and_fix_a_hook(lab, secret=SECRET % ("", "b2xk"), claim=CLAIM % ("rows", ""))
+    lab.write("chart/templates/secret.yaml", SECRET % ("", "bmV3"))
+    lab.forge("up")
+    assert (lab.get("cm/seed"), lab.get("secret/db")) == ("1", "bmV3")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "annotations", ["", "helm.sh/hook: pre-install, helm.sh/hook-delete-policy: hook-failed"]
+)
+def test_a_secret_that_is_rendered_only_while_it_is_missing_stays(lab, annotations):
+    secret = '{{ if not (lookup "v1" "Secret" "NS" "db") }}\n%s{{ end }}' % (
+        SECRET % (annotations, GENERATED)
+    )
+    password = fail_and_fix_a_hook(lab, secret=secret, claim=CLAIM % ("rows", ""))
+    lab.forge("up")
+    assert (lab.get("cm/seed"), lab.get("secret/db")) == ("1", password)
+
+
+@pytest.mark.long
+@BOTH_HELMS
+def test_an_unfinished_job_that_is_named_after_the_revision_gets_the_fix(lab):
+    fail_and_fix_a_hook(lab, job=MIGRATION % "migrate:typo")
+    lab.write("chart/templates/job.yaml", MIGRATION % "migrate:1")
+    lab.forge("up")
+    assert lab.get("job/migrate-1", "..image") == "migrate:1"

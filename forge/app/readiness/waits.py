@@ -96,7 +96,7 @@ class Waits:
 
     def __init__(self, cancel: Cancel) -> None:
         self.min_uptime_s = configured_uptime_s()
-        self._cancel = cancel
+        self.cancel = cancel
         self._loading_s = _LOADING_UPTIMES * self.min_uptime_s
         self._quiet_at = time.time()
         self._installed_at = 0.0
@@ -183,7 +183,7 @@ class Waits:
         # crashes.
         self._busy.add(token)
         try:
-            if poll_until(pending, self._cancel, slowest_s=0.25):
+            if poll_until(pending, self.cancel, slowest_s=0.25):
                 raise Interrupted("FG0406", "the wait was stopped", signal_number=2)
         finally:
             self._busy.discard(token)

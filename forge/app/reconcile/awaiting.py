@@ -6,6 +6,7 @@ import math
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from forge.app.journal import Journal
@@ -34,6 +35,7 @@ from forge.plan.schedule import Task
 from forge.plan.step_traits import awaits_readiness, has_passed, runs_a_command
 from forge.plan.values import Condition, Desired, Key, Phase, Recorded
 from forge.stack.command_edits import awaiting_edits
+from forge.stack.drift import is_foreign_ref
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
@@ -255,12 +257,32 @@ class RunWaits:
                     self._events.emit(owner, ActionEventType.GATE, reason)
             reported.clear()
             reported.update(reasons)
+            self._unblock_stateful_sets(awaited)
             on_poll()
 
         self.waits.wait(awaited, timeout_s, min_uptime_s, report, search, crashes_since)
         failing = {one.target.owner for one in awaited if one.decision is Decision.FAIL}
         for owner in reported.keys() - failing:
             self._events.emit(owner, ActionEventType.DONE, f"not ready: {reported[owner]}")
+
+    def _unblock_stateful_sets(self, awaited: Sequence[Awaited]) -> None:
+        """Delete the old pods that block the rollout of an unready StatefulSet that one of the steps applied.
+
+        That is also done right after the step, but the pod may have broken later, or that run was stopped.
+        """
+        for one in awaited:
+            target = one.target
+            if not isinstance(target, WorkloadTarget) or target.ref.kind != "StatefulSet":
+                continue
+            if one.decision is not Decision.WAIT or one.verdict.cause <= Cause.TOO_NEW or target.root:
+                continue
+            applied = self._journal.state.resources[target.owner].objects
+            if not any(ref.uid == target.ref.uid and not is_foreign_ref(ref) for ref in applied):
+                continue
+            progress = partial(self._events.emit, target.owner, ActionEventType.GATE)
+            kube = self._lab.kube(str(target.owner.cluster))
+            unblocker = self._restarts.cluster_of(target.owner).unblocker
+            unblocker.unblock(target.ref, kube, progress, self.waits.cancel)
 
     def _raise_failures(self, awaited: Sequence[Awaited]) -> None:
         """Report one failure for each resource that did not become ready, and raise the first.

@@ -5,11 +5,9 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
-from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cache
 
-from forge import delete
 from forge.app.lab import now
 from forge.app.restarts.live_updates import LiveUpdates
 from forge.app.restarts.made_workloads import MadeWorkloads
@@ -29,11 +27,12 @@ from forge.plan.readiness import Cause, judge
 from forge.plan.restarts import RestartKind, RestartTrigger
 from forge.plan.values import Key, Recorded
 from forge.stack import in_place
+from forge.stack.drift import is_foreign_ref
 from forge.stack.in_place import RESTARTED_AT
-from forge.stack.old_pods import blocking_pods
 from forge.stack.pod_inputs import IMAGE, PodInput, pod_inputs, short_reference
 from forge.stack.pod_states import has_probe
 from forge.stack.readiness import program_of
+from forge.stack.unblock import RolloutUnblocker
 from forge.stack.workloads import pod_selector
 
 
@@ -65,6 +64,7 @@ class WorkloadRestarts:
         """By step, the UIDs of the workloads that must become ready again."""
         self._unprobed_builds: set[str] = set()
         self.changed_at: dict[str, float] = {}
+        self.unblocker = RolloutUnblocker()
         self.made = MadeWorkloads(store)
         self.once_ready = OnceReady(store)
         self._with_new_image: list[ObservedWorkload] = []
@@ -185,30 +185,34 @@ class WorkloadRestarts:
                 is_edited = before is None or _revision(before) != _revision(workload)
                 if workload.changed or (is_edited and workload.uid not in self.changed_at):
                     self.changed_at[workload.uid] = time.time()
-                live = self._update(kube, workload, progress) if workload.changed else workload.live
+                if workload.changed:
+                    self._update(kube, workload, progress)
                 rolling = bool(workload.changed) or workload.is_rolling or (is_edited and _was_ready(before))
                 if rolling:
                     self._rolling.setdefault(workload.step.key, set()).add(workload.uid)
-                if workload.kind == "StatefulSet" and (workload.changed or workload.is_rolling):
-                    _unblock(kube, replace(workload, live=live), progress, cancel)
+                is_ours = workload.changed or not any(map(is_foreign_ref, workload.step.objects))
+                if workload.kind == "StatefulSet" and is_ours:
+                    self.unblocker.unblock(
+                        workload.ref, kube, progress, cancel, has_failed=workload.is_rolling
+                    )
                 rolling = rolling or workload.uid in self._rolling.get(workload.step.key, ())
                 save_digests(self._store, workload.uid, workload.digests, rolling=rolling)
 
-    def _update(self, kube: Kube, workload: ObservedWorkload, progress: Progress) -> Object:
-        """Reload or restart a workload's pods for its changed inputs, and return its current object."""
+    def _update(self, kube: Kube, workload: ObservedWorkload, progress: Progress) -> None:
+        """Reload or restart a workload's pods for its changed inputs."""
         kind = self.pod_updates.choose(kube, workload)
         if kind is RestartKind.RELOAD:
             self.updated[workload.user] = "reloaded"
-            return workload.live
+            return
         sources = dict.fromkeys(f"{one.kind} {one.name}" for one in workload.changed)
         progress(f"restarting {workload}: {', '.join(sources)} changed")
         self.updated[workload.user] = "restarted"
         if kind is RestartKind.IN_PLACE and self.pod_updates.restart_in_place(kube, workload):
             self.has_restarted_in_place = True
-            return workload.live
+            return
         if any(one.kind == IMAGE and one.name not in self._pushed for one in workload.changed):
             self._with_new_image.append(workload)
-        return _start_rollout(kube, workload)
+        _start_rollout(kube, workload)
 
     def rolling_out(self, step: Key) -> Collection[str]:
         """Return the UIDs of a step's workloads that are rolling out, and so must become ready again.
@@ -306,29 +310,15 @@ def _was_ready(before: ObservedWorkload | None) -> bool:
     return before is not None and not before.unready and before.live["spec"].get("replicas") != 0
 
 
-def _start_rollout(kube: Kube, workload: ObservedWorkload) -> Object:
+def _start_rollout(kube: Kube, workload: ObservedWorkload) -> None:
     stamp = {RESTARTED_AT: datetime.fromtimestamp(now(), UTC).isoformat()}
     patch = {"spec": {"template": {"metadata": {"annotations": stamp}}}}
-    return kube.patch("apps/v1", workload.kind, workload.namespace, workload.name, patch)
+    kube.patch("apps/v1", workload.kind, workload.namespace, workload.name, patch)
 
 
 def _all_pods(kube: Kube, workload: ObservedWorkload) -> tuple[Object, ...]:
     selector = pod_selector(workload.live)
     return unless_refused(lambda: kube.find("pods", workload.namespace, selector=selector)) or ()
-
-
-def _unblock(kube: Kube, workload: ObservedWorkload, progress: Progress, cancel: Cancel) -> None:
-    """Delete a StatefulSet's broken old pods, so that its rollout can go on.
-
-    The StatefulSet controller would otherwise wait for those pods to become ready instead of replacing them.
-    """
-    refs = []
-    for pod in blocking_pods(workload.live, _all_pods(kube, workload), has_failed=workload.is_rolling):
-        name = pod["metadata"]["name"]
-        progress(f"deleting pod {name}, which blocks the rollout of {workload}")
-        refs.append(ObjectRef("v1", "Pod", workload.namespace, name, pod["metadata"]["uid"]))
-    if refs:
-        unless_refused(lambda: delete.broken_pods(refs, kube, cancel))
 
 
 def _cached_images(workload: Object) -> frozenset[str]:

@@ -2,12 +2,14 @@
 
 One failed pull proves little, because a registry may answer the kubelet's next attempt. A pod that an earlier
 run has left proves even less: it keeps reporting its old failure for up to five minutes after the user has
-pushed the image.
+pushed the image. And a pod keeps reporting a failure during the next attempt, however long that takes, so
+only its events tell a slow pull from a second failure.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from forge.plan.objects import Object
@@ -15,6 +17,7 @@ from forge.plan.objects import Object
 _JUST_FAILED = "ErrImagePull"
 _RETRIED = (_JUST_FAILED, "ImagePullBackOff")
 _NEVER_PULLED = ("ErrImageNeverPull", "InvalidImageName")
+_REPEATED = re.compile(r" \(\d+ times\)$")
 _RETRY_S = 20.0
 """Seconds for which an image pull must keep failing before Forge stops helm.
 
@@ -32,9 +35,14 @@ class FailedPull:
 
 
 class PullHistory:
-    """Remembers since when each container has been failing to get its image."""
+    """Remembers since when each container has been failing to get its image.
 
-    def __init__(self) -> None:
+    Args:
+        events_of: Returns a pod's events, oldest first, as `Kube.events` does.
+    """
+
+    def __init__(self, events_of: Callable[[Object], Sequence[str]]) -> None:
+        self._events_of = events_of
         self._since: dict[tuple[str, str], float] = {}
 
     def lasting_failure(self, pods: Iterable[Object], run_began: str, now: float) -> FailedPull | None:
@@ -55,9 +63,27 @@ class PullHistory:
                     continue
                 self._since[key] = earlier.get(key, now)
                 is_certain = is_new and failure.reason in _NEVER_PULLED
-                if is_certain or now - self._since[key] >= _RETRY_S:
-                    lasting = lasting or failure
+                is_overdue = now - self._since[key] >= _RETRY_S
+                if lasting is None and (is_certain or (is_overdue and self._has_failed_again(pod, failure))):
+                    lasting = failure
         return lasting
+
+    def _has_failed_again(self, pod: Object, failure: FailedPull) -> bool:
+        """Whether the kubelet's retry has failed too. Without events about the image, time alone decides."""
+        if failure.reason in _NEVER_PULLED:
+            return True
+        events = [line for line in self._events_of(pod) if _is_about(line, failure.image)]
+        if not events:
+            return True
+        if events[-1].startswith(("Pulling:", "Pulled:")):
+            return False
+        failures = [line for line in events if line.startswith("Failed: Failed to pull")]
+        return len(failures) > 1 or any(map(_REPEATED.search, failures))
+
+
+def _is_about(event: str, image: str) -> bool:
+    """Whether an event reports an attempt to pull *image*, or its outcome."""
+    return event.startswith(("Pulling:", "Pulled:", "Failed:")) and f'image "{image}"' in event
 
 
 def failed_pulls(pod: Object) -> Iterator[FailedPull]:

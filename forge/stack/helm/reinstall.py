@@ -1,78 +1,65 @@
-"""Run `helm install` again for a Helm release of the lab that has never been deployed successfully.
+"""Run `helm install` again for a Helm release of the lab whose install hooks have not all succeeded.
 
 `helm upgrade --install` takes a failed installation for a release to upgrade. It then skips the chart's
 install hooks and succeeds, although a `post-install` Job has only ever failed. `helm uninstall` would start
 over, but it deletes the chart's volume claims. So Forge runs `helm install --replace`, which adopts the
 objects that the failed attempt has left. Unlike `upgrade --install`, it also works after `helm uninstall
 --keep-history` with every version of helm and any number of revisions.
+
+A second installation may generate new passwords, so a release that has no hook left to run is upgraded.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+import json
+from collections.abc import Sequence
 
 from forge import delete
-from forge.errors import OperationFailed
 from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.tools import CommandResult
 from forge.plan.losses import holds_data
 from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.plan.ownership import annotation
+from forge.stack.conditions import WaitState
 from forge.stack.handover import release_of
+from forge.stack.helm.awaited import check_hook
 from forge.stack.helm.fields import reapply
-from forge.stack.helm.storage import decode, located_objects
+from forge.stack.helm.history import failed_attempts, ordinary_objects, pending_install_hooks, record_of
+from forge.stack.helm.kept_data import is_secret, live_hooks, storage_of
+from forge.stack.helm.storage import located_objects
+from forge.stack.jobs import outcome
 from forge.stack.other_labs import revisions
 from forge.stack.string_data import with_data_only
 from forge.stack.task import StepTask
 
-_REPLACED = "superseded by new release"
-"""The description that helm gives an uninstalled revision when the release is installed again."""
+DRY_RUN = ("--dry-run=server", "--output=json")
+"""The flags with which `helm install` only prints its record of the release."""
 _DELETED_BY_HELM = "before-hook-creation"
 
 
-def needs_install(secrets: Sequence[Object]) -> bool:
-    """Return True if a release has records, but was not deployed since it was created or last uninstalled.
+def dry_run_record(result: CommandResult) -> Object:
+    """Parse the output of a successful `helm install` with `DRY_RUN`."""
+    # helm 4 first prints which chart it has pulled.
+    last_line = result.whole_output("helm install --dry-run").strip().rpartition(b"\n")[2]
+    return dict(json.loads(last_line))
 
-    Args:
-        secrets: The Secrets in which helm stores the release, newest first.
+
+def needs_install(release: HelmRelease, wanted: Object, kube: Kube) -> bool:
+    """Return True if a release that is not deployed must be installed, and False if an upgrade will do.
+
+    *wanted* is helm's record of the installation, from a dry run.
     """
-    for secret in secrets:
-        status = _status(secret)
-        if status == "deployed":
+    attempts = list(map(record_of, _failed_attempts(release, kube)))
+    if not attempts:
+        return True  # It was uninstalled.
+
+    def has_completed(hook: Object) -> bool:
+        refs = list(map(ObjectRef.of, located_objects(hook["manifest"], release.namespace)))
+        if not refs or any(kube.get(*ref.address) is None for ref in refs):
             return False
-        # After a failed rollback, no revision is marked as deployed. So a superseded revision shows that the
-        # release was once deployed, unless a new install has superseded it after an uninstall.
-        if status == "superseded":
-            return bool(_record(secret)["info"].get("description") == _REPLACED)
-        if status in ("uninstalled", "uninstalling"):
-            return True
-    return bool(secrets)
+        return not any(check_hook(ref, kube) for ref in refs if ref.kind in ("Job", "Pod"))
 
-
-def refuse_loss_of_hook_data(task: StepTask, release: HelmRelease) -> None:
-    """Raise OperationFailed FG0768 if reinstalling a Helm release would delete a hook object with data.
-
-    helm deletes and recreates a hook's objects, such as a PersistentVolumeClaim, each time that it runs the
-    hook.
-    """
-    hooks: list[ObjectRef] = []
-    for secret in revisions(release, task.kube)[:1]:
-        hooks += map(ObjectRef.of, _live_hooks(secret, task.kube, "install"))
-    # helm never deletes a CRD, even if it is a hook.
-    holding = [ref for ref in delete.with_data(hooks, task.kube) if ref.kind != "CustomResourceDefinition"]
-    if not holding:
-        return
-    commands = []
-    for ref in holding:
-        arguments = f"delete {ref.kind.lower()}/{ref.name}"
-        if ref.namespace:
-            arguments += f" --namespace {ref.namespace}"
-        commands.append(f"`praxis-forge cluster kubectl {task.cluster} -- {arguments}`")
-    raise OperationFailed(
-        "FG0768",
-        f"helm release {release.namespace}/{release.name} must be installed again, which may delete data",
-        why=f"helm deletes and creates a hook's objects each time: {', '.join(map(str, holding))}",
-        hint=f"if you do not need that data, run {' and '.join(commands)}, and then `praxis-forge up`",
-    )
+    return bool(pending_install_hooks(wanted, attempts, has_completed))
 
 
 def delete_leftover_hooks(task: StepTask, release: HelmRelease, action: str) -> None:
@@ -80,22 +67,41 @@ def delete_leftover_hooks(task: StepTask, release: HelmRelease, action: str) -> 
 
     With the common policy `hook-succeeded`, a failed Job stays, and the next attempt fails with "already
     exists". An object that is older than the attempt belongs to someone else, and stays. So does one that
-    holds data or has `helm.sh/resource-policy: keep`.
+    holds data or has `helm.sh/resource-policy: keep`, and a lasting Secret of a release with a volume claim.
 
     Args:
         action: What helm does next, `install` or `upgrade`.
     """
     leftovers = set()
     for secret in _failed_attempts(release, task.kube):
-        for live in _live_hooks(secret, task.kube, action):
+        for live in live_hooks(record_of(secret), task.kube, action):
             policy = annotation(live, "helm.sh/hook-delete-policy") or _DELETED_BY_HELM
             is_of_attempt = _created_at(live) >= _created_at(secret)
-            is_kept = annotation(live, "helm.sh/resource-policy") == "keep"
-            if _DELETED_BY_HELM not in policy and is_of_attempt and not is_kept:
+            if _DELETED_BY_HELM in policy or not is_of_attempt or _is_kept(live):
+                continue
+            is_lasting_secret = is_secret(live) and "hook-succeeded" not in policy
+            if not (is_lasting_secret and storage_of(release, task.kube)):
                 leftovers.add(ObjectRef.of(live))
-    leftovers.difference_update(delete.with_data(leftovers, task.kube))
-    if leftovers:
-        delete.known_objects(leftovers, task.cluster, task.context, task.deadline)
+    _delete_without_data(leftovers, task)
+
+
+def delete_unfinished_jobs(task: StepTask, release: HelmRelease) -> None:
+    """Delete the Jobs of a release's failed attempts that are not hooks, and have not completed.
+
+    helm renders every installation as revision 1. A Job that is named after the revision would meet its
+    predecessor, which neither runs again nor accepts a corrected template.
+    """
+    refs: set[ObjectRef] = set()
+    for secret in _failed_attempts(release, task.kube):
+        refs.update(map(ObjectRef.of, ordinary_objects(record_of(secret))))
+    unfinished = set()
+    for ref in refs:
+        live = task.kube.get(*ref.address) if ref.is_job else None
+        if live is None or release_of(live) != release or _is_kept(live):
+            continue
+        if outcome(live).state is not WaitState.MET:
+            unfinished.add(ref)
+    _delete_without_data(unfinished, task)
 
 
 def apply_edits(task: StepTask, release: HelmRelease, chart: Sequence[Object]) -> None:
@@ -106,9 +112,9 @@ def apply_edits(task: StepTask, release: HelmRelease, chart: Sequence[Object]) -
     """
     earlier: dict[ObjectRef, Object] = {}
     for secret in reversed(_failed_attempts(release, task.kube)):
-        record = _record(secret)
+        record = record_of(secret)
         if record.get("apply_method") != "ssa":
-            for manifest in located_objects(record.get("manifest") or "", release.namespace):
+            for manifest in ordinary_objects(record):
                 earlier[ObjectRef.of(manifest)] = with_data_only(manifest)
     for manifest in chart:
         ref = ObjectRef.of(manifest)
@@ -128,8 +134,7 @@ def _with_earlier_values(manifest: Object, before: Object) -> Object:
     """Return a Secret's or ConfigMap's manifest, keeping the values that its keys had in *before*.
 
     *before* is the manifest of a failed install, and any other kind is returned unchanged. Updating the
-    values is left to helm: a chart may `lookup` a password that its database already uses, but generates a
-    new one when Forge renders it without a cluster.
+    values is left to helm, because a chart may generate other ones each time that it is rendered.
     """
     if manifest["kind"] not in ("Secret", "ConfigMap") or not manifest.get("data"):
         return manifest
@@ -138,35 +143,17 @@ def _with_earlier_values(manifest: Object, before: Object) -> Object:
 
 
 def _failed_attempts(release: HelmRelease, kube: Kube) -> list[Object]:
-    """Return the Secrets of a release's latest unbroken run of failed or pending revisions.
-
-    The newest comes first. The list is empty if the newest revision has any other status.
-    """
-    failed = []
-    for secret in revisions(release, kube):
-        if _status(secret) != "failed" and not _status(secret).startswith("pending-"):
-            break
-        failed.append(secret)
-    return failed
+    return failed_attempts(revisions(release, kube))
 
 
-def _live_hooks(secret: Object, kube: Kube, action: str) -> Iterator[Object]:
-    """Yield the existing objects of a revision's hooks that run before or after an install or upgrade."""
-    record = _record(secret)
-    for hook in record.get("hooks") or ():
-        if any(event.endswith(f"-{action}") for event in hook.get("events") or ()):
-            for manifest in located_objects(hook["manifest"], record["namespace"]):
-                live = kube.get(*ObjectRef.of(manifest).address)
-                if live is not None and annotation(live, "helm.sh/hook"):
-                    yield live
+def _delete_without_data(refs: set[ObjectRef], task: StepTask) -> None:
+    doomed = refs.difference(delete.with_data(refs, task.kube))
+    if doomed:
+        delete.known_objects(doomed, task.cluster, task.context, task.deadline)
 
 
-def _record(secret: Object) -> Object:
-    return decode(secret["data"]["release"])
-
-
-def _status(secret: Object) -> str:
-    return str(secret["metadata"]["labels"]["status"])
+def _is_kept(live: Object) -> bool:
+    return annotation(live, "helm.sh/resource-policy") == "keep"
 
 
 def _created_at(live: Object) -> str:

@@ -9,23 +9,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from functools import partial
 
-from forge import delete
-from forge.errors import ForgeError, Interrupted, Unhealthy
+from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
 from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.retry import Deadline
 from forge.stack.helm import awaited
 from forge.stack.helm.awaited import Unready
-from forge.stack.helm.pulls import FailedPull, PullHistory, failed_pulls
+from forge.stack.helm.pulls import FailedPull, PullHistory
 from forge.stack.helm.storage import decode
-from forge.stack.old_pods import blocking_pods
 from forge.stack.other_labs import revisions
 from forge.stack.pod_status import diagnostics
-from forge.stack.status_conditions import is_status_stale
 from forge.stack.task import StepTask
-from forge.stack.workloads import pod_selector
+from forge.stack.unblock import RolloutUnblocker
 from forge.threads import repeating
 
 _INTERVAL_S = 1.0
@@ -54,7 +50,8 @@ class ReleaseWatch:
         self._last_revision = last_revision
         self._may_stop_helm = task.step.await_ready and task.resource.step.await_ready
         self._reported = ""
-        self._pulls = PullHistory()
+        self._pulls = PullHistory(self._pod_events)
+        self._unblocker = RolloutUnblocker()
         self._objects: dict[str, list[ObjectRef]] = {}  # by the UID of a revision's Secret
         self._last_hook: Unready | None = None
         self._hook_output: dict[ObjectRef, tuple[str, ...]] = {}
@@ -104,6 +101,13 @@ class ReleaseWatch:
                     error.detail = (*error.detail, *self._diagnostics(hook))
                     error.hint = "fix the hook, and then run `praxis-forge up` again"
 
+    def unblock_after_failure(self) -> bool:
+        """Delete the old pods that block the failed revision, and return True if the step has deleted any."""
+        secret = self._newest_secret()
+        if secret is not None:
+            self._unblock(secret)
+        return self._unblocker.has_deleted
+
     def _look(self, *, owned: bool) -> None:
         selector = f"owner=helm,name={self._release.name},{_IN_PROGRESS}"
         if self.is_set():
@@ -116,8 +120,8 @@ class ReleaseWatch:
                 unready = self._unready(secret)
                 self._report(unready)
                 self._remember_hook(unready)
-                if owned:
-                    self._unblock(unready)
+                if owned and unready:
+                    self._unblock(secret)
                 if self._may_stop_helm:
                     self._failure = self._reason_to_stop(unready, secret)
 
@@ -128,26 +132,21 @@ class ReleaseWatch:
         hooks = [awaited.check_hook(ref, kube) for ref in awaited.started_hooks(record)]
         if any(hooks) or not self._waits or awaited.is_past_its_objects(record):
             return list(filter(None, hooks))
+        return list(filter(None, (awaited.check_object(ref, kube) for ref in self._objects_of(secret))))
+
+    def _objects_of(self, secret: Object) -> list[ObjectRef]:
+        """Return the objects of a revision that can be ready or not."""
         uid = secret["metadata"]["uid"]
         if uid not in self._objects:
-            self._objects[uid] = awaited.objects_with_readiness(record)
-        return list(filter(None, (awaited.check_object(ref, kube) for ref in self._objects[uid])))
+            self._objects[uid] = awaited.objects_with_readiness(decode(secret["data"]["release"]))
+        return self._objects[uid]
 
-    def _unblock(self, unready: list[Unready]) -> None:
-        """Delete a StatefulSet's old pod that cannot pull its image.
-
-        A StatefulSet replaces only ready pods, so correcting the image's name would never take effect.
-        """
-        kube = self._task.kube
-        for one in unready:
-            if one.ref.kind != "StatefulSet" or one.live is None or is_status_stale(one.live):
-                continue
-            pods = kube.find("pods", one.ref.namespace, selector=pod_selector(one.live))
-            for pod in blocking_pods(one.live, pods, has_failed=False):
-                if any(failed_pulls(pod)):
-                    ref = replace(ObjectRef.of(pod), uid=pod["metadata"]["uid"])
-                    self._task.context.progress(f"deleting pod {ref.name}, which blocks {one.name}")
-                    delete.broken_pods([ref], kube, self._task.deadline)
+    def _unblock(self, secret: Object) -> None:
+        """Let a fix reach the revision's StatefulSets, which `--wait` or a hook may be waiting for."""
+        task = self._task
+        for ref in self._objects_of(secret):
+            if ref.kind == "StatefulSet":
+                self._unblocker.unblock(ref, task.kube, task.context.progress, task.deadline)
 
     def _report(self, unready: list[Unready]) -> None:
         text = f"waiting for release {self._release.name}"
@@ -201,6 +200,16 @@ class ReleaseWatch:
                     detail=self._diagnostics(one),
                 )
         return None
+
+    def _pod_events(self, pod: Object) -> tuple[str, ...]:
+        """Return a pod's latest events, or none if they cannot be read."""
+        ref = ObjectRef.of(pod)
+        try:
+            return self._task.kube.events(ref.namespace, "Pod", ref.name)
+        except OperationFailed as error:
+            if error.is_transient:
+                raise
+            return ()
 
     def _pull_error(self, one: Unready, pull: FailedPull) -> Unhealthy:
         return Unhealthy(

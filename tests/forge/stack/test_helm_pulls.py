@@ -31,6 +31,29 @@ def pod(created, reason):
     ],
 )
 def test_looks_every_ten_seconds(created, reasons, stops_at):
-    history = PullHistory()
+    history = PullHistory(lambda _: ())
     found = [history.lasting_failure([pod(created, why)], BEGAN, 10.0 * n) for n, why in enumerate(reasons)]
     assert next((n for n, failure in enumerate(found) if failure), None) == stops_at
+
+
+PULLING = 'Pulling: Pulling image "web:1"'
+REFUSED = 'Failed: Failed to pull image "web:1": 503'
+WAITING = 'BackOff: Back-off pulling image "web:1" (3 times)'
+TWICE = " (2 times)"
+
+
+@pytest.mark.parametrize(
+    ("events", "stops"),
+    [
+        pytest.param([PULLING, REFUSED, WAITING], False, id="one failure"),
+        pytest.param([REFUSED, WAITING, PULLING + TWICE], False, id="a slow retry"),
+        pytest.param([PULLING + TWICE, REFUSED + TWICE, WAITING], True, id="the retry has failed"),
+        pytest.param([REFUSED, PULLING + TWICE, REFUSED + "!"], True, id="it has failed in another way"),
+        pytest.param([REFUSED + TWICE, PULLING + " (3 times)"], False, id="a third attempt is running"),
+        pytest.param([REFUSED + TWICE, 'Pulling: Pulling image "proxy:1"'], True, id="another image's pull"),
+    ],
+)
+def test_only_a_second_failure_in_the_events_counts(events, stops):
+    history = PullHistory(lambda _: events)
+    found = [history.lasting_failure([pod(BEGAN, BACK_OFF)], BEGAN, now) for now in (0.0, 600.0)]
+    assert list(map(bool, found)) == [False, stops]

@@ -1,0 +1,195 @@
+"""Refuse a second installation of a Helm release that would delete its data, or lock the release out of it.
+
+helm deletes and recreates a hook's objects each time that it runs the hook, and a chart may generate a new
+password in each installation. A database that has set up its volume keeps the first password.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from forge import delete
+from forge.errors import OperationFailed
+from forge.plan.interfaces.kube import Kube
+from forge.plan.losses import holds_data
+from forge.plan.objects import HelmRelease, Object, ObjectRef
+from forge.plan.ownership import annotation
+from forge.stack.helm.history import hook_objects, ordinary_objects, record_of
+from forge.stack.other_labs import revisions
+from forge.stack.string_data import with_data_only
+from forge.stack.task import StepTask
+
+_CLAIM = "PersistentVolumeClaim"
+_WITH_POD_TEMPLATE = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job")
+
+
+def refuse_loss_of_hook_data(task: StepTask, release: HelmRelease, wanted: Object) -> None:
+    """Raise OperationFailed FG0768 if helm would delete a hook object with data, such as a volume claim.
+
+    *wanted* is helm's record of the second installation, from a dry run.
+    """
+    hooks = list(map(ObjectRef.of, live_hooks(wanted, task.kube, "install")))
+    # helm never deletes a CRD, even if it is a hook.
+    holding = [ref for ref in delete.with_data(hooks, task.kube) if ref.kind != "CustomResourceDefinition"]
+    if holding:
+        raise OperationFailed(
+            "FG0768",
+            f"helm release {release.namespace}/{release.name} must be installed again, which may delete data",
+            why=f"helm deletes and creates a hook's objects each time: {_listed(holding)}",
+            hint=_discard_advice(holding, task.cluster),
+        )
+
+
+def refuse_new_passwords(
+    task: StepTask, release: HelmRelease, wanted: Object, render_again: Callable[[], Object], upgrade: str
+) -> None:
+    """Raise OperationFailed FG0768 if helm would replace a Secret that a volume's data may depend on.
+
+    Args:
+        wanted: helm's record of the second installation, from a dry run.
+        render_again: Repeats that dry run. A value that differs between the two is generated.
+        upgrade: The helm command that finishes the release without its install hooks, or "" if none does.
+    """
+    storage = storage_of(release, task.kube)
+    if not storage:
+        return
+    hooks = [ObjectRef.of(live) for live in live_hooks(wanted, task.kube, "install") if is_secret(live)]
+    generated = _regenerated_secrets(wanted, render_again, task.kube)
+    if not hooks and not generated:
+        return
+    claims = [ref for ref in storage if ref.kind == _CLAIM] or storage
+    ways = [_discard_advice(storage, task.cluster)]
+    if not hooks:
+        ways.append("to keep it, give the chart the Secret's present values, so that it generates none")
+    if upgrade:
+        ways.append(
+            f"to keep it and skip the install hooks, first run `{upgrade}` with the step's values, "
+            f"and with the kubeconfig from `praxis-forge cluster kubeconfig {task.cluster}`"
+        )
+    raise OperationFailed(
+        "FG0768",
+        f"helm release {release.namespace}/{release.name} must be installed again, "
+        "which may lock it out of its data",
+        why=f"helm would replace {_listed([*hooks, *generated])}, "
+        f"while {_listed(claims)} may still need the old password",
+        hint="; ".join(ways),
+    )
+
+
+def storage_of(release: HelmRelease, kube: Kube) -> list[ObjectRef]:
+    """Return the existing volume claims of a Helm release, after the objects that use or own them.
+
+    Deleting all of these discards the release's data. The list is empty if the release has no claim.
+    """
+    manifests: dict[ObjectRef, Object] = {}
+    for record in map(record_of, reversed(revisions(release, kube))):
+        for manifest in (*hook_objects(record, "install"), *ordinary_objects(record)):
+            manifests[ObjectRef.of(manifest)] = manifest
+    existing: list[ObjectRef] = []
+    for namespace in sorted({ref.namespace for ref, one in manifests.items() if _claim_patterns(one)}):
+        for claim in kube.find("persistentvolumeclaims", namespace):
+            if not claim["metadata"].get("deletionTimestamp"):
+                existing.append(ObjectRef("v1", _CLAIM, namespace, claim["metadata"]["name"]))
+    # An operator's resource may own a claim that the chart does not mention.
+    users = delete.with_data([ref for ref in manifests if not holds_data(ref)], kube)
+    claims: list[ObjectRef] = []
+    for ref, manifest in manifests.items():
+        pattern = "|".join(_claim_patterns(manifest))
+        own = [one for one in existing if one.namespace == ref.namespace and re.fullmatch(pattern, one.name)]
+        claims += own
+        if own and ref.kind != _CLAIM and kube.get(*ref.address) is not None:
+            users.append(ref)
+    return list(dict.fromkeys([*users, *claims]))
+
+
+def worth_keeping(strays: Sequence[ObjectRef], release: HelmRelease, kube: Kube) -> list[ObjectRef]:
+    """Return those of a release's dropped objects that hold data, or a password that its data may need."""
+    kept = delete.with_data(strays, kube)
+    secrets = [ref for ref in strays if (ref.api_version, ref.kind) == ("v1", "Secret")]
+    if secrets and storage_of(release, kube):
+        kept += secrets
+    return kept
+
+
+def live_hooks(record: Object, kube: Kube, action: str) -> Iterator[Object]:
+    """Yield the existing objects of a revision's hooks that run before or after an install or upgrade."""
+    for manifest in hook_objects(record, action):
+        live = kube.get(*ObjectRef.of(manifest).address)
+        if live is not None and annotation(live, "helm.sh/hook"):
+            yield live
+
+
+def is_secret(manifest: Object) -> bool:
+    return (manifest["apiVersion"], manifest["kind"]) == ("v1", "Secret")
+
+
+def _claim_patterns(manifest: Object) -> list[str]:
+    """Return regular expressions for the names of the volume claims that an object is, mounts or creates."""
+    name = re.escape(manifest["metadata"]["name"])
+    if manifest["kind"] == _CLAIM:
+        return [name]
+    if manifest["kind"] not in (*_WITH_POD_TEMPLATE, "Pod"):
+        return []
+    # A failed attempt may have failed because its manifest is malformed.
+    pod = manifest if manifest["kind"] == "Pod" else _field(manifest, "spec", "template")
+    patterns = []
+    for volume in _items(_field(pod, "spec", "volumes")):
+        if claim := _field(volume, "persistentVolumeClaim", "claimName"):
+            patterns.append(re.escape(str(claim)))
+    for template in _items(_field(manifest, "spec", "volumeClaimTemplates")):
+        prefix = re.escape(str(_field(template, "metadata", "name")))
+        patterns.append(rf"{prefix}-{name}-\d+")
+    return patterns
+
+
+def _field(value: object, *path: str) -> object:
+    for key in path:
+        value = value.get(key) if isinstance(value, dict) else None
+    return value
+
+
+def _items(value: object) -> list[object]:
+    return value if isinstance(value, list) else []
+
+
+def _regenerated_secrets(wanted: Object, render_again: Callable[[], Object], kube: Kube) -> list[ObjectRef]:
+    """Return the existing Secrets in which the installation would replace a value with a generated one."""
+    first = _secret_data(wanted)
+    changing: dict[ObjectRef, list[str]] = {}
+    for ref, data in first.items():
+        live = kube.get(*ref.address) or {}
+        present = live.get("data") or {}
+        if keys := [key for key in data if key in present and data[key] != present[key]]:
+            changing[ref] = keys
+    if not changing:
+        return []
+    second = _secret_data(render_again())
+    generated = []
+    for ref, keys in changing.items():
+        if any(second.get(ref, {}).get(key) != first[ref][key] for key in keys):
+            generated.append(ref)
+    return generated
+
+
+def _secret_data(record: Object) -> dict[ObjectRef, Object]:
+    """Return the base64 values of each Secret of a revision that is not a hook."""
+    found = {}
+    for secret in filter(is_secret, ordinary_objects(record)):
+        data = with_data_only(secret).get("data")
+        if isinstance(data, dict):
+            found[ObjectRef.of(secret)] = data
+    return found
+
+
+def _discard_advice(refs: Sequence[ObjectRef], cluster: str) -> str:
+    commands = []
+    for namespace in dict.fromkeys(ref.namespace for ref in refs):
+        names = [f"{ref.kind.lower()}/{ref.name}" for ref in refs if ref.namespace == namespace]
+        flags = ["--namespace", namespace] if namespace else []
+        commands.append(f"`praxis-forge cluster kubectl {cluster} -- delete {' '.join([*names, *flags])}`")
+    return f"if you do not need that data, run {' and '.join(commands)}, and then `praxis-forge up`"
+
+
+def _listed(refs: Iterable[ObjectRef]) -> str:
+    return ", ".join(map(str, refs))
