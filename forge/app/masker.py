@@ -26,7 +26,7 @@ class Masker:
     def __init__(self) -> None:
         self._known = KnownValues()
         self._lock = threading.Lock()
-        self._mask: Callable[[str], str] | None = None
+        self._mask: Callable[[str, bool], str] | None = None
 
     @contextmanager
     def learning(self) -> Iterator[KnownValues]:
@@ -46,31 +46,31 @@ class Masker:
             known.names |= values.names
             known.public = values.public
 
-    def text(self, text: str) -> str:
+    def text(self, text: str, *, keys: bool = True) -> str:
         if not text:
             return ""
         with self._lock:
             mask = self._mask = self._mask or self._masking()
-        return mask(text)
+        return mask(text, keys)
 
-    def log(self, lines: Iterable[str]) -> str:
+    def log(self, lines: Iterable[str], *, keys: bool = True) -> str:
         """Join log lines into one text, with secrets masked and overlong lines cut.
 
         The lines may be the tail of a log that begins in the middle of a PEM private key, whose remainder is
-        masked too.
+        masked too. Turn *keys* off for lines that `PrivateKeyLines` has masked.
         """
-        masked = self.text("\n".join(lines)).split("\n")
+        masked = self.text("\n".join(lines), keys=keys).split("\n")
         return "\n".join(line if len(line) <= _MAX_LINE else f"{line[:_MAX_LINE]}…" for line in masked)
 
     def _size(self) -> tuple[object, ...]:
         known = self._known
         return len(known.secret), len(known.unclassified), len(known.names), frozenset(known.public)
 
-    def _masking(self) -> Callable[[str], str]:
+    def _masking(self) -> Callable[[str, bool], str]:
         redactor = self._known.redactor()
 
-        def mask(text: str) -> str:
-            return _INVISIBLE.sub("\ufffd", redactor.text(_COLOURS.sub("", text)))
+        def mask(text: str, keys: bool) -> str:
+            return _INVISIBLE.sub("\ufffd", redactor.text(_COLOURS.sub("", text), keys=keys))
 
         short, long = lru_cache(2048)(mask), lru_cache(4)(mask)
-        return lambda text: short(text) if len(text) <= _MAX_LINE else long(text)
+        return lambda text, keys: short(text, keys) if len(text) <= _MAX_LINE else long(text, keys)

@@ -21,7 +21,7 @@ from forge.errors import ForgeError
 from forge.plan.interfaces.host import LogLine
 from forge.plan.values import Plan
 from forge.render.logs import LogStyle, log_line
-from forge.spec.redaction.logs import PrivateKeyLines
+from forge.spec.redaction.private_keys import PrivateKeyLines
 
 _FIRST_LINES = 10
 
@@ -95,10 +95,18 @@ class LabOutput:
             lines = logs.stored()
             self._width = max((len(line.service) for line in lines), default=0)
             self._learn_secrets(lines)
-            for line in lines:
+            for line in self._without_keys(lines):
                 self._print_line(line)
         for line in logs.follow(self._closed):
-            self._print_line(line)
+            self._print_line(replace(line, text=self._key_lines[line.service].mask(line.text)))
+
+    def _without_keys(self, lines: list[LogLine]) -> list[LogLine]:
+        """Mask the private keys in the last lines of the logs, each of which may begin inside a key."""
+        texts: dict[str, list[str]] = defaultdict(list)
+        for line in lines:
+            texts[line.service].append(line.text)
+        masked = {service: iter(self._key_lines[service].mask_all(own)) for service, own in texts.items()}
+        return [replace(line, text=next(masked[line.service])) for line in lines]
 
     def _learn_secrets(self, lines: list[LogLine]) -> None:
         """Reload the secrets to mask if a log line comes from a newly started container or process.
@@ -115,8 +123,7 @@ class LabOutput:
 
     def _print_line(self, line: LogLine) -> None:
         self._learn_secrets([line])
-        text = self._key_lines[line.service].mask(line.text)
-        masked = replace(line, text=self._masker.log([text]))
+        masked = replace(line, text=self._masker.log([line.text], keys=False))
         with self._printing:
             self._width = max(self._width, len(line.service))
             # No line is printed until the secrets have been loaded once, because it could show one of them.

@@ -10,7 +10,8 @@ from forge.errors import Interrupted
 from forge.host.command import RunningCommand
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.tools import CommandResult
-from forge.spec.redaction.logs import LogRedactor, PrivateKeyLines
+from forge.spec.redaction.logs import LogRedactor
+from forge.spec.redaction.private_keys import PrivateKeyLines
 
 KEPT_LINES = 40
 """How many of a command's last output lines are kept for an error message; enough for a traceback."""

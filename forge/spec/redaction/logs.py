@@ -14,9 +14,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import accumulate
 
+from forge.spec.redaction.private_keys import Span, private_keys_in
 from forge.spec.redaction.values import MASK
-
-Span = tuple[int, int]
 
 _MIN_LENGTH = 4
 """The minimum length of a value that is masked. Masking shorter values would garble the text."""
@@ -34,9 +33,6 @@ _CREDENTIALS = (
         r""")([^\s&;"'\\]+)""",
         re.IGNORECASE,
     ),
-    re.compile(
-        r"(-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----.*?(?:-----END [A-Z ]{0,20}PRIVATE KEY-----|\Z))", re.DOTALL
-    ),
     re.compile(r"(?<![\w-])(eyJ[\w-]+\.[\w-]+\.[\w-]+)"),  # a JWT
     re.compile(r'://([^\s/"]+)@'),
 )
@@ -44,37 +40,10 @@ _ESCAPE = r"(?:%(?:25)?[0-9A-Fa-f]{2}|\\{1,4}(?:u[0-9A-Fa-f]{4}|x[0-9A-Fa-f]{2}|
 _QUOTED = {" ": r"|\+|%2B", "'": r"""|'\\''|'"'"'|''""", '"': '|""'}
 _RUNS = re.compile(r"([A-Za-z0-9]+)|\\+|.", re.DOTALL)
 _ENCODED_WORD = re.compile(r"[\w+/%\\-]+=*", re.ASCII)
-
-
-_KEY_BEGIN = re.compile(r"-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----")
-_KEY_END = re.compile(r"-----END [A-Z ]{0,20}PRIVATE KEY-----")
-_KEY_BODY = re.compile(r"^\s*[A-Za-z0-9+/=]+\s*$|[A-Za-z0-9+/]{40}")
-
-
-class PrivateKeyLines:
-    """Masks the body of a PEM private key in one stream of output that is shown line by line."""
-
-    def __init__(self) -> None:
-        self._is_inside = False
-
-    def mask(self, line: str) -> str:
-        """Return *line* unchanged, or `***` if it is in the body of a PEM private key.
-
-        Call it with every line of the stream, in order.
-        """
-        # An error message may only quote the BEGIN line, so the first line that is not base64 ends the key.
-        if self._is_inside and _KEY_BODY.search(line) and not _KEY_BEGIN.search(line):
-            return MASK
-        self._is_inside = bool(_KEY_BEGIN.search(line)) and not _KEY_END.search(line)
-        return line
-
-
-def _rest_of_a_key(text: str) -> list[Span]:
-    """Return the span of a private key whose start was cut off, as in the last lines of a log."""
-    end = _KEY_END.search(text)
-    if end is None or "-----BEGIN" in text[: end.start()]:
-        return []
-    return [(0, end.end())]
+_WHOLE_KEY = re.compile(
+    r"(-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----.*?(?:-----END [A-Z ]{0,20}PRIVATE KEY-----|\Z))", re.DOTALL
+)
+"""Matches a private key in a variable's value. In a log, an error may only quote the BEGIN line."""
 
 
 class LogRedactor:
@@ -96,16 +65,18 @@ class LogRedactor:
         self._encoded = {form: _words(form) for value in values for form in _encodings(value)}
         self._names = set(names)
 
-    def text(self, text: str, *, patterns: bool = True) -> str:
+    def text(self, text: str, *, patterns: bool = True, keys: bool = True) -> str:
         """Mask the known secrets in a text and, with *patterns*, anything that looks like a credential.
 
         Secrets shorter than 4 characters, `true` and `false` are not masked. Turn *patterns* off if another
-        redactor, which knows more values, follows.
+        redactor, which knows more values, follows. Turn *keys* off for a line that `PrivateKeyLines` has
+        masked.
         """
         spans = [*self._outside_names(text, self._known(text))]
         if patterns:
             spans += [match.span(1) for pattern in _CREDENTIALS for match in pattern.finditer(text)]
-            spans += _rest_of_a_key(text)
+        if patterns and keys:
+            spans += private_keys_in(text)
         pieces: list[str] = []
         done = 0
         for start, end in sorted(spans):
@@ -156,7 +127,7 @@ def credentials_in(text: str) -> Iterator[str]:
 
     For a URL's `user:password`, only the password is yielded.
     """
-    for pattern in _CREDENTIALS:
+    for pattern in (*_CREDENTIALS, _WHOLE_KEY):
         for match in pattern.finditer(text):
             yield match[1].split(":", 1)[-1] if match[0].startswith("://") else match[1]
 
