@@ -1,5 +1,6 @@
 """Services without an image run in the lab's folder, which stays the user's."""
 
+import ctypes
 import socket
 import sys
 
@@ -7,6 +8,7 @@ import httpx
 import pytest
 
 from forge.api import open_lab
+from forge.embedded.process import linux, procfs
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.processes import is_gone
 from tests.forge.kit.runtime_labs import write_lab
@@ -14,6 +16,8 @@ from tests.kit.eventually import eventually
 from tests.kit.ports import free_port
 
 pytestmark = pytest.mark.slow
+
+PR_SET_CHILD_SUBREAPER = 36
 
 
 @pytest.fixture
@@ -193,3 +197,15 @@ def test_up_lets_a_job_use_all_of_its_restarts(forge):
     write_lab(forge.folder, services=[job])
     forge("up")
     assert (forge.folder / "tries").read_text() == "\n" * 7
+
+
+def test_a_killed_server_below_a_shell_is_reaped_by_the_supervisor(forge):
+    write_lab(forge.folder, services=[{"name": "db", "command": "sleep 600 & echo $! >db.pid; wait"}])
+    linux.adopt_orphans()  # in this process, nothing would reap an orphan
+    try:
+        forge("up")
+        pid = int((forge.folder / "db.pid").read_text())
+        forge("fault", "kill", "db")
+        eventually(lambda: procfs.start_ticks(pid) is None)
+    finally:
+        ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)

@@ -21,7 +21,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from forge import atomic
-from forge.embedded.process import descriptors, linux, predecessor, wire
+from forge.embedded.process import descriptors, linux, orphans, predecessor, wire
 from forge.embedded.process.daemon import SupervisorDaemon
 from forge.errors import ToolMissing
 
@@ -138,6 +138,7 @@ def _redirect(file: Path) -> None:
 
 def _serve(files: wire.SupervisorPaths, scope: str, ready: Callable[[], None]) -> None:
     descriptors.raise_limit()
+    orphans.adopt()
 
     async def run() -> None:
         daemon = SupervisorDaemon(files, _scope(files, scope))

@@ -19,7 +19,7 @@ from dataclasses import asdict
 from functools import partial
 from typing import Any
 
-from forge.embedded.process import exec_server, members, wire
+from forge.embedded.process import exec_server, members, orphans, wire
 from forge.embedded.process.hosts import Host, Names, service_names
 from forge.embedded.process.network import Network, Role
 from forge.embedded.process.reservation import Reservation
@@ -88,7 +88,8 @@ class SupervisorDaemon:
             return False
 
     def _watch(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Shut down if the directory was deleted or the daemon has been idle too long."""
+        """Reap orphans, and shut down if the directory was deleted or the daemon has been idle too long."""
+        orphans.reap()
         self._idle_s = 0.0 if self._supervisor.statuses() else self._idle_s + _WATCH_S
         if not self._has_folder() or self._idle_s > _IDLE_S:
             self._shutdown.set()

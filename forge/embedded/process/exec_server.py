@@ -17,7 +17,7 @@ import termios
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from forge.embedded.process import linux, members, seccomp
+from forge.embedded.process import linux, members, orphans, seccomp
 from forge.embedded.process.socket_calls import take_descriptor
 
 
@@ -76,6 +76,7 @@ def _start(
             start_new_session=True,
             preexec_fn=prepare,  # noqa: PLW1509 - takes no lock
         )
+        orphans.keep_exit_code(child)
         theirs.close()
         listener = seccomp.receive(ours)[1]
     if listener is not None:

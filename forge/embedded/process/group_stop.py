@@ -3,19 +3,14 @@
 The first process of `redis-server >>log` or `npm start` is a wrapper that the signal ends at once, while the
 server still saves its data. So the service counts as running until its last process has ended. A process that
 a signal handler starts, such as a last backup, gets the rest of the grace period but no signal.
-
-Meanwhile the supervisor adopts the orphans. Under Yama, as on Ubuntu, it may only serve the socket calls of
-its descendants, and a worker may need a new connection to hand its job back.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
-from typing import ClassVar
 
-from forge.embedded.process import linux, members, procfs
+from forge.embedded.process import members, procfs
 from forge.embedded.process.stop_order import Member, Parent, Turn, turn_of
 
 _POLL_S = 0.05
@@ -34,16 +29,10 @@ class GroupStop:
             wrapper above it was still running.
     """
 
-    _under_way: ClassVar[set[GroupStop]] = set()
-
     def __init__(self, leader: int, ticks: int, number: int, grace_s: float) -> None:
         self._leader = leader
         self._ticks = ticks
         living = members.find(leader, ticks)
-        self._seen = set(living)
-        self._own_children = set(procfs.children(os.getpid()))  # whoever started them reaps them
-        self._under_way.add(self)
-        linux.adopt_orphans()
         self._number = number
         self._loop = asyncio.get_running_loop()
         self._last_call_at = self._loop.time() + max(grace_s - _LAST_CALL_S, grace_s / 2)
@@ -57,7 +46,6 @@ class GroupStop:
 
     def _signal_due(self) -> None:
         living = members.find(self._leader, self._ticks)
-        self._seen.update(living)
         is_last_call = self._loop.time() >= self._last_call_at
         for pid in living:
             if pid not in self._waiting:
@@ -107,19 +95,12 @@ class GroupStop:
         return ancestor is not None
 
     def has_survivors(self) -> bool:
-        living = members.find(self._leader, self._ticks)
-        self._seen.update(living)
-        return bool(living)
+        return bool(members.find(self._leader, self._ticks))
 
     def close(self) -> None:
-        """Stop sending signals, and reap the orphans that were adopted during the stop."""
+        """Stop sending signals."""
         if self._timer is not None:
             self._timer.cancel()
-        self._under_way.discard(self)
-        linux.adopt_orphans(is_on=bool(self._under_way))
-        for pid in self._seen - self._own_children:
-            with contextlib.suppress(ChildProcessError):  # its own parent has reaped it
-                os.waitpid(pid, os.WNOHANG)
 
 
 def _upstream(pid: int, living: list[int]) -> list[int]:

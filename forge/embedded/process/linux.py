@@ -89,12 +89,9 @@ def parent_death_hook() -> Callable[[], None] | None:
     return in_child
 
 
-def adopt_orphans(*, is_on: bool = True) -> None:
-    """Become the parent of each descendant whose own parent exits, or stop that if *is_on* is false.
-
-    This lasts across exec.
-    """
-    _libc.prctl(_PR_SET_CHILD_SUBREAPER, *map(ctypes.c_ulong, (int(is_on), 0, 0, 0)))
+def adopt_orphans() -> None:
+    """Become the parent of each descendant whose own parent exits. This lasts across exec."""
+    _libc.prctl(_PR_SET_CHILD_SUBREAPER, *map(ctypes.c_ulong, (1, 0, 0, 0)))
 
 
 def _is_linux() -> bool:

@@ -17,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from forge.embedded.process import linux, members, procfs, seccomp
+from forge.embedded.process import linux, members, orphans, procfs, seccomp
 from forge.errors import OperationFailed
 
 if TYPE_CHECKING:
@@ -186,6 +186,7 @@ def _execute(  # noqa: PLR0913 - those of `start`
             preexec_fn=prepare if die_with_parent else None,  # noqa: PLW1509 - see parent_death_hook
             extra_groups=groups,
         )
+        orphans.keep_exit_code(popen)
         theirs.close()
         return popen, seccomp.receive(ours)[1] if filtered else None
 

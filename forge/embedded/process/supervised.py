@@ -25,6 +25,7 @@ from forge.embedded.process import (
     machine_resolver,
     mounts,
     nested_mounts,
+    orphans,
     procfs,
     record,
     restart,
@@ -186,6 +187,7 @@ class SupervisedProcess:
             if self._group_stop is not None:
                 self._group_stop.close()
                 self._group_stop = None
+            orphans.reap()
 
     def _kill(self, child: spawn.Child, grace_s: float) -> None:
         if grace_s > 0 and self.spec.labels.get("kind") == "service":  # a pod reports only its exit code
@@ -223,6 +225,7 @@ class SupervisedProcess:
         self._log.close()
 
     def _spawn(self, fork: Fork | None = None) -> None:
+        orphans.reap()  # a server may check whether the PID of its last run still exists
         command = self.command(self.spec.argv)
         env = {**command.env, procfs.MARKER: self._marker}
         filtered = self._network is not None and self._network.wants(self.spec)
