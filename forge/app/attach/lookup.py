@@ -47,8 +47,8 @@ def looked_up(lab: LocatedLab, known: Attachment) -> Attachment:
     engine = engine_of(known)
     if known.is_cluster:
         return _with_workloads(lab, known, engine)
-    found = list(compose_containers.find_containers(engine, known.name).values())
     known_tmpfs = {one.id: one.tmpfs for one in known.containers}
+    found = list(compose_containers.find_containers(engine, known.name, known_tmpfs.keys()).values())
     new = [one for one in found if one.id not in known_tmpfs]
     in_memory = compose_containers.volumes_in_memory(engine, new)
     described = []

@@ -51,7 +51,8 @@ class AttachedHost(ContainerHost):
         attachment = self._attachment()
         if attachment.is_cluster:
             return {}
-        found = compose_containers.find_containers(self._engine, attachment.name)
+        known_ids = {one.id for one in attachment.containers}
+        found = compose_containers.find_containers(self._engine, attachment.name, known_ids)
         known = (one for one in attachment.containers if one.identity in found)
         return {Key("service", one.name): found[one.identity] for one in known}
 

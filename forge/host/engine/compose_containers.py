@@ -18,6 +18,7 @@ _SERVICE = "com.docker.compose.service"
 _NUMBER = "com.docker.compose.container-number"
 _ONE_OFF = "com.docker.compose.oneoff"
 _DEPENDS_ON = "com.docker.compose.depends_on"
+_PODMAN_COMPOSE = "io.podman.compose."
 _CONDITIONS = {"service_completed_successfully": "completed", "service_healthy": "healthy"}
 
 
@@ -42,12 +43,38 @@ def list_projects(engine: Engine) -> list[FoundProject]:
     return projects
 
 
-def find_containers(engine: Engine, project: str) -> dict[tuple[str, int], ContainerInfo]:
-    """Return a project's containers by service and replica number, without those of `compose run`."""
-    found = filter(_is_service, engine.containers(("label", f"{PROJECT}={project}")))
-    # While Compose replaces a container, both exist. The one that runs, or ran last, takes the place.
-    oldest_first = sorted(found, key=lambda one: (one.is_up, one.started_at or 0.0))
-    return {(one.labels[_SERVICE], int(one.labels[_NUMBER])): one for one in oldest_first}
+def find_containers(
+    engine: Engine, project: str, known_ids: Collection[str] = ()
+) -> dict[tuple[str, int], ContainerInfo]:
+    """Return a project's containers by service and replica number, without those of `compose run`.
+
+    Args:
+        known_ids: The containers that Forge's record of the project names. They keep their places.
+    """
+    return by_replica(engine.containers(("label", f"{PROJECT}={project}")), known_ids)
+
+
+def by_replica(
+    containers: Iterable[ContainerInfo], known_ids: Collection[str]
+) -> dict[tuple[str, int], ContainerInfo]:
+    """Choose one container for each service and replica number.
+
+    Two may have the same labels while Compose replaces one, or after `podman-compose run --name`.
+    """
+
+    def preference(one: ContainerInfo) -> tuple[bool, bool, bool, float]:
+        is_named_as_replica = _has_podman_name(one, one.labels[_NUMBER])
+        return one.id in known_ids, is_named_as_replica, one.is_up, one.started_at or 0.0
+
+    best_last = sorted(filter(_is_service, containers), key=preference)
+    return {(one.labels[_SERVICE], int(one.labels[_NUMBER])): one for one in best_last}
+
+
+def _has_podman_name(container: ContainerInfo, ending: str) -> bool:
+    """Whether podman-compose has named a container after its service, followed by the pattern *ending*."""
+    service = re.escape(container.labels.get(_SERVICE, ""))
+    is_of_podman_compose = any(label.startswith(_PODMAN_COMPOSE) for label in container.labels)
+    return is_of_podman_compose and bool(re.search(rf"[_-]{service}[_-]{ending}$", container.name))
 
 
 def _is_service(container: ContainerInfo) -> bool:
@@ -58,7 +85,8 @@ def _is_service(container: ContainerInfo) -> bool:
     """
     labels = container.labels
     has_number = labels.get(_NUMBER, "").isdecimal()
-    is_one_off = labels.get(_ONE_OFF, "").lower() == "true"
+    # `podman-compose run` copies the labels of the service's first container, and only its name differs.
+    is_one_off = labels.get(_ONE_OFF, "").lower() == "true" or _has_podman_name(container, r"tmp\d+")
     return bool(compose_project(labels)) and _SERVICE in labels and has_number and not is_one_off
 
 

@@ -56,10 +56,15 @@ def missing_from_files(root: Path, release: str) -> frozenset[str] | None:
     return None
 
 
-def run_as_admin(engine: Engine, image: str, network: str, script: str) -> str:
+def run_as_admin(engine: Engine, image: str, network: str, script: str, pod: str = "") -> str:
     """Run a shell script as root with NET_ADMIN in a temporary container, and return its output.
 
     *network* is the value of `--network`, such as `none` or `container:ID`. Raises EngineError.
+
+    Args:
+        pod: The Podman pod of that container. Podman lets only a member of the pod join its network.
     """
-    options = ("--rm", f"--network={network}", "--cap-add=NET_ADMIN", "--user=0", "--entrypoint=sh")
+    options = ["--rm", f"--network={network}", "--cap-add=NET_ADMIN", "--user=0", "--entrypoint=sh"]
+    if pod:
+        options.append(f"--pod={pod}")
     return engine.run("container", "run", *options, "--", image, "-c", script)

@@ -53,6 +53,7 @@ class ContainerInfo:
         writable_sources: The mount sources that the container can write.
         image_volumes: The paths that its image declares with VOLUME.
         declared_ports: The TCP ports that it publishes whenever it runs. An automatic host port is 0.
+        pod: The id of the Podman pod that it is in, or "".
     """
 
     id: str
@@ -78,6 +79,7 @@ class ContainerInfo:
     stop_timeout_s: float = _STOP_TIMEOUT_S
     image_volumes: tuple[str, ...] = ()
     declared_ports: tuple[PublishedPort, ...] = ()
+    pod: str = ""
 
     @classmethod
     def parse(cls, raw: Mapping[str, Any]) -> ContainerInfo:
@@ -117,6 +119,7 @@ class ContainerInfo:
             stop_timeout_s=_STOP_TIMEOUT_S if stop_timeout is None else stop_timeout,
             image=raw["Config"].get("Image") or "",
             image_volumes=tuple(raw["Config"].get("Volumes") or ()),
+            pod=raw.get("Pod") or "",
             manifest=_manifest(raw.get("ImageManifestDescriptor") or {}),
         )
 

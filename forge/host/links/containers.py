@@ -223,8 +223,9 @@ class ContainerLinks:
         if member.end.kind == "cluster":
             done = self._engine.exec(container.id, ("sh", "-c", script))
             return done.out, "" if done.code == 0 else done.err.strip() or "tc did not finish"
+        network = f"container:{container.id}"
         try:
-            return kernel.run_as_admin(self._engine, self._image(), f"container:{container.id}", script), ""
+            return kernel.run_as_admin(self._engine, self._image(), network, script, container.pod), ""
         except EngineError as error:
             return "", error.reason
 
