@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from forge.plan.build_file import BuildFile
 
 KIND: Final = "image"
-_OLDER_IMAGE_HINT = "to use the older image, pass --no-build to `up` or `run`"
+_OLDER_IMAGE_HINT = "to use the older image, pass --no-build to `up`, `run` or `test`"
 _SAVED_LOGS = "lab-logs"
 _TYPICAL_PRIVATE_FILES = ("secrets/_captures.json", "runtime/certs/server/tls.key")
 _DEFAULT_FILES = ("Containerfile", "Dockerfile")

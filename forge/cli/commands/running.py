@@ -75,6 +75,7 @@ def run_test(
     ] = Path("lab-logs"),
     parallel: Parallel = PARALLEL,
     timeout: Timeout = TIMEOUT_S,
+    no_build: NoBuild = False,
 ) -> None:
     """Bring the lab up, run a test command, and clean up.
 
@@ -91,8 +92,9 @@ def run_test(
 
     words = tuple(argv or ())
     command = OneOff(service, words, tty=_has_terminal()) if service else words
+    options = RunOptions(parallel, timeout, builds=not no_build)
     with session(replace(flags, output="text")) as (lab, console):
-        code = LabTest(lab, console, RunOptions(parallel, timeout), command, logs, keep).run()
+        code = LabTest(lab, console, options, command, logs, keep).run()
     raise typer.Exit(code)
 
 

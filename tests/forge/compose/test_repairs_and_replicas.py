@@ -48,6 +48,9 @@ def test_no_build_needs_an_image_and_does_not_make_it_count_as_up_to_date(built)
     write_files(built.folder, {"app/wanted": "2", "app/locked": "2"})
     built("up", "--no-build")
     assert built.shell("web", "cat /locked") == "1"
+    built("test", "--no-build", "--", "true")
+    assert built("test", "--no-build", "--service", "web", "cat", "/locked").stdout == "1"
+    assert built.shell("web", "cat /locked") == "1"
     built("up")
     assert built.shell("web", "cat /locked") == "2"
 
