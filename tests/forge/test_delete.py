@@ -66,7 +66,9 @@ def test_each_function_that_may_delete_data_asks_the_policy_first():
         assert asked < min(lines_with(function, DELETING)), function.name
 
 
-@pytest.mark.parametrize(("module", "verb"), [("helm/client.py", "uninstall"), ("steps/helm.py", "upgrade")])
+@pytest.mark.parametrize(
+    ("module", "verb"), [("helm/client.py", "uninstall"), ("helm/upgrade.py", "upgrade")]
+)
 def test_helm_deletes_from_one_place_which_asks_the_policy(module, verb):
     texts = {str(path.relative_to(ROOT / "stack")): path.read_text() for path in ROOT.glob("stack/**/*.py")}
     assert [name for name, text in texts.items() if f'"{verb}", "--' in text] == [module]

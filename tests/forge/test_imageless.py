@@ -200,7 +200,9 @@ def test_up_lets_a_job_use_all_of_its_restarts(forge):
 
 
 def test_a_killed_server_below_a_shell_is_reaped_by_the_supervisor(forge):
-    write_lab(forge.folder, services=[{"name": "db", "command": "sleep 600 & echo $! >db.pid; wait"}])
+    write_lab(
+        forge.folder, services=[{"name": "db", "command": ["sh", "-c", "sleep 600 & echo $! >db.pid; wait"]}]
+    )
     linux.adopt_orphans()  # in this process, nothing would reap an orphan
     try:
         forge("up")

@@ -11,7 +11,6 @@ IMAGE = "localhost/shop:1"
 LABELS = {
     "io.podman.compose.project": "shop",
     "com.docker.compose.project": "shop",
-    "com.docker.compose.service": "web",
     "com.docker.compose.container-number": "1",
 }
 
@@ -24,9 +23,10 @@ def engine(podman):
     return podman
 
 
-def start(engine, name):
+def start(engine, name, service="web"):
     flags = ["--detach", f"--name={name}", "--pod=pod_shop", "--network=shop_default", "--stop-timeout=0"]
     flags += [f"--label={key}={value}" for key, value in LABELS.items()]
+    flags.append(f"--label=com.docker.compose.service={service}")
     engine.run("run", *flags, "--entrypoint=python3", IMAGE, "-c", "import time; time.sleep(600)")
 
 
@@ -54,7 +54,8 @@ def test_a_one_off_does_not_take_the_place_of_its_service(engine, forge, one_off
     assert running(engine) == {"shop_web_1"}
 
 
-def test_a_network_fault_reaches_a_container_in_a_pod(forge):
+def test_a_network_fault_reaches_a_container_in_a_pod(engine, forge):
+    start(engine, "shop_db_1", "db")
     forge("attach", "shop")
     forge("fault", "partition", "web")
     assert "partition" in forge("fault", "list").stdout
