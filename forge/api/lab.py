@@ -34,6 +34,7 @@ from forge.app.monitor.monitor import Monitor
 from forge.app.run_options import DEFAULT_PARALLEL, DEFAULTS, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.host import command
+from forge.host.ignored_folders import make_ignored_folder
 from forge.plan.interfaces.host import LogLine
 from forge.plan.reports.status import LabStatus
 from forge.plan.resources import Driver, ServiceTarget
@@ -487,9 +488,9 @@ class Lab:
         The report also has each traffic's history and, if the lab is up, its masked logs in `logs/`.
         """
         folder = Path(directory)
+        make_ignored_folder(folder)
         removed = self._timeline.logs
         files = export_logs(self._lab, folder / "logs", _BUNDLE_TAIL, removed)[0] if self.is_up else []
-        folder.mkdir(parents=True, exist_ok=True)
         links = []
         for number, traffic in enumerate(self._timeline.traffic, 1):
             links.append(traffic.save_history(folder / f"history-{number}.json").name)

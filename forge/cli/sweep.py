@@ -24,6 +24,7 @@ from forge.cli.console import Console
 from forge.cli.progress import ProgressDisplay
 from forge.cli.signals import SignalInterrupt, raise_on_signal
 from forge.errors import Interrupted, OperationFailed, Unhealthy, UsageError
+from forge.host.ignored_folders import make_ignored_folder
 from forge.plan.values import Plan
 from forge.render.edited_code import uptime_note
 from forge.render.plan import plan_lines
@@ -36,7 +37,7 @@ from forge.sweep.reset import ResetMethod
 from forge.sweep.rounds import Rounds
 from forge.sweep.run import Sweep, Timing, require_an_answer
 from forge.sweep.selection import Experiment, requests_for_more, select
-from forge.sweep.stale_lab import edited_code_error
+from forge.sweep.stale_lab import restarts_for_edits
 from forge.sweep.targets import entrance_of, foresee_experiments, list_experiments, writable_folders
 from forge.testing.sharing import SharedLab
 
@@ -159,22 +160,27 @@ def _read_edits(
     edited = {one.service for one in newer if one.are_edits}
     if rounds.survey.reset_method is ResetMethod.RESTART:
         outdated = {one.service for one in newer} | code.files.keys()
-        restarted = outdated - rounds.facts.tmpfs.keys() - rounds.facts.jobs
-    elif edited and rounds.system.traits.is_declared:
+        killed = outdated - rounds.facts.tmpfs.keys() - rounds.facts.jobs
+        restarted = killed
+    elif (edited or code.files) and rounds.system.traits.is_declared:
         chosen = select(list_experiments(rounds.lab), options.only, options.skipped, options.expected)
-        killed = {one.target for one in chosen if one.fault == "kill" and not one.skip_reason}
-        restarted = {name for name in edited if f"service/{name}" in killed}
+        targets = {one.target for one in chosen if one.fault == "kill" and not one.skip_reason}
+        killed = {
+            name for name in edited | code.files.keys() if f"service/{name}" in targets
+        } - rounds.facts.jobs
+        restarted = edited & killed
     else:
-        restarted = set()
+        killed = restarted = set()
+    restarted = restarted | restarts_for_edits(code.files, killed, ignores_edits=options.ignores_edits)
     result.edited_code = {name: files for name, files in code.files.items() if name not in restarted}
-    if result.edited_code and not options.ignores_edits:
-        raise edited_code_error(result.edited_code)
     if code.unchecked:
         console.note(uptime_note(code.unchecked, time.time()))
     result.unread_edits = [(one.service, one.names) for one in newer if one.service not in restarted]
     if restarted:
-        require_an_answer(rounds, probe, options.timing.recovery_s)
-        reason = "edited code" if restarted & code.files.keys() else "newer mounted files"
+        has_old_code = bool(restarted & code.files.keys())
+        if not has_old_code:  # old code may fail the very request that the edit repairs
+            require_an_answer(rounds, probe, options.timing.recovery_s)
+        reason = "edited code" if has_old_code else "newer mounted files"
         console.note(f"restarting {', '.join(sorted(restarted))} for {reason}. {report.ENTRYPOINTS}")
         rounds.restart(sorted(restarted))
 
@@ -354,6 +360,7 @@ def _clear_report(folder: Path) -> None:
                 shutil.rmtree(path)
             else:
                 path.unlink()
+        make_ignored_folder(folder)
 
 
 def _write_report(

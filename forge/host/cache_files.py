@@ -25,13 +25,18 @@ def read(file: Path) -> dict[str, Any]:
 def update(file: Path, entries: Mapping[str, object]) -> None:
     """Add or replace entries in a cache file's JSON object. Raises OperationFailed FG0756."""
     with _updating:
-        try:
-            file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            atomic.write(file, json.dumps({**read(file), **entries}).encode())
-        except OSError as error:
-            raise OperationFailed(
-                "FG0756",
-                f"cannot write {file}",
-                why=error.strerror or str(error),
-                hint="check free space and permissions, then run `praxis-forge up` again",
-            ) from error
+        write(file, {**read(file), **entries})
+
+
+def write(file: Path, entries: Mapping[str, object]) -> None:
+    """Replace a cache file's JSON object. Raises OperationFailed FG0756."""
+    try:
+        file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        atomic.write(file, json.dumps(entries).encode())
+    except OSError as error:
+        raise OperationFailed(
+            "FG0756",
+            f"cannot write {file}",
+            why=error.strerror or str(error),
+            hint="check free space and permissions, then run `praxis-forge up` again",
+        ) from error

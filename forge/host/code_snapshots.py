@@ -1,106 +1,155 @@
-"""Remember the git-tracked files with which each service process started, to find later edits.
+"""Remember the files with which each service process started, to find later edits.
 
 A file's time alone gives false alarms: `git stash` and `git stash pop` change it, and so does a start-up
-script that generates a file. So a file counts as edited only if it is newer than the process, its content
-differs from the snapshot, and `up` did not write that content. A process that has no snapshot, for example
-because it restarted by itself, is judged by the other two conditions.
+script that generates the same file again. So a file counts as edited only if it is newer than the process and
+its content differs from the snapshot. A process that has no snapshot, for example because it restarted by
+itself, is judged by the time alone.
+
+A snapshot names a commit and lists only the files that differ from it, so taking one costs a `git status`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from pathlib import Path
+import hashlib
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import cache
+from pathlib import Path, PurePosixPath
 
 from pydantic import BaseModel, ValidationError
 
 from forge.host import cache_files, git_files
 from forge.host.source_folders import changed_at
-from forge.plan.fingerprint import keyed_hash
+from forge.plan.source_files import is_config_file, is_source_file, is_written_by_programs
 
 
-class _Snapshot(BaseModel):
-    """The digests of a git repository's files at the end of one `up` or restore, by path.
+class _Checkout(BaseModel):
+    """The content of one git working tree, without its submodules.
 
-    `started_at` has the services that this command started, with the Unix times of their starts.
+    Attributes:
+        commit: The commit that was checked out, or "" before the first one.
+        changed: By path, a keyed digest of each file that differed from that commit. A missing file has "".
+        untracked: Those of the paths that git neither tracked nor ignored.
     """
 
-    started_at: dict[str, float]
-    digests: dict[str, str]
+    commit: str = ""
+    changed: dict[str, str] = {}
+    untracked: list[str] = []
 
 
-class _Record(BaseModel):
-    """The snapshots of one repository, and the digests of the files that were written during `up`."""
+class Snapshot(BaseModel):
+    """The content of a git repository and of its submodules at one moment, by their folders."""
 
-    snapshots: list[_Snapshot] = []
-    generated: dict[str, str] = {}
+    checkouts: dict[str, _Checkout] = {}
 
 
-class CodeSnapshots:
-    """Stores the digests of a git repository's files when Forge starts services, to find later edits.
+@dataclass(frozen=True, slots=True)
+class Edit:
+    """A file that was changed, added or deleted."""
 
-    The snapshots are kept in the lab's cache.
+    path: Path
+    is_tracked: bool
+
+
+def take_snapshot(repository: Path, key: bytes) -> Snapshot:
+    """Return the present content of a repository's tracked files, and of its untracked sources and settings.
 
     Args:
         key: The lab's secret key, with which each digest is hashed again. A short secret in a file could be
             guessed from the file's plain digest.
     """
+    checkouts = {}
+    for folder in git_files.with_submodules(repository):
+        status = git_files.status(folder, _may_be_read)
+        if status is not None:
+            changed = {name: _keyed(digest, key) for name, digest in status.changed.items()}
+            checkouts[str(folder)] = _Checkout(
+                commit=status.commit, changed=changed, untracked=status.untracked
+            )
+    return Snapshot(checkouts=checkouts)
 
-    def __init__(self, state_dir: Path, repository: Path, key: bytes) -> None:
-        self._file = state_dir / "cache/code-snapshots.json"
-        self.repository = repository
-        tracked = git_files.tracked_files(repository)
-        self._digests = {str(path): keyed_hash(digest, key) for path, digest in tracked.items()}
+
+def save_snapshot(state_dir: Path, service: str, started_at: float, snapshot: Snapshot) -> None:
+    """Store the snapshot that was taken just before a service started. Raises OperationFailed FG0756."""
+    cache_files.write(_file(state_dir, service), {"started_at": started_at, **snapshot.model_dump()})
+
+
+@dataclass
+class RepositoryEdits:
+    """Compares the present files of one git repository with the snapshots of a lab's services."""
+
+    state_dir: Path
+    repository: Path
+    key: bytes
+    _now: Snapshot = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._now = take_snapshot(self.repository, self.key)
+        self._committed = cache(git_files.committed_files)
+
+    def has_files_in(self, folder: Path) -> bool:
+        """Return True if edits below a folder can be seen, which they cannot if git ignores it."""
+        for top, checkout in self._now.checkouts.items():
+            if Path(top).is_relative_to(folder):
+                prefix = ""
+            elif folder.is_relative_to(top):
+                prefix = f"{folder.relative_to(top)}/"
+            else:
+                continue
+            if any(name.startswith(prefix) for name in self._names(Path(top), checkout)):
+                return True
+        return False
+
+    def edits(self, service: str, started_at: float) -> Iterator[Edit]:
+        """Yield the files that were changed, added or deleted after a service started."""
+        stored = cache_files.read(_file(self.state_dir, service))
         try:
-            self._record = _Record.model_validate(cache_files.read(self._file).get(str(repository), {}))
+            earlier = Snapshot.model_validate(stored)
         except ValidationError:
-            self._record = _Record()
+            earlier = Snapshot()
+        for top, now in self._now.checkouts.items():
+            folder = Path(top)
+            before = earlier.checkouts.get(top)
+            present = self._names(folder, now)
+            if before is not None and stored.get("started_at") == started_at:
+                candidates = self._differing(folder, before, now)
+            else:
+                candidates = present | self._names(folder, before or _Checkout())
+            untracked = {*now.untracked, *(set(before.untracked if before else ()) - present)}
+            for name in sorted(candidates):
+                path = folder / name
+                is_ignored_now = name not in present and path.exists()
+                if not is_ignored_now and changed_at(path) > started_at:
+                    yield Edit(path, is_tracked=name not in untracked)
 
-    def tracks_files_in(self, folder: Path) -> bool:
-        return any(Path(name).is_relative_to(folder) for name in self._digests)
+    def _names(self, folder: Path, checkout: _Checkout) -> set[str]:
+        missing = {name for name, digest in checkout.changed.items() if not digest}
+        return {*self._committed(folder, checkout.commit), *checkout.changed} - missing
 
-    def record(self, started_at: Mapping[str, float], run_began: float, *, is_restore: bool) -> None:
-        """Save the digests of the repository's files after an `up` or a restore, to detect later edits.
+    def _differing(self, folder: Path, before: _Checkout, now: _Checkout) -> set[str]:
+        old = self._committed(folder, before.commit)
+        new = self._committed(folder, now.commit)
+        names = {*before.changed, *now.changed}
+        if before.commit != now.commit:
+            names.update(name for name, _ in old.items() ^ new.items())
+        return {name for name in names if self._digest(name, before, old) != self._digest(name, now, new)}
 
-        A file that changed during an `up` is recorded as generated, so its present content never counts as an
-        edit.
+    def _digest(self, name: str, checkout: _Checkout, committed: Mapping[str, str]) -> str:
+        if name in checkout.changed:
+            return checkout.changed[name]
+        return _keyed(committed.get(name, ""), self.key)
 
-        Args:
-            started_at: The services that the command has started, with the Unix times of their starts.
-            run_began: The Unix time at which the command began to change the lab.
-            is_restore: True if the command restored the lab after a fault, and was not an `up`.
-        """
-        known = self._record.generated
-        generated = {name: digest for name, digest in known.items() if self._digests.get(name) == digest}
-        digests = {}
-        for name, digest in self._digests.items():
-            if changed_at(Path(name)) < run_began:
-                digests[name] = digest
-            elif name in known or not is_restore:
-                # Users begin to fix their code while a sweep still runs. So during a restore, only a file
-                # that an earlier `up` wrote too counts as generated.
-                generated[name] = digest
-        snapshots = [_Snapshot(started_at=dict(started_at), digests=digests)] if started_at else []
-        for earlier in self._record.snapshots:
-            still_running = {name: at for name, at in earlier.started_at.items() if name not in started_at}
-            if still_running:
-                snapshots.append(_Snapshot(started_at=still_running, digests=earlier.digests))
-        self._record = _Record(snapshots=snapshots, generated=generated)
-        cache_files.update(self._file, {str(self.repository): self._record.model_dump()})
 
-    def edits(self, service: str, started_at: float) -> list[Path]:
-        """Return the git-tracked files that were changed, added or deleted after a service started.
+def _may_be_read(name: str) -> bool:
+    """Whether an untracked file may be a program's code or a server's settings, and so is worth reading."""
+    if not (is_source_file(name) or is_config_file(name)):
+        return False
+    return not any(map(is_written_by_programs, PurePosixPath(name).parts))
 
-        A file is left out if its content is what the service started with, or what `up` itself wrote.
-        """
-        before: Mapping[str, str] = {}
-        is_of_this_start = False
-        for snapshot in self._record.snapshots:
-            if service in snapshot.started_at:
-                before = snapshot.digests
-                is_of_this_start = snapshot.started_at[service] == started_at
-        candidates = [name for name in before.keys() - self._digests.keys() if not Path(name).exists()]
-        for name, digest in self._digests.items():
-            is_unchanged = is_of_this_start and before.get(name) == digest
-            if not is_unchanged and self._record.generated.get(name) != digest:
-                candidates.append(name)
-        return sorted(path for path in map(Path, candidates) if changed_at(path) > started_at)
+
+def _keyed(digest: str, key: bytes) -> str:
+    return hashlib.blake2b(digest.encode(), key=key[:64], digest_size=8).hexdigest() if digest else ""
+
+
+def _file(state_dir: Path, service: str) -> Path:
+    return state_dir / f"cache/code-of-{service}.json"

@@ -5,12 +5,15 @@ from __future__ import annotations
 import hashlib
 import os
 import shutil
+from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 
 from forge.host import command
 
 _TIMEOUT_S = 30.0
 _SUBMODULE = "160000"
+_MISSING = "000000"
 _SHA1_DIGITS = 40
 _OF_A_HOOK = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")
 """The environment variables that git sets for a hook, which Forge removes before it runs git.
@@ -25,25 +28,74 @@ def repository_of(folder: Path) -> Path | None:
     return Path(top).resolve() if top else None
 
 
-def tracked_files(repository: Path) -> dict[Path, str]:
-    """Return a digest of the current content of each file that git tracks, also in submodules.
+@dataclass(frozen=True, slots=True)
+class Status:
+    """How a working tree differs from its commit. Paths are relative to its top.
 
-    The digests come from git's index, so only the files that differ from the index are read.
+    Attributes:
+        commit: The commit that is checked out, or "" before the first one.
+        changed: The blob id of each file that differs from the commit, or "" if the file is missing or no
+            longer tracked.
+        untracked: Those of the files in `changed` that git neither tracks nor ignores.
     """
-    modified = set(_paths(repository, "ls-files", "-z", "--modified"))
-    digests: dict[Path, str] = {}
-    for entry in _paths(repository, "ls-files", "-z", "--stage"):
+
+    commit: str
+    changed: dict[str, str]
+    untracked: list[str]
+
+
+def status(repository: Path, is_wanted: Callable[[str], bool]) -> Status | None:
+    """Run `git status`, and return its result without submodules, or None if it fails.
+
+    Only modified files are read, and the untracked files for whose path *is_wanted* is true.
+    """
+    flags = ("-z", "--porcelain=v2", "--branch", "--no-ahead-behind", "--no-renames", "--untracked-files=all")
+    # Without this option, git would lock the index to refresh it, which can fail the user's own git command.
+    entries = _paths(repository, "--no-optional-locks", "status", *flags, "--ignore-submodules=all")
+    if not entries:
+        return None
+    commit = entries[0].removeprefix("# branch.oid ").replace("(initial)", "")
+    digits = len(commit) or _SHA1_DIGITS
+    changed: dict[str, str] = {}
+    untracked = []
+    for entry in entries:
+        if entry.startswith("1 "):
+            _, states, _, _, _, mode, _, staged_id, name = entry.split(" ", 8)
+            digits = len(staged_id)
+            if mode == _MISSING:
+                changed[name] = ""
+            elif mode != _SUBMODULE:
+                changed[name] = staged_id if states[1] == "." else _blob_id(repository / name, digits)
+        elif entry.startswith("u "):  # a merge conflict
+            name = entry.split(" ", 10)[-1]
+            changed[name] = _blob_id(repository / name, digits)
+        elif entry.startswith("? ") and is_wanted(entry[2:]):
+            name = entry[2:]
+            untracked.append(name)
+            changed[name] = _blob_id(repository / name, digits)
+    return Status(commit, changed, untracked)
+
+
+def committed_files(repository: Path, commit: str) -> dict[str, str]:
+    """Return the blob id of each file of a commit, by path. An unknown commit has no files."""
+    digests = {}
+    for entry in _paths(repository, "ls-tree", "-r", "-z", commit) if commit.isalnum() else ():
         details, _, name = entry.partition("\t")
-        mode, digest, _ = details.split()
-        path = repository / name
-        if mode == _SUBMODULE:
-            if (path / ".git").exists():
-                digests |= tracked_files(path)
-        elif name not in modified:
-            digests[path] = digest
-        elif path.is_file():
-            digests[path] = _blob_id(path, "sha1" if len(digest) == _SHA1_DIGITS else "sha256")
+        mode, _, digest = details.split()
+        if mode != _SUBMODULE:
+            digests[name] = digest
     return digests
+
+
+def with_submodules(repository: Path) -> list[Path]:
+    """Return the top of a working tree, and those of its checked-out submodules at any depth."""
+    found = [repository]
+    if (repository / ".gitmodules").is_file():
+        for entry in _paths(repository, "config", "-z", "--file=.gitmodules", "--get-regexp", r"\.path$"):
+            folder = (repository / entry.partition("\n")[2]).resolve()
+            if repository in folder.parents and (folder / ".git").exists():
+                found += with_submodules(folder)
+    return found
 
 
 def ignored_paths(folder: Path) -> set[Path]:
@@ -52,12 +104,16 @@ def ignored_paths(folder: Path) -> set[Path]:
     return {folder / name for name in _paths(folder, "ls-files", *flags)}
 
 
-def _blob_id(path: Path, algorithm: str) -> str:
+def _blob_id(path: Path, digits: int) -> str:
     """Return a file's git blob id, or "" if the file is unreadable.
 
-    It is the digest that git's index would hold, so `git add` does not make the file look changed.
+    It is the digest that git's index would hold, so `git add` does not make the file look changed. *digits*
+    is the length of the repository's ids.
     """
+    algorithm = "sha1" if digits == _SHA1_DIGITS else "sha256"
     try:
+        if not path.is_file():
+            return ""
         with path.open("rb") as file:
             header = b"blob %d\0" % os.fstat(file.fileno()).st_size
             return hashlib.file_digest(file, lambda: hashlib.new(algorithm, header)).hexdigest()

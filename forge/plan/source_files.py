@@ -14,7 +14,7 @@ def _any_of(*patterns: str) -> re.Pattern[str]:
 
 
 _BY_PRODUCT = _any_of(
-    *(".git", ".forge", "forge-report", ".venv", "venv", "node_modules", ".DS_Store"),
+    *(".git", ".forge", "forge-report", "lab-logs", ".venv", "venv", "node_modules", ".DS_Store"),
     *("__pycache__", "*.pyc", ".cache", ".*_cache", ".hypothesis", ".coverage"),
     *("*.log", "*.pid", "*.sock", "nohup.out"),
 )
@@ -35,6 +35,15 @@ _TEST_FILE = _any_of(
     *("test_*", "*_test.*", "*.test.*", "*.spec.*", "*_spec.rb"),
     *("test.*", "tests.*", "conftest.py", "pytest.ini", "tox.ini"),
 )
+_SOURCE_SUFFIXES = frozenset(
+    {"py", "pyx", "rb", "rake", "ru", "php", "pl", "pm", "lua", "tcl", "r", "jl", "sh", "bash", "zsh", "ps1"}
+    | {"js", "mjs", "cjs", "jsx", "ts", "mts", "cts", "tsx", "vue", "svelte", "astro", "coffee", "elm"}
+    | {"java", "kt", "kts", "scala", "groovy", "clj", "cljs", "cljc", "cs", "fs", "vb", "swift", "dart"}
+    | {"go", "rs", "c", "h", "cc", "cpp", "cxx", "hpp", "zig", "nim", "cr"}
+    | {"ex", "exs", "erl", "hrl", "gleam", "hs", "ml", "lisp", "scm", "rkt"}
+)
+"""The file suffixes of programming languages. SQL is missing, because such a file is often a dump."""
+_CONFIG_SUFFIXES = frozenset({"conf", "cnf", "cfg", "config", "ini", "toml", "yaml", "yml", "acl"})
 _GIT_SETTING = _any_of(".gitignore", ".gitattributes", ".gitkeep", ".gitmodules", ".gitlab-ci.yml")
 _TEST_FOLDERS = frozenset({"test", "tests", "__tests__", "testdata", "e2e", "cypress"})
 _TOP_FOLDERS = frozenset({"doc", "docs", "spec", ".github"})
@@ -51,6 +60,22 @@ def is_written_by_programs(name: str) -> bool:
 
 def is_database_file(name: str) -> bool:
     return _DATABASE_FILE.match(name) is not None
+
+
+def is_source_file(name: str) -> bool:
+    """Return True if a file's name or path has the suffix of a programming language."""
+    return _suffix(name) in _SOURCE_SUFFIXES
+
+
+def is_config_file(name: str) -> bool:
+    """Return True if a file's name or path has the suffix of a server's settings."""
+    is_redis_cluster_state = name.rpartition("/")[2].startswith("nodes")
+    return _suffix(name) in _CONFIG_SUFFIXES and not is_redis_cluster_state
+
+
+def _suffix(name: str) -> str:
+    _, dot, suffix = name.rpartition(".")
+    return suffix.lower() if dot else ""
 
 
 def may_be_code(path: PurePosixPath) -> bool:

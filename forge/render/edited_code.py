@@ -38,7 +38,8 @@ def edit_warning(files_by_service: Mapping[str, Sequence[str]]) -> str:
 def uptime_note(started_at: Mapping[str, float], now: float) -> str:
     """Return a note on the uptime of services whose code Forge cannot check for edits."""
     uptimes = [f"{name} for {_rounded(now - at)}" for name, at in sorted(started_at.items())]
-    return f"already running: {', '.join(uptimes)}. Forge sees edits of their code only if git tracks it"
+    limit = "Forge sees edits of their code only in a git repository"
+    return f"already running: {', '.join(uptimes)}. {limit}"
 
 
 def _rounded(seconds: float) -> str:

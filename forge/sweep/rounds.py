@@ -141,10 +141,7 @@ class Rounds:
         self._runner.options = replace(self._runner.options, left_alone=keys | self.kept_images)
 
     def edited_code(self) -> EditedCode:
-        """Return the source files that were edited after a service started, so that it still runs old code.
-
-        Only processes that were running before the sweep are considered.
-        """
+        """Return the source files that were edited after a service started, which still runs old code."""
         return find_edited_code(self.located, observe_services(self.located, is_quick=True).live, self._began)
 
     def newer_files(self) -> list[NewerFiles]:

@@ -7,7 +7,7 @@ and prints the command that brings the lab up to date.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from itertools import chain
 
 from forge.errors import Unhealthy
@@ -59,13 +59,34 @@ def failed_services_error(failures: Mapping[str, str], edits: Mapping[str, Seque
     return Unhealthy("FG0940", what, why="\n".join(why), hint=hint, changed=False)
 
 
+def restarts_for_edits(
+    edits: Mapping[str, Sequence[str]], killed: Collection[str], *, ignores_edits: bool
+) -> set[str]:
+    """Return the services with edited code that a command restarts before its first fault.
+
+    Raises Unhealthy FG0945 if any other service has edited code, unless *ignores_edits* is set.
+
+    Args:
+        edits: The edited files by service. Jobs have none.
+        killed: The services that the command will kill or restart anyway.
+        ignores_edits: True for `--ignore-edits`, which restarts nothing.
+    """
+    if ignores_edits:
+        return set()
+    if stale := {name: files for name, files in edits.items() if name not in killed}:
+        raise edited_code_error(stale)
+    return set(edits)
+
+
 def edited_code_error(edits: Mapping[str, Sequence[str]]) -> Unhealthy:
     """Return the error FG0945, which refuses a sweep because services still run code from before an edit."""
     service = min(edits)
     hint = (
         f"run {restart_command(edits)} and sweep again, or pass --ignore-edits to sweep the lab as it is. "
         f"To have Forge restart {service} after an edit, list its sources in forge.yaml, as in "
-        "`restartOnChange: [src]`. If it reloads itself, write `restartOnChange: []`"
+        "`restartOnChange: [src]`. If it reloads itself, write `restartOnChange: []`. "
+        "If a program generates one of these files, list the sources too, or have git ignore that file: "
+        "add it to .gitignore, and run `git rm --cached FILE` if it is tracked"
     )
     files = sorted(set(chain.from_iterable(edits.values())))
     what = f"the lab has not loaded your edits of {first_few(files)}, so the sweep did not begin"

@@ -1,5 +1,7 @@
 """What the everyday commands print on a lab that is already up, on the embedded runtime."""
 
+import os
+import shutil
 import subprocess
 import sys
 
@@ -45,3 +47,56 @@ def test_pytest_passes_with_one_warning_about_an_edit(tmp_path):
         assert run_pytest(forge)[0].count("worker.sh changed after worker started") == 1
         nested = forge("test", "--", sys.executable, "-m", "pytest")
         assert (nested.stdout + nested.stderr).count("worker.sh changed after worker started") == 1
+
+
+def git(folder, *arguments):
+    return subprocess.run(["git", *arguments], cwd=folder, check=True, capture_output=True, text=True).stdout
+
+
+@pytest.mark.long
+def test_a_sweep_restarts_only_the_old_code_that_it_will_kill(tmp_path):
+    spec = {"services": [{"name": "worker", "command": "sh worker.sh"}]}
+    with embedded_lab(tmp_path, spec, {"worker.sh": "exec sleep 600\n"}) as forge:
+
+        def sweep(*arguments, check=0):
+            timing = ("--hold=200ms", "--rest=200ms", "--command=true", "--report=report")
+            return " ".join(forge("fault", "sweep", *timing, *arguments, check=check).stderr.split())
+
+        git(tmp_path, "init")
+        forge("up")
+        (tmp_path / "worker.sh").write_text("exec sleep 601\n")
+        refusal = sweep("pause:worker", check=6)
+        assert "FG0945" in refusal
+        assert "generates one of these files" in refusal
+        assert "restarting worker" not in sweep("kill:worker", "--ignore-edits")
+        (tmp_path / "worker.sh").write_text("exec sleep 602\n")
+        assert "restarting worker for edited code" in sweep("kill:worker")
+        assert "edit" not in sweep("pause:worker")
+        assert "report" not in git(tmp_path, "status", "--porcelain")
+
+
+def test_saved_logs_are_ignored_by_git_and_the_folder_around_them_is_not(tmp_path):
+    spec = {"services": [{"name": "worker", "command": "sleep 600"}]}
+    with embedded_lab(tmp_path, spec, {"mine/notes.txt": ""}) as forge:
+        git(tmp_path, "init")
+        forge("test", "--logs=mine", "--", "false", check=1)
+        assert len(list((tmp_path / "mine").iterdir())) == 2
+        assert (
+            git(tmp_path, "status", "--porcelain", "--untracked-files=all", "mine") == "?? mine/notes.txt\n"
+        )
+
+
+def test_a_restore_asks_git_only_if_it_starts_a_process(tmp_path, tmp_path_factory):
+    calls = tmp_path_factory.mktemp("bin") / "calls"
+    wrapper = calls.with_name("git")
+    wrapper.write_text(f'#!/bin/sh\necho "$*" >>{calls}\nexec {shutil.which("git")} "$@"\n')
+    wrapper.chmod(0o755)
+    with embedded_lab(tmp_path, {"services": [{"name": "worker", "command": "sleep 600"}]}, {}) as forge:
+        git(tmp_path, "init")
+        forge.env |= {"PATH": f"{wrapper.parent}:{os.environ['PATH']}"}
+        forge("up")
+        for fault, statuses in (("pause", 0), ("kill", 1)):
+            calls.write_text("")
+            forge("fault", fault, "worker")
+            forge("fault", "restore", "--all")
+            assert calls.read_text().count(" status ") == statuses

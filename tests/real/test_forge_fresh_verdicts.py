@@ -13,7 +13,8 @@ import signal
 import subprocess
 import sys
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
+from itertools import product
 
 import pytest
 
@@ -35,9 +36,11 @@ while True:
     clients.append(server.accept())
 """
 WEB = """
-import socket
+import os, socket
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 HAS_FALLBACK = %s
+if os.path.exists("web.next"):  # stands for a user who saves just after this code was loaded
+    os.replace("web.next", "web.py")
 class App(BaseHTTPRequestHandler):
     def do_GET(self):
         try:
@@ -80,6 +83,7 @@ COMMANDS = {
         *("--hold=1s", "--rest=200ms", "--recovery=5s", "--rate=5", "--request-timeout=20s"),
     ),
 }
+SAVE_DURING_UP = "save web during up"
 NOTICES = ("part of the lab is down", "has not loaded your edits", "the lab may run old code")
 PRINTED_COMMAND = re.compile(r"`\S*praxis-forge --runtime embedded (service (?:start|restart) [\w -]+)`")
 
@@ -90,12 +94,13 @@ SEEDS = list(dict.fromkeys([SKIPPED_HOOK, OLD_CODE, DEAD_WORKER, *range(1, 41)])
 
 @dataclass(frozen=True)
 class Project:
-    """The three bugs that the files of a lab can have, and whether `web` lists its sources."""
+    """The three bugs that the files of a lab can have, whether `web` lists its sources, and what git lacks."""
 
     hook_passes: bool
     web_has_fallback: bool = True
     worker_reconnects: bool = True
     lists_sources: bool = False
+    untracked: tuple[str, ...] = field(default=(), compare=False)
 
     def files(self):
         container = {"name": "seed", "image": "sh:1", "args": ["true" if self.hook_passes else "false"]}
@@ -150,14 +155,17 @@ def sequence(seed, rounds):
         else:
             change = dice.choice(["", "edit web", "edit web", "edit worker", "crash", "crash", "interrupt"])
         steps += filter(None, [change, dice.choice(["up", "test", "sweep", "sweep"])])
-    return project, steps
+    # These are drawn last, so that each seed keeps its sequence.
+    untracked = tuple(name for name in ("web.py", "worker.py") if dice.random() < 0.5)
+    steps = [dice.choice([step, SAVE_DURING_UP]) if step == "edit web" else step for step in steps]
+    return replace(project, untracked=untracked), steps
 
 
 @contextmanager
 def lab_of(project, folder, control_plane):
     with embedded_lab(folder, project.spec(), project.files()) as forge:
         forge.env |= control_plane.env | {"KUBECONFIG": str(folder / "kubeconfig")}
-        for command in ("init", "add ."):
+        for command in ("init", "add .", *(f"rm --cached {name}" for name in project.untracked)):
             subprocess.run(["git", *command.split()], cwd=folder, check=True, capture_output=True)
         yield forge
 
@@ -198,6 +206,12 @@ def crash_the_worker(forge):
         eventually(worker, lambda now: now.phase is not Phase.RUNNING)
 
 
+def save_web_during_up(forge, code):
+    write_files(forge.folder, {"web.next": code})
+    forge("up", "--replace=service/web", check=None)
+    eventually((forge.folder / "web.py").read_text, lambda saved: saved == code)
+
+
 def play(seed, rounds, folder, control_plane, fresh_verdict):
     project, steps = sequence(seed, rounds)
     with lab_of(project, folder, control_plane) as forge:
@@ -207,6 +221,10 @@ def play(seed, rounds, folder, control_plane, fresh_verdict):
                 project = replace(project, hook_passes=True)
             elif step == "edit web":
                 project = replace(project, web_has_fallback=not project.web_has_fallback)
+            elif step == SAVE_DURING_UP:
+                project = replace(project, web_has_fallback=not project.web_has_fallback)
+                save_web_during_up(forge, project.files()["web.py"])
+                continue
             elif step == "edit worker":
                 project = replace(project, worker_reconnects=not project.worker_reconnects)
             elif step == "crash":
@@ -222,6 +240,14 @@ def play(seed, rounds, folder, control_plane, fresh_verdict):
 
 def test_one_round_of_a_sequence(tmp_path, control_plane, fresh_verdict):
     play(OLD_CODE, 1, tmp_path, control_plane, fresh_verdict)
+
+
+def test_the_seeds_play_untracked_files_and_saves_during_up():
+    played = set()
+    for seed in SEEDS:
+        project, steps = sequence(seed, 6)
+        played.update((step, "web.py" in project.untracked) for step in steps)
+    assert played >= set(product(("edit web", SAVE_DURING_UP), (True, False)))
 
 
 @pytest.mark.long

@@ -20,6 +20,7 @@ from forge.app.secrets import add_cluster_secrets, add_service_values, lab_secre
 from forge.app.status import status
 from forge.app.systems import system_of
 from forge.errors import ForgeError, OperationFailed, UsageError
+from forge.host.ignored_folders import make_ignored_folder
 from forge.plan.faults import POD, FaultTarget, parse
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object, ObjectRef
@@ -131,6 +132,7 @@ def _belongs_to(pod: Object, target: FaultTarget) -> bool:
 
 
 def _write(bundle: LogBundle, directory: Path) -> tuple[list[str], list[str]]:
+    make_ignored_folder(directory)
     redactor = bundle.known.redactor()
     if bundle.problems:
         bundle.files["problems.txt"] = "\n".join(bundle.problems)

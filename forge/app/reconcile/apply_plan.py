@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Protocol
@@ -26,6 +26,7 @@ from forge.app.reconcile.executor import Executor, ExecutorContext
 from forge.app.reconcile.link_sync import LinkSync
 from forge.app.reconcile.masking import RunMasking
 from forge.app.reconcile.prepare import PreparedPlan
+from forge.app.restarts.code_recorder import CodeRecorder
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError
 from forge.plan.build_inputs import is_build_skipped
@@ -40,7 +41,6 @@ from forge.plan.reports.run import ActionEvent, RunOutcome
 from forge.plan.values import Desired, Key, Owner, Phase, Plan, RecordPhase, Verb
 from forge.scheduler import SchedulerCallbacks, apply
 from forge.state.registry import RegistryEntry, register
-from forge.threads import IMPORT_LOCK
 
 
 class RestoreFault(Protocol):
@@ -131,13 +131,12 @@ def apply_plan(  # noqa: PLR0913 - independent options
     prepared.restarts.begin(plan.actions, cancel)
     awaiting.note_ready_operands()
 
-    run = Dispatcher(journal, executor, links, prepared.restarts, awaiting, on_applied)
+    code = CodeRecorder(lab, journal, prepared.host, desired_state.spec.spec.services, prepared.observed)
+    run = Dispatcher(journal, executor, links, prepared.restarts, awaiting, code, on_applied)
     work = masking.around(SchedulerCallbacks(run.act, run.await_gate, events.forward, time.monotonic))
-    began = now()
     with closing(awaiting.jobs):
         outcome = apply(plan.schedule, desired_state.resources, work, parallel=parallel, cancel=cancel)
     outcome = awaiting.services.conclude(events.without_tasks(outcome), note)
-    _record_code(prepared, journal, began)
     _clear_restored_faults(journal, prepared, outcome)
     warnings = [*prepared.restarts.outdated(journal.state.resources), *map(masking.text, awaiting.remarks)]
     if outcome.is_complete:
@@ -149,22 +148,6 @@ def apply_plan(  # noqa: PLR0913 - independent options
     if not no_op or outcome.failed:
         _record_outcome(journal, outcome)
     return replace(plan, desired=executor.desired), outcome
-
-
-def _record_code(prepared: PreparedPlan, journal: Journal, began: float) -> None:
-    """Snapshot the source files of the services without an image that this run has started.
-
-    A test or a sweep can then detect that the code was edited afterwards.
-    """
-    services = prepared.desired_state.spec.spec.services
-    if prepared.plan.is_empty or all(service.image for service in services):
-        return
-    with IMPORT_LOCK:
-        from forge.app.restarts.edited_code import record_code
-
-    # The record is optional. Without it, edits are detected from the files' timestamps.
-    with suppress(ForgeError):
-        record_code(prepared.lab, journal.state, prepared.host, services, began)
 
 
 def _started_on_demand(prepared: PreparedPlan) -> list[str]:

@@ -9,6 +9,7 @@ from forge.app.journal import Journal
 from forge.app.reconcile.awaiting import RunWaits
 from forge.app.reconcile.executor import Executor
 from forge.app.reconcile.link_sync import LinkSync
+from forge.app.restarts.code_recorder import CodeRecorder
 from forge.app.restarts.tracker import RestartTracker
 from forge.plan.interfaces.progress import Progress
 from forge.plan.schedule import Task, subject_of, task_of
@@ -30,6 +31,7 @@ class Dispatcher:
     links: LinkSync
     restarts: RestartTracker
     awaiting: RunWaits
+    code: CodeRecorder
     on_applied: Callable[[Mapping[str, str]], None]
 
     def act(self, action: Action, progress: Progress) -> None:
@@ -39,7 +41,10 @@ class Dispatcher:
                 desired = self.executor.desired.get(key)
                 self._follow_jobs(key)
                 is_command = desired is not None and runs_a_command(desired)
-                with self.awaiting.waits.acting(key, runs_command=is_command):
+                with (
+                    self.awaiting.waits.acting(key, runs_command=is_command),
+                    self.code.around(action.change),
+                ):
                     self.executor.act(action, progress)
                 self._follow_jobs(key)  # the step may have used a new namespace
                 self.links.after(action.change)

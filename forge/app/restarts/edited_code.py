@@ -1,35 +1,33 @@
 """Find the running processes whose code has been edited since they started.
 
 A service without an image reads its code from the user's folder when it starts, and `up` does not know which
-files those are. Restarting it on a guess could reset its data. So Forge only reports the edits: a sweep
-stops, and tests warn. A service that lists its sources under `restartOnChange` needs no guess, and `up`
-restarts it.
+files those are. Restarting it on a guess could reset its data. So Forge only reports the edits: tests warn,
+and a sweep stops unless it will kill the process anyway. A service that lists its sources under
+`restartOnChange` needs no guess, and `up` restarts it.
 """
 
 from __future__ import annotations
 
 import mimetypes
 import os
-import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cache
 from pathlib import Path, PurePosixPath
 
 from forge.app.lab import LocatedLab
+from forge.app.restarts.service_code import folder_of, is_known_server, named_files, needs_a_guess
 from forge.host import git_files
-from forge.host.code_snapshots import CodeSnapshots
+from forge.host.code_snapshots import Edit, RepositoryEdits
 from forge.host.source_folders import SourceFolders, is_in_a_database
-from forge.plan.interfaces.host import Host
-from forge.plan.source_files import is_written_by_programs, may_be_code
+from forge.plan.source_files import is_config_file, is_source_file, is_written_by_programs, may_be_code
 from forge.plan.values import Observed, Phase
 from forge.spec.lifetime import Lifetime
-from forge.spec.procfile import PROCFILES, is_application, is_named_like_a_server, runs_a_server
+from forge.spec.procfile import PROCFILES, is_named_like_a_server
 from forge.spec.rules.walk import all_leaf_steps
 from forge.spec.services import Service
 from forge.state import past_runs
-from forge.state.model import State
 
-_WORD_SEPARATOR = re.compile(r"""[\s;&|()<>='"]+""")
 _SNIFFED_BYTES = 8000
 """The number of bytes at a file's start that must have no NUL for it to count as text, as in git."""
 
@@ -40,36 +38,11 @@ class EditedCode:
 
     Attributes:
         files: The edited files by service, as paths relative to the lab's folder.
-        unchecked: The start times of the services whose code git does not track, by service.
+        unchecked: The start times of the services whose code git does not see, by service.
     """
 
     files: dict[str, list[str]] = field(default_factory=dict)
     unchecked: dict[str, float] = field(default_factory=dict)
-
-
-def record_code(
-    lab: LocatedLab, state: State, host: Host, services: Sequence[Service], run_began: float
-) -> None:
-    """Snapshot the git-tracked files of the services that this run has started, to detect later edits.
-
-    Only services without an image and without `restartOnChange` that may run the user's code are covered.
-    """
-    by_repository: dict[Path, dict[str, float]] = {}
-    folders = {service.name: _folder_of(service, lab) for service in services if _needs_a_guess(service)}
-    repositories = {folder: git_files.repository_of(folder) for folder in set(folders.values())}
-    for key, record in state.resources.items():
-        repository = (
-            repositories[folders[key.name]] if key.kind == "service" and key.name in folders else None
-        )
-        if repository is None:
-            continue
-        started = by_repository.setdefault(repository, {})
-        live = host.inspect_service(key, record.name)
-        if live is not None and live.started_at is not None and live.started_at >= run_began:
-            started[key.name] = live.started_at
-    for repository, started in by_repository.items():
-        snapshots = CodeSnapshots(lab.state_dir, repository, state.key)
-        snapshots.record(started, run_began, is_restore=bool(state.faults))
 
 
 def find_edited_code(lab: LocatedLab, live: Mapping[str, Observed], started_before: float) -> EditedCode:
@@ -77,8 +50,8 @@ def find_edited_code(lab: LocatedLab, live: Mapping[str, Observed], started_befo
 
     Args:
         live: The lab's services, by name.
-        started_before: The Unix time at which the current command began. Services that started later are up
-            to date, and are skipped.
+        started_before: The Unix time at which the current command began. The uptime of a service that
+            started later is not worth a note, so it is left out of `unchecked`.
     """
     lab_files = {lab.config, *(lab.root / name for name in PROCFILES)}
     environment = replace(lab, on_read=lab_files.add).load().environment
@@ -87,7 +60,7 @@ def find_edited_code(lab: LocatedLab, live: Mapping[str, Observed], started_befo
         lab_files.update(lab.root / one.name for one in step.inputs() if one.IS_PATH)
     for service in spec.services:
         lab_files.update(lab.root / name for name in service.env_file)
-    tracked = _TrackedCode(lab, {path.resolve() for path in lab_files} - {lab.root.resolve()})
+    guess = _GuessedCode(lab, spec.services, {path.resolve() for path in lab_files} - {lab.root.resolve()})
     past_jobs = past_runs.recall(lab.root)
     found = EditedCode()
     for service in spec.services:
@@ -96,12 +69,14 @@ def find_edited_code(lab: LocatedLab, live: Mapping[str, Observed], started_befo
             continue
         lifetime = spec.lifetimes[service.name]
         is_job = lifetime is Lifetime.JOB or (lifetime is not Lifetime.SERVER and service.name in past_jobs)
-        if is_job or running.started_at >= started_before:
+        if is_job:
             continue
-        edits = list(_edited_sources(lab, service, running.started_at))
-        if _needs_a_guess(service):
-            edits = tracked.edits(service, running.started_at)
-            if not tracked.covers(service) and not is_named_like_a_server(service.name):
+        is_older = running.started_at < started_before
+        edits = list(_edited_sources(lab, service, running.started_at)) if is_older else []
+        if needs_a_guess(service, lab.root):
+            edits += guess.edits(service, running.started_at)
+            is_server = is_known_server(service) or is_named_like_a_server(service.name)
+            if is_older and not is_server and not guess.covers(service):
                 found.unchecked[service.name] = running.started_at
         if edits:
             found.files[service.name] = sorted({os.path.relpath(path, lab.root.resolve()) for path in edits})
@@ -120,73 +95,67 @@ def _edited_sources(lab: LocatedLab, service: Service, started_at: float) -> Ite
             yield path.parent.resolve() / path.name
 
 
-class _TrackedCode:
-    """Finds the edits to a service's code, guessing from the files that git tracks which of them it runs.
+class _GuessedCode:
+    """Finds the edits to a service's code, guessing which files of its git repository it runs.
 
     Args:
+        services: All services of the lab.
         lab_files: The files and folders that define the lab, such as a Helm chart. They do not count as code,
             because `up` applies their edits.
     """
 
-    def __init__(self, lab: LocatedLab, lab_files: Collection[Path]) -> None:
+    def __init__(self, lab: LocatedLab, services: Sequence[Service], lab_files: Collection[Path]) -> None:
         self._lab = lab
         self._lab_files = lab_files
-        self._by_folder: dict[Path, CodeSnapshots | None] = {}
+        self._server_files: set[Path] = set()
+        for server in filter(is_known_server, services):
+            self._server_files |= named_files(server, lab.root)
+        self._repository_of = cache(git_files.repository_of)
+        self._by_repository: dict[Path, RepositoryEdits] = {}
 
     def covers(self, service: Service) -> bool:
-        """Return True if git tracks files in the folder in which a service runs."""
-        snapshots = self._snapshots(service)
-        return snapshots is not None and snapshots.tracks_files_in(_folder_of(service, self._lab))
+        """Return True if git sees files in the folder in which a service runs."""
+        repository = self._repository(service)
+        return repository is not None and repository.has_files_in(folder_of(service, self._lab.root))
 
     def edits(self, service: Service, started_at: float) -> list[Path]:
-        snapshots = self._snapshots(service)
-        if snapshots is None:
+        repository = self._repository(service)
+        if repository is None:
             return []
-        folder = _folder_of(service, self._lab)
-        words = _WORD_SEPARATOR.split(" ".join(service.command))
-        in_command = {Path(os.path.normpath(folder / word)) for word in words}
+        top = repository.repository
+        named = named_files(service, self._lab.root)
         edits = []
-        for path in snapshots.edits(service.name, started_at):
-            if is_in_a_database(path, snapshots.repository) or not _is_text(path):
-                continue
-            # A file that the command names is code wherever it is, as in `python tests/fake_api.py`.
-            if path in in_command:
-                is_code = not is_written_by_programs(path.name) and path.suffix != ".md"
-            elif any(one in self._lab_files for one in (path, *path.parents)):
-                is_code = False
-            else:
-                # A line such as `db: ./start-postgres.sh` does not run the application's code.
-                project = folder if path.is_relative_to(folder) else snapshots.repository
-                relative = PurePosixPath(path.relative_to(project))
-                is_code = may_be_code(relative) and not is_named_like_a_server(service.name)
-            if is_code:
-                edits.append(path)
+        for edit in repository.edits(service.name, started_at):
+            is_code = self._is_code(edit, service, named, top)
+            if is_code and not is_in_a_database(edit.path, top) and _is_text(edit.path):
+                edits.append(edit.path)
         return edits
 
-    def _snapshots(self, service: Service) -> CodeSnapshots | None:
-        folder = _folder_of(service, self._lab)
-        if folder not in self._by_folder:
-            repository = git_files.repository_of(folder)
-            self._by_folder[folder] = None
-            if repository is not None:
-                key = self._lab.state().key
-                self._by_folder[folder] = CodeSnapshots(self._lab.state_dir, repository, key)
-        return self._by_folder[folder]
+    def _is_code(self, edit: Edit, service: Service, named: Collection[Path], top: Path) -> bool:
+        """Whether a service may have read an edited file. *named* are the files in its command."""
+        path = edit.path
+        is_settings = is_known_server(service) and is_config_file(path.name)
+        if not (edit.is_tracked or is_source_file(path.name) or is_settings):
+            return False
+        # A file that the command names is code wherever it is, as in `python tests/fake_api.py`.
+        if path in named:
+            return not is_written_by_programs(path.name) and path.suffix != ".md"
+        # A line such as `db: ./start-postgres.sh` does not run the application's code.
+        if is_known_server(service) or is_named_like_a_server(service.name):
+            return False
+        if path in self._server_files or any(one in self._lab_files for one in (path, *path.parents)):
+            return False
+        folder = folder_of(service, self._lab.root)
+        project = folder if path.is_relative_to(folder) else top
+        return may_be_code(PurePosixPath(path.relative_to(project)))
 
-
-def _needs_a_guess(service: Service) -> bool:
-    """Return True if Forge must guess a service's source files from git.
-
-    That is so for a service without an image that may run the user's code, is not a job, and has no
-    `restartOnChange`.
-    """
-    if service.image or service.job or service.restart_on_change is not None:
-        return False
-    return is_application(service.name) or not runs_a_server(service.shell_line)
-
-
-def _folder_of(service: Service, lab: LocatedLab) -> Path:
-    return (lab.root / (service.working_dir or "")).resolve()
+    def _repository(self, service: Service) -> RepositoryEdits | None:
+        top = self._repository_of(folder_of(service, self._lab.root))
+        if top is None:
+            return None
+        if top not in self._by_repository:
+            self._by_repository[top] = RepositoryEdits(self._lab.state_dir, top, self._lab.state().key)
+        return self._by_repository[top]
 
 
 def _is_text(path: Path) -> bool:

@@ -65,7 +65,8 @@ def sweep(
         bool, Option("--restart", help="Restart the running services between faults, on an older lab too.")
     ] = False,
     ignore_edits: Annotated[
-        bool, Option("--ignore-edits", help="Sweep even if a process runs code that has since been edited.")
+        bool,
+        Option("--ignore-edits", help="Sweep a process whose code was edited as it is, without a restart."),
     ] = False,
     hold: Annotated[float, _time_option("Seconds for which each fault lasts.")] = 5.0,
     rest: Annotated[float, _time_option("Seconds without a failed request around each fault.")] = 2.0,

@@ -77,6 +77,8 @@ def files_exist(environment: Environment, source: Source, files: Files) -> Itera
         if found is Found.MISSING:
             message = f'"{used.path}" does not exist'
             help_ = "create it before `up`, or correct the path"
+            if "restartOnChange" in used.at and "*" in used.path:
+                help_ = "list files and folders, not patterns; until then, `up` does not restart the service"
             if used.is_created:
                 message += ", so the engine will create it as a directory"
             if source.place(used.at).file != source.file and not source.is_from_compose(used.at):

@@ -37,6 +37,10 @@ class Project(FakeLab):
     def git(self, *arguments):
         subprocess.run(["git", "-C", self.folder, *arguments], check=True, capture_output=True)
 
+    def commit(self, *names, folder="."):
+        self.git("-C", folder, "add", *(names or ["."]))
+        self.git("-C", folder, "-c", "user.name=a", "-c", "user.email=a@example.test", "commit", "-m", "a")
+
     def settle(self):
         """Wait until the file system's coarse clock has passed the present moment."""
         now = time.time()
@@ -69,15 +73,16 @@ def project(tmp_path, monkeypatch):
     return made
 
 
-def test_only_tracked_text_files_that_may_be_code_count(project):
+def test_tracked_text_files_and_untracked_sources_count(project):
     project.start(web=WEB)
     project.git("add", "forge.yaml")
-    project.edit(*FILES, "untracked.py", "src/new.py")
+    project.edit(*FILES, "untracked.py", "src/new.py", "web.state", "rows.json", "app.yaml", "dump.sql")
+    project.edit("dist/ignored.js", "node_modules/a/index.js", "tests/new.py")
     project.edit("logo.png", text="\0")
     project.git("add", "src/new.py")
     project.git("rm", "-f", "src/old.py")
     code = ["schema.rb", "src/docs/views.py", "src/new.py", "src/old.py", "src/page.html", "src/shop.py"]
-    assert project.found().files == {"web": [*code, "start-db.sh", "web.py"]}
+    assert project.found().files == {"web": [*code, "start-db.sh", "untracked.py", "web.py"]}
 
 
 def test_the_inputs_of_a_step_are_not_a_processs_code(project):
@@ -115,14 +120,66 @@ def test_the_content_at_the_start_is_no_edit(project):
     assert project.found().files == {}
 
 
-def test_a_file_that_up_writes_counts_only_once_it_is_edited(project):
+def test_an_untracked_source_is_compared_by_its_content(project):
+    project.edit("new.py", "gone.py", "page.html", text="first")
     project.start(web=WEB)
-    project.edit("web.py")
+    project.edit("new.py", text="first")
+    project.git("add", "page.html")
+    assert project.found().files == {}
+    project.edit("new.py")
+    (project.folder / "gone.py").unlink()
+    assert project.found().files == {"web": ["gone.py", "new.py"]}
+
+
+def test_a_commit_is_no_edit_and_a_checkout_is(project):
+    project.commit()
+    project.edit("web.py", "new.py", text="second")
+    project.start(web=WEB)
+    project.edit("web.py", "new.py", text="second")
+    project.edit("src/shop.py", text="first")
+    project.commit("web.py", "new.py")
+    assert project.found().files == {}
+    project.git("checkout", "HEAD~")
+    assert project.found().files == {"web": ["new.py", "web.py"]}
+
+
+def test_a_submodules_files_count(project):
+    project.edit("lib/util.py", text="first")
+    project.git("-C", "lib", "init")
+    project.commit(folder="lib")
+    project.git("submodule", "add", "./lib", "lib")
+    project.start(web=WEB)
+    assert project.found().files == {}
+    project.edit("lib/util.py")
+    assert project.found().files == {"web": ["lib/util.py"]}
+
+
+def test_a_file_that_is_written_during_up_counts_until_git_ignores_it(project):
+    project.start(web=WEB)
     project.machine.before = lambda _: project.settle() or project.edit("schema.rb", text="generated")
     project.start(web=WEB, release={"command": "exit 0", "job": True})
+    assert project.found().files == {"web": ["schema.rb"]}
+    project.edit(".gitignore", text="schema.rb\n")
+    project.git("rm", "--cached", "--force", "schema.rb")
+    assert project.found().files == {}
+
+
+@pytest.mark.parametrize("is_tracked", [True, False])
+def test_a_known_server_has_the_files_that_its_command_names(project, is_tracked):
+    project.edit("redis.conf", "redis.state", text="first")
+    if is_tracked:
+        project.git("add", "redis.conf")
+    project.start(web=WEB, cache={"command": "redis-server redis.conf --pidfile redis.state"})
+    project.edit("redis.conf", "redis.state", "web.py")
+    assert project.found().files == {"cache": ["redis.conf"], "web": ["web.py"]}
+
+
+@pytest.mark.parametrize("source", ["*.py", "misspelt"])
+def test_a_listed_path_that_does_not_exist_leaves_the_check_on(project, source):
+    project.start(web=WEB | {"restartOnChange": [source]})
+    assert project.found().files == {}
+    project.edit("web.py")
     assert project.found().files == {"web": ["web.py"]}
-    project.edit("schema.rb")
-    assert project.found().files == {"web": ["schema.rb", "web.py"]}
 
 
 def test_a_process_that_restarted_by_itself_has_read_the_edit(project):

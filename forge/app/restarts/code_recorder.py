@@ -1,0 +1,95 @@
+"""Record the files with which a run starts each process, so that a test or a sweep can find later edits."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from forge.app.journal import Journal
+from forge.app.lab import LocatedLab
+from forge.app.restarts.service_code import folder_of, needs_a_guess
+from forge.errors import ForgeError
+from forge.plan.interfaces.host import Host
+from forge.plan.values import PAUSED, Change, Key, Observed, Phase, Verb
+from forge.spec.services import Service
+from forge.threads import IMPORT_LOCK
+
+if TYPE_CHECKING:
+    from forge.host.code_snapshots import Snapshot
+
+
+class CodeRecorder:
+    """Takes a snapshot of the repository just before a service without an image starts.
+
+    The snapshot is not taken once for the whole run, because a job may generate code for a later service.
+    """
+
+    def __init__(
+        self,
+        lab: LocatedLab,
+        journal: Journal,
+        host: Host,
+        services: Sequence[Service],
+        observed: Mapping[Key, Observed],
+    ) -> None:
+        self._lab = lab
+        self._journal = journal
+        self._host = host
+        self._services = {service.name: service for service in services}
+        self._observed = observed
+        self._lock = threading.Lock()
+        self._latest: dict[Path, tuple[float, Snapshot | None]] = {}
+        """By a service's folder, the time at which the latest snapshot was finished, and that snapshot."""
+
+    @contextmanager
+    def around(self, change: Change) -> Iterator[None]:
+        """Record the files of the process that the block starts, if the plan's *change* starts one.
+
+        The record is optional. Without it, edits are detected from the files' timestamps.
+        """
+        service = self._services.get(change.key.name) if change.key.kind == "service" else None
+        may_start = _may_start(change, self._observed.get(change.key))
+        if service is None or not may_start or not needs_a_guess(service, self._lab.root):
+            yield
+            return
+        began = time.time()
+        snapshot = self._snapshot(folder_of(service, self._lab.root))
+        yield
+        record = self._journal.state.resources.get(change.key)
+        if snapshot is None or record is None:
+            return
+        with IMPORT_LOCK:
+            from forge.host.code_snapshots import save_snapshot
+
+        with suppress(ForgeError):
+            live = self._host.inspect_service(change.key, record.name)
+            if live is not None and live.started_at is not None and live.started_at >= began:
+                save_snapshot(self._lab.state_dir, service.name, live.started_at, snapshot)
+
+    def _snapshot(self, folder: Path) -> Snapshot | None:
+        """Return a snapshot of the repository around a folder, or None if there is none."""
+        with IMPORT_LOCK:
+            from forge.host.code_snapshots import take_snapshot
+            from forge.host.git_files import repository_of
+
+        asked_at = time.monotonic()
+        with self._lock:
+            finished_at, snapshot = self._latest.get(folder, (0.0, None))
+            # Services that start together share the snapshot for which they have waited.
+            if finished_at < asked_at:
+                snapshot = None
+                with suppress(ForgeError):
+                    if repository := repository_of(folder):
+                        snapshot = take_snapshot(repository, self._journal.state.key)
+                self._latest[folder] = time.monotonic(), snapshot
+            return snapshot
+
+
+def _may_start(change: Change, observed: Observed | None) -> bool:
+    if change.verb is Verb.START:
+        return observed is None or not (observed.phase is Phase.RUNNING or observed.detail == PAUSED)
+    return change.verb in (Verb.CREATE, Verb.REPLACE, Verb.UPDATE)
