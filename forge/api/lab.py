@@ -465,6 +465,8 @@ class Lab:
         if new:
             text = "; ".join(dict.fromkeys(new))
             if "without a fault" in text:
+                earlier = [span.text for span in self._timeline.faults()]
+                text += f". The cause may be `{earlier[-1]}`" if earlier else ""
                 text += ". If that is intended, call lab.expect_crash first"
             raise AssertionError(text)
 

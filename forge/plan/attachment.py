@@ -18,6 +18,8 @@ from forge.plan.resources import PortBinding
 from forge.plan.values import Key, Owner
 from forge.spec.compose.project import lab_name
 
+PROJECT_VARIABLE = "COMPOSE_PROJECT_NAME"
+
 
 @dataclass(frozen=True, slots=True)
 class BindMount:
@@ -92,6 +94,7 @@ class Attachment:
         runtime, endpoint: The container engine, and the address at which it was reached.
         is_cluster: The attachment is a kind cluster, and not a Compose project.
         workloads: The cluster's workloads, apart from those of Kubernetes itself.
+        overruled_project: The value of COMPOSE_PROJECT_NAME when `attach PROJECT` named the project.
     """
 
     name: str
@@ -102,6 +105,7 @@ class Attachment:
     is_cluster: bool = False
     containers: tuple[ProjectContainer, ...] = ()
     workloads: tuple[ObjectRef, ...] = ()
+    overruled_project: str = ""
 
     def __str__(self) -> str:
         return f"the kind cluster {self.name}" if self.is_cluster else f"the Compose project {self.name}"
@@ -137,6 +141,19 @@ class Attachment:
         wanted = set(names)
         services = sorted({one.service for one in self.containers if one.name in wanted})
         return f"`{shlex.join([self.runtime, 'compose', '-p', self.name, *verb.split(), *services])}`"
+
+    def require_project(self, selected: str) -> None:
+        """Raise UsageError FG0972 if COMPOSE_PROJECT_NAME, whose value is *selected*, names another project.
+
+        The user's own `docker compose` then means a copy, and a fault would hit the wrong data.
+        """
+        if selected not in ("", self.name, self.overruled_project):
+            raise UsageError(
+                "FG0972",
+                f"this folder is attached to {self}, but {PROJECT_VARIABLE} is {selected!r}",
+                hint=f"unset the variable, or run `praxis-forge detach` and attach to {selected!r}",
+                changed=False,
+            )
 
     def refusal(self, what: str, instead: str = "") -> UsageError:
         """Return the error FG0971 for an action that would create or remove a part of an attached system."""
@@ -226,9 +243,10 @@ def address_changes(before: ProjectContainer, after: ProjectContainer) -> list[s
         old_address = before.networks.get(network)
         if address and old_address and address != old_address:
             changes.append(f"{after.name} came back at {address} instead of {old_address}")
-    old_ports = {(port.bind, port.container): port.host for port in before.ports}
+    # One port of a container may be published several times, so those that have stayed are left out first.
+    old_ports = {(port.bind, port.container): port.host for port in before.ports if port not in after.ports}
     for port in after.ports:
-        old_port = old_ports.get((port.bind, port.container))
+        old_port = None if port in before.ports else old_ports.get((port.bind, port.container))
         if port.host and old_port and port.host != old_port:
             changes.append(f"{after.name} came back on the host port {port.host} instead of {old_port}")
     return changes

@@ -26,7 +26,7 @@ The last three serve only the traffic from a service to a cluster, and from this
 """
 MODULES_FIX: Final = (
     "install them, as with linux-modules-extra on Ubuntu or kernel-modules-extra on Fedora, "
-    f"and load them with `sudo modprobe -a {' '.join(MODULES)}`; or use --runtime embedded"
+    f"and load them with `sudo modprobe -a {' '.join(MODULES)}`; or run a lab with --runtime embedded"
 )
 
 Paths = Mapping[tuple[Key, Key], Impairment]

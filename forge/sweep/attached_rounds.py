@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections import Counter
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
 
 from forge.api.runner import OnEvent
 from forge.app.attach.checks import refuse_running_jobs, require_working
-from forge.app.attach.lookup import mentioned_names
+from forge.app.attach.lookup import commands, mentioned_names
+from forge.app.attach.restart import restart_containers
 from forge.plan.values import Phase, Plan
+from forge.spec.compose.project import lab_name
 from forge.sweep.reset import LabFacts, LabSurvey, ResetMethod
 from forge.sweep.rounds import Rounds
+from forge.sweep.survey import data_in_memory
 
 
 class AttachedRounds(Rounds):
@@ -18,16 +23,15 @@ class AttachedRounds(Rounds):
     @property
     def survey(self) -> LabSurvey:
         attachment = self.located.required_attachment()
-        return LabSurvey(
-            ResetMethod.NONE, f"{attachment} is yours", (f"{attachment}, which is not restarted",)
-        )
+        carried_data = (f"{attachment}, which is not restarted",)
+        return LabSurvey(ResetMethod.NONE, f"{attachment} is yours", carried_data, self._may_restart)
 
     def begin(self, on_plan: Callable[[Plan], None], on_event: OnEvent) -> None:  # noqa: ARG002 - nothing is planned
         """Check that the attached project or cluster works, and note its running services and its jobs.
 
         Raises Unhealthy FG0973 if it does not work. Nothing is started.
         """
-        require_working(self.located)
+        require_working(self.located, self._runner.note)
         attachment = self.located.required_attachment()
         services = self.lab.spec().services
         self.facts = LabFacts(
@@ -36,11 +40,27 @@ class AttachedRounds(Rounds):
             jobs={service.name for service in services if service.job},
             network_owners=attachment.network_owners,
             mentioned_names=mentioned_names(attachment),
+            commands=commands(attachment),
         )
+        for service in services:
+            if path := data_in_memory(service, ()):
+                self.facts.tmpfs[service.name] = path
         self._timeline.find_crashes(report=False)
 
     def await_first_jobs(self, timeout_s: float) -> None:
         refuse_running_jobs(self.located.required_attachment(), self.await_jobs(timeout_s))
+
+    def replica_names(self) -> dict[str, str]:
+        containers = self.located.required_attachment().containers
+        counts = Counter(one.service for one in containers)
+        return {one.name: lab_name(one.service) for one in containers if counts[one.service] > 1}
+
+    def _restart_services(self, names: Sequence[str]) -> Collection[str]:
+        self.lab.note(f"the {self.command} restarts {', '.join(names)}")
+        self._timeline.forget_runs()
+        moved = self._runner.change(partial(restart_containers, self.located, names))
+        self._timeline.find_crashes(report=False)
+        return moved
 
     def presumed_jobs(self) -> Sequence[str]:
         return self.located.required_attachment().presumed_jobs

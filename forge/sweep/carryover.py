@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, replace
 
 from forge.spec.services import Service
 from forge.sweep.outcomes import Outcome, Row
+from forge.sweep.parts import executable_of
 from forge.sweep.reset import LabSurvey
 from forge.sweep.selection import Experiment
 
@@ -28,6 +29,7 @@ class Layout:
         network_owners: For each sidecar, the service whose network it uses.
         mentioned_names: For an attached Compose project, the host names in each container's settings.
             `services` lacks those settings there.
+        commands: Each service's entrypoint and arguments.
     """
 
     services: Mapping[str, Service]
@@ -35,6 +37,7 @@ class Layout:
     entrance: str = ""
     network_owners: Mapping[str, str] = field(default_factory=dict)
     mentioned_names: Mapping[str, set[str]] = field(default_factory=dict)
+    commands: Mapping[str, Sequence[str]] = field(default_factory=dict, repr=False)
 
     def stand_ins(self, name: str) -> set[str]:
         """Return the services that may be replicas or standbys of the named service, and could replace it."""
@@ -49,25 +52,35 @@ class Layout:
         """Guess whether two services run the same kind of program, from their ports, images and commands."""
         if self.network_owners.get(first, first) == self.network_owners.get(second, second):
             # Containers that share a network all show the same ports, so those say nothing about them.
-            return self._program(first) == self._program(second)
+            return self._run_the_same(first, second)
         ours, theirs = self.ports[first], self.ports[second]
         if ours is None and theirs is None:
             return True
-        if ours is not None and theirs is not None:
-            if ours & theirs:
-                return True
-            # A web server and its background worker often share an image. Only the server listens on a port,
-            # and neither can replace the other.
-            if bool(ours) != bool(theirs):
-                return False
-        return self._program(first) == self._program(second)
+        if ours is None or theirs is None:
+            return self._program(first) == self._program(second)
+        if ours & theirs:
+            return True
+        # A web server and its background worker often share an image. Only the server listens on a port, and
+        # neither can replace the other.
+        return bool(ours) == bool(theirs) and self._run_the_same(first, second)
+
+    def _run_the_same(self, first: str, second: str) -> bool:
+        """Guess whether two services that have no port in common are replicas."""
+        if self._program(first) != self._program(second):
+            return False
+        # Processes share this machine's ports, so each replica needs a port and a command of its own.
+        if not self.services[first].image:
+            return True
+        # One image often holds several programs, such as a proxy and a database.
+        is_same_command = self.commands.get(first) == self.commands.get(second)
+        return is_same_command or self._have_a_client_in_common(first, second)
+
+    def _have_a_client_in_common(self, first: str, second: str) -> bool:
+        return any({first, second} <= self._used_by(name) for name in self.ports)
 
     def _program(self, name: str) -> str:
         service = self.services[name]
-        if service.image:
-            return service.image
-        words = " ".join(service.arguments).split()
-        return next((word for word in words if word not in ("sh", "/bin/sh", "-c", "exec")), "")
+        return service.image or executable_of(service)
 
     def _are_tiers(self, first: str, second: str) -> bool:
         """Return True if two services look like an application and its database, and not like two replicas.
@@ -76,7 +89,7 @@ class Layout:
         primary, but those two have a client in common.
         """
         is_chain = first in self.with_dependencies([second]) or second in self.with_dependencies([first])
-        return is_chain and not any({first, second} <= self._used_by(name) for name in self.ports)
+        return is_chain and not self._have_a_client_in_common(first, second)
 
     def with_dependencies(self, names: Collection[str]) -> set[str]:
         found = set(names)
@@ -117,6 +130,13 @@ def round_to_wait_out(experiment: Experiment, earlier: Sequence[Row], layout: La
         if one.requests and is_related:
             return one.experiment
     return None
+
+
+def may_have_a_replica(experiment: Experiment, possible: Sequence[Experiment], layout: Layout) -> bool:
+    """Whether another service, pod or cluster might take over from an experiment's target."""
+    if experiment.target.startswith("service/"):
+        return bool(layout.stand_ins(experiment.target.removeprefix("service/")))
+    return any(_is_same_program(other, experiment) for other in (experiment, *possible))
 
 
 def remembered_round(

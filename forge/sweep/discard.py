@@ -50,15 +50,31 @@ def discard(
         parallel_map(lambda key: delete.service_at_once(own[key], applying), ending, len(ending))
         for key in written_volumes(services, own):
             delete.volume(own[key], applying)
-        parallel_map(partial(_delete_pods, applying), list(restarted), len(restarted))
+        parallel_map(partial(_delete_pods, applying, _DISCARDED_POD_GRACE_S), list(restarted), len(restarted))
 
 
-def _delete_pods(context: ApplyContext, target: FaultTarget) -> None:
+def replace_pods(
+    lab: LocatedLab,
+    targets: Collection[FaultTarget],
+    listener: RunListener,
+    cancel: Cancel,
+    request: RunOptions,
+) -> None:
+    """Restart workloads by deleting their pods, with the usual grace period.
+
+    `kubectl rollout restart` would edit the workload, and so make it differ from the user's manifest.
+    """
+    with locked_context(lab, _COMMAND, listener, cancel, 0.0, request) as context:
+        for target in targets:
+            _delete_pods(context.apply_context(str(target)), None, target)
+
+
+def _delete_pods(context: ApplyContext, grace_s: int | None, target: FaultTarget) -> None:
     kube = context.kube(target.cluster)
     workload = kube.get(API_VERSION, target.kind, target.namespace or "", target.name)
     if workload is not None:
         pods = [workloads.pod_ref(pod) for pod in workloads.pods_of(workload, kube)]
-        delete.pods(pods, kube, context, _DISCARDED_POD_GRACE_S)
+        delete.pods(pods, kube, context, grace_s)
 
 
 def await_workloads(

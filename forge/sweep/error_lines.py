@@ -1,49 +1,143 @@
-"""Choose the log lines that explain why a lab did not recover from a fault. No I/O."""
+"""Choose the log lines that explain why a service did not recover from a fault. No I/O.
+
+Most runtimes print an error as one unindented line, and indent its stack and its details. Python puts that
+line after the stack, and Go and Node leave a few other lines unindented.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 
 _LINES_SHOWN = 3
 _LONGEST_LINE = 300
 _ERROR = re.compile(
     r"error|exception|fatal|panic|\bcrit|\bemerg|\bfail|refused|timed out|cannot|could not|unable to"
-    r"|broken pipe|\bECONN",
+    r"|broken pipe|\bECONN|reset by peer|connection (is |was |already )?(closed|lost)",
     re.IGNORECASE,
 )
-_STACK_FRAME = re.compile(r"\s+(File |at |raise |except |from )")
+_THROWN = re.compile(r"panic: |Exception in thread \"|([\w$]+\.)*[\w$]*(Error|Exception)( \[\w+\])?(:|$)")
+"""The start of the line with which Go, Java or Node prints an exception."""
+_COLOUR = re.compile(r"\x1b\[[\d;]*m")
+_PYTHON_STACK = "Traceback (most recent call last):"
+_PYTHON_CHAIN = ("During handling of the above exception", "The above exception was the direct cause")
+_JAVA_CAUSE = "Caused by: "
+_GO_FRAME_FILE = re.compile(r"\t.*\.go:\d+")
+_NODE_NOISE = re.compile(r"Emitted 'error' event|(/|file:|node:)\S+:\d+$")
+_CARETS = re.compile(r"\s*\^+$")
+_HEADING_LINES = 3
+"""An error line this close above an exception only announces it, as Flask's "Exception on /" does."""
 
 
-def last_errors(logs: Mapping[str, Sequence[str]], down: Collection[str]) -> list[str]:
-    """Return the last error lines of the failing services' logs, each prefixed with its service's name.
+@dataclass(frozen=True, slots=True)
+class ServiceLog:
+    """What one service has logged since a fault began, with secrets masked.
 
-    If no service is down, the logs of all services are searched. For a service that is down, its last log
-    line is included even if that does not look like an error.
-
-    Args:
-        logs: What each service has logged since the fault began. The lines are masked already.
-        down: The services that have exited or are unhealthy. If there is none, requests fail although every
-            service runs, and any service that has logged an error may be the cause.
+    Attributes:
+        restored_at: The index of the first line after the fault's restore.
     """
+
+    lines: Sequence[str]
+    restored_at: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class _Error:
+    """An error in a log. Its `lines` are its message and, for Java, the root cause."""
+
+    index: int
+    lines: tuple[str, ...]
+    is_exception: bool
+
+
+def error_lines(
+    logs: Mapping[str, ServiceLog], exited: Collection[str], unhealthy: Collection[str], target: str = ""
+) -> list[str]:
+    """Return the lines that explain a broken system, each prefixed with its service's name.
+
+    Only the services that have exited or are unhealthy are quoted. If there is none, any service may be the
+    cause. The fault's *target* is then left out, because it logs the fault itself and its own start.
+    """
+    failing = {*exited, *unhealthy}
     found = []
-    for service in sorted(down or logs):
-        lines = [line for line in logs.get(service, ()) if line.strip()]
-        errors = [line for line in lines if _ERROR.search(line) and not _STACK_FRAME.match(line)]
-        # A program may end with a message in words of its own, which is then its last line.
-        chosen = [*errors, *lines[-1:]] if down else errors
-        if down and not errors:
-            chosen = lines
-        found += [f"{service} | {line.strip()[:_LONGEST_LINE]}" for line in _last_distinct(chosen)]
+    for service in sorted(failing or logs.keys() - {target}):
+        log = logs.get(service, ServiceLog(()))
+        lines = _last_words(log) if service in exited else _first_error(log)
+        found += [f"{service} | {line[:_LONGEST_LINE]}" for line in lines]
+    if not found and not failing and target in logs:
+        return error_lines(logs, (), [target])
     return found
 
 
-def _last_distinct(lines: Sequence[str]) -> list[str]:
-    """Return the last three distinct log lines. Lines that differ only in their digits count as the same.
+def erring_services(logs: Mapping[str, ServiceLog]) -> list[str]:
+    """Return the services that have logged an error since the restore."""
+    return [name for name, log in logs.items() if _errors(log.lines[log.restored_at :])]
 
-    A server logs the same error for each request, and only its timestamps and ids differ.
+
+def _last_words(log: ServiceLog) -> Sequence[str]:
+    """Return the last error of a service that has exited, or its last lines if none looks like one."""
+    errors = _errors(log.lines)
+    written = [_COLOUR.sub("", line).strip() for line in log.lines if line.strip()]
+    if not errors:
+        return written[-_LINES_SHOWN:]
+    last = errors[-1]
+    if last.is_exception:
+        return last.lines
+    # A supervisor such as gunicorn or npm adds lines of its own after the exception that ended its child.
+    exceptions = [error for error in errors if error.is_exception]
+    before = exceptions[-1].lines if exceptions else ()
+    # A program may end with a message in words of its own, which is then its last line.
+    last_line = [] if before or log.lines[-1][:1].isspace() else written[-1:]
+    return list(dict.fromkeys([*before, *last.lines, *last_line]))
+
+
+def _first_error(log: ServiceLog) -> Sequence[str]:
+    """Return a running service's first error after the restore.
+
+    Errors during the fault are expected, and so mislead. The last of them is shown only if the service has
+    logged none since, as when its only worker thread has died.
     """
-    newest_first: dict[str, str] = {}
-    for line in reversed(lines):
-        newest_first.setdefault(re.sub(r"\d+", "", line), line)
-    return list(reversed(newest_first.values()))[-_LINES_SHOWN:]
+    errors = _errors(log.lines)
+    later = [error for error in errors if error.index >= log.restored_at]
+    if later:
+        return later[0].lines
+    return errors[-1].lines if errors else ()
+
+
+def _errors(raw: Sequence[str]) -> list[_Error]:
+    """Find the errors in a log, oldest first. A chain of exceptions counts as one."""
+    errors: list[_Error] = []
+    stack_index = None
+    is_chained = False
+    for index, line in _unindented(raw):
+        if line.endswith(_PYTHON_STACK):
+            stack_index = index
+        elif line.startswith(_PYTHON_CHAIN):
+            is_chained = bool(errors)
+        elif line.startswith(_JAVA_CAUSE) and errors:
+            errors[-1] = _Error(errors[-1].index, (errors[-1].lines[0], line), is_exception=True)
+        elif stack_index is not None or _THROWN.match(line):
+            began = index if stack_index is None else stack_index
+            if is_chained or (errors and _announces(errors[-1], began)):
+                began = errors.pop().index
+            errors.append(_Error(began, (line,), is_exception=True))
+            stack_index = None
+            is_chained = False
+        elif _ERROR.search(line):
+            errors.append(_Error(index, (line,), is_exception=False))
+    return errors
+
+
+def _announces(error: _Error, exception_index: int) -> bool:
+    return not error.is_exception and exception_index - error.index <= _HEADING_LINES
+
+
+def _unindented(raw: Sequence[str]) -> Iterator[tuple[int, str]]:
+    """Yield the index and the text of each line that is not part of a stack or of quoted source code."""
+    lines = [_COLOUR.sub("", line).rstrip() for line in raw]
+    for index, line in enumerate(lines):
+        following = lines[index + 1] if index + 1 < len(lines) else ""
+        is_code = _CARETS.match(following) is not None or _GO_FRAME_FILE.match(following) is not None
+        if line and not line[0].isspace() and not is_code and not _NODE_NOISE.match(line):
+            yield index, line

@@ -15,11 +15,16 @@ from forge.api.observations import Request
 
 @dataclass(slots=True)
 class Period:
-    """A stretch of a sweep's traffic, from the Unix time `began` until the next period begins."""
+    """A stretch of a sweep's traffic, from the Unix time `began` until the next period begins.
+
+    Attributes:
+        is_after_restart: Services were restarted just before, so failed requests are no surprise.
+    """
 
     name: str
     began: float
     is_in_a_row: bool = False
+    is_after_restart: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +34,7 @@ class Interval:
     name: str
     requests: int
     failed: int
+    is_after_restart: bool = False
 
 
 def count_intervals(periods: Sequence[Period], requests: Sequence[Request]) -> list[Interval]:
@@ -43,5 +49,6 @@ def count_intervals(periods: Sequence[Period], requests: Sequence[Request]) -> l
     intervals = []
     for period, own in zip(periods, groups, strict=True):
         if own and not period.is_in_a_row:
-            intervals.append(Interval(period.name, len(own), sum(not request.ok for request in own)))
+            failed = sum(not request.ok for request in own)
+            intervals.append(Interval(period.name, len(own), failed, period.is_after_restart))
     return intervals

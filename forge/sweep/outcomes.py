@@ -6,6 +6,7 @@ The outcomes use the same checks as the assertions of forge.api, so a sweep and 
 from __future__ import annotations
 
 import math
+import re
 import statistics
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -18,6 +19,9 @@ from forge.app.systems.base import OWN_LAB, System
 from forge.sweep.intervals import Interval
 from forge.sweep.reset import LabSurvey, ResetMethod
 from forge.sweep.selection import Experiment
+
+_WHOLE_OUTAGE = 0.8
+_EXIT = re.compile(r"service (\S+ (?:exited|stopped running).*) without a fault")
 
 
 class Outcome(StrEnum):
@@ -40,6 +44,10 @@ class Row:
         median_s: The median latency of the requests that succeeded during the fault.
         carried_data: Descriptions of the lab's data that was not reset after earlier rounds, and so may still
             reflect a failover that they caused.
+        failed_share: Of the requests from the fault's first failure until its restore, the share that failed.
+            It is 0 if requests failed only after the restore, and None if none failed.
+        exits: A phrase such as "worker exited with 1" for each service that the fault made exit.
+        culprit: The running service whose restart repaired the lab after this fault.
     """
 
     experiment: Experiment
@@ -52,6 +60,9 @@ class Row:
     median_s: float | None = None
     slowest_s: float | None = None
     carried_data: tuple[str, ...] = ()
+    failed_share: float | None = None
+    exits: tuple[str, ...] = ()
+    culprit: str = ""
 
     @property
     def all_notes(self) -> tuple[str, ...]:
@@ -65,6 +76,11 @@ class Row:
     @property
     def has_survived(self) -> bool:
         return self.outcome in (Outcome.UNAFFECTED, Outcome.RECOVERED)
+
+    @property
+    def is_partial(self) -> bool:
+        """Whether many requests still succeeded during an outage, as with one dead replica of many."""
+        return self.failed_share is not None and self.failed_share < _WHOLE_OUTAGE
 
     @property
     def passes(self) -> bool:
@@ -101,6 +117,10 @@ class SweepResult:
             start.
         edited_code: The files that the user chose to ignore with `--ignore-edits`, by service.
         not_started: The jobs and other exited services that the sweep did not start again.
+        command_for_rest: The command that sweeps the faults which a broken lab has left untried.
+        pods_left_out: The pods of operators and DaemonSets that no argument names.
+        pod_arguments: The arguments that sweep those pods.
+        drill_command: Set if no fault closed a connection, so that reconnection was not tested.
         command_for_more: The command that also runs the opt-in faults that this sweep left out.
         presumed_jobs: The services that were left alone only because they had exited with 0.
         system: What the sweep ran on, which words the advice.
@@ -116,6 +136,10 @@ class SweepResult:
     edited_code: Mapping[str, Sequence[str]] = field(default_factory=dict)
     not_started: Sequence[str] = ()
     command_for_more: str = ""
+    command_for_rest: str = ""
+    pods_left_out: Sequence[str] = ()
+    pod_arguments: Sequence[str] = ()
+    drill_command: str = ""
     presumed_jobs: Sequence[str] = ()
     system: System = OWN_LAB
 
@@ -127,7 +151,9 @@ class SweepResult:
         """
         if self.survey.reset_method is not ResetMethod.NONE or self.final_problem:
             return []
-        return [interval for interval in self.intervals[1:] if interval.failed]
+        return [
+            interval for interval in self.intervals[1:] if interval.failed and not interval.is_after_restart
+        ]
 
     @property
     def passes(self) -> bool:
@@ -153,6 +179,7 @@ def judge(
     latencies = [request.took_s for request in requests if request.ok and span.contains(request)]
     if latencies:
         row = replace(row, median_s=statistics.median(latencies), slowest_s=max(latencies))
+    row = replace(row, failed_share=_failed_share(requests, span))
     if damage:
         return replace(row, outcome=Outcome.BROKEN).with_notes(damage)
     if span.idle and not failed:
@@ -163,14 +190,47 @@ def judge(
     if not verdicts.failures(recording, None, lambda: mask):
         return replace(row, outcome=Outcome.UNAFFECTED)
     if not verdicts.failures(recording, math.inf, lambda: mask):
-        return _recovered(row, span, requests, hold_s)
+        return _with_needed_hold(_recovered(row, span, requests, hold_s), hold_s)
     if not failed:
         return row.with_notes("no request was answered or failed during the fault; raise --hold")
-    return replace(row, outcome=Outcome.DOWN)
+    return _with_needed_hold(replace(row, outcome=Outcome.DOWN), hold_s)
+
+
+def _failed_share(requests: Sequence[Request], span: FaultSpan) -> float | None:
+    """Return the share of failures among the requests that met a fault, from the first failure on.
+
+    A cache may hide the beginning of an outage. A request that succeeded after the restore is left out,
+    because it may have waited for it.
+    """
+    met = [request for request in requests if request.at < span.ending_at]
+    failed = [request for request in met if not request.ok]
+    if not failed:
+        return None if all(request.ok for request in requests) else 0.0
+    served = [one for one in met if one.ok and one.at > failed[0].at and span.contains(one)]
+    return len(failed) / (len(failed) + len(served))
+
+
+def _with_needed_hold(row: Row, hold_s: float) -> Row:
+    """Add a note to an outage if the fault ended before the pod's readiness probe could have noticed it."""
+    needed_s = row.experiment.probe_hold.needed_s
+    if row.outcome is not Outcome.DOWN or needed_s <= hold_s:
+        return row
+    return row.with_notes(
+        f"its readiness probe cannot notice within {hold_s:g} s; it needs --hold {needed_s:g}s"
+    )
+
+
+def with_remarks(row: Row, remarks: Sequence[str]) -> Row:
+    """Add the notes that the timeline got during a round, such as a service's exit."""
+    exits = [found[1] for found in map(_EXIT.fullmatch, remarks) if found]
+    notes = [text.removesuffix(" without a fault") for text in remarks]
+    return replace(row, exits=tuple(dict.fromkeys(exits))).with_notes(*dict.fromkeys(notes))
 
 
 def of_both_tries(first: Row, second: Row, head_start_s: float) -> Row:
     """Combine the rows of two tries of one fault. If their outcomes differ, the result is `not-judged`.
+
+    A second try from which the lab never recovered is a finding of its own, and so makes the row `broken`.
 
     Args:
         head_start_s: How much longer the lab had run before the second try.
@@ -183,13 +243,18 @@ def of_both_tries(first: Row, second: Row, head_start_s: float) -> Row:
         failed=first.failed + second.failed,
         notes=tuple(dict.fromkeys((*first.notes, *second.notes))),
         carried_data=second.carried_data or first.carried_data,
+        exits=tuple(dict.fromkeys((*first.exits, *second.exits))),
+        culprit=second.culprit,
     )
+    if second.outcome is Outcome.BROKEN:
+        return replace(both, outcome=Outcome.BROKEN).with_notes("it had recovered from a first try")
     if second.outcome is first.outcome:
         return replace(both, carried_data=first.carried_data).with_notes(f"two tries agree: {counts}")
     verdicts_text = f"two tries disagree ({first.outcome}, then {second.outcome}): {counts}"
-    advice = (
-        f"the lab had run {head_start_s:g} s longer before the second; if replicas join late, raise --rest"
-    )
+    advice = "this machine may have stalled during the first; sweep this fault again"
+    if head_start_s:
+        advice = f"the lab had run {head_start_s:g} s longer before the second"
+        advice += "; if replicas join late, raise --rest"
     return replace(both, outcome=Outcome.NOT_JUDGED).with_notes(verdicts_text, advice)
 
 

@@ -21,6 +21,8 @@ from forge.plan.no_proxy import exemptions
 from forge.sweep.curl_flags import PLAIN_GET, RequestShape
 
 Probe = Callable[[], None]
+TIMEOUT_S = 2.0
+"""The default of `--request-timeout`."""
 _MAX_REDIRECTS = 10
 
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import asdict
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from forge import api
+from forge.app.systems.base import System
 from forge.plan.lifetimes import command_to_run
 from forge.render.edited_code import edit_warning
 from forge.render.style import Style
@@ -50,7 +51,7 @@ class Table:
         is_repeat = is_untried and not row.requests and row.notes == self._last_notes
         self._last_notes = row.notes
         for note in () if is_repeat else row.notes:
-            yield self._style.paint(f"  {_printable(note)}", "dim")
+            yield self._style.paint(f"  {printable(note)}", "dim")
 
     def _line(self, fault: str, result: str, failed: str, median: str, slowest: str) -> str:
         return f"{fault:<{self._width}}  {result}  {failed:>7}  {median:>7}  {slowest:>7}"
@@ -73,10 +74,22 @@ def single_points_of_failure(rows: Sequence[Row]) -> list[str]:
 
     Outages that `--expect` accepts are included.
     """
-    outages = [row for row in rows if row.outcome in (Outcome.DOWN, Outcome.BROKEN)]
+    return list(dict.fromkeys(row.experiment.label for row in rows if _is_outage(row)))
+
+
+def _is_outage(row: Row) -> bool:
     # A row can be broken without a failed request, if a replica does not come back.
-    labels = [row.experiment.label for row in outages if row.outcome is Outcome.DOWN or row.failed]
-    return list(dict.fromkeys(labels))
+    has_failures = row.outcome is Outcome.DOWN or (row.outcome is Outcome.BROKEN and row.failed > 0)
+    # If requests fail only once the target is back, the lab can do without it.
+    return has_failures and row.failed_share != 0
+
+
+def _with_shares(rows: Sequence[Row]) -> Iterator[str]:
+    """Yield each single point of failure, with its worst share of failed requests if many still succeeded."""
+    for label in single_points_of_failure(rows):
+        outages = [row for row in rows if row.experiment.label == label and _is_outage(row)]
+        worst = max(outages, key=lambda row: row.failed_share or 0.0)
+        yield f"{label} ({worst.failed_share:.0%} of requests)" if worst.is_partial else label
 
 
 def reset_line(survey: LabSurvey) -> str:
@@ -86,31 +99,31 @@ def reset_line(survey: LabSurvey) -> str:
         return f"{start} between rounds replaces the services, pods and volumes that it has made."
     if survey.reset_method is ResetMethod.RESTART:
         return f"{start} between rounds restarts the running services, except any with data in a tmpfs."
+    if survey.repairs:
+        return f"{start} restarts only what a fault has left broken."
     return f"{start} restarts nothing between rounds, because {survey.reason}."
 
 
 def first_few(names: Sequence[str]) -> str:
-    shown = _printable(", ".join(names[:_NAMES_SHOWN]))
+    shown = printable(", ".join(names[:_NAMES_SHOWN]))
     others = len(names) - _NAMES_SHOWN
     return f"{shown} and {others} more" if others > 0 else shown
 
 
 def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
-    """Yield the sentences of the sweep's summary, such as its single points of failure."""
+    """Yield the sentences of the sweep's summary. What a user is least likely to know comes first."""
     rows = result.rows
     judged = [row for row in rows if row.outcome not in (Outcome.SKIPPED, Outcome.NOT_JUDGED)]
-    points = single_points_of_failure(rows)
-    if points:
-        yield f"Single points of failure (no failover within {hold_s:g} s): {', '.join(points)}"
-    for row in rows:
-        if row.outcome is Outcome.BROKEN:
-            yield f"The lab never recovered from {row.experiment}."
-    if len(judged) < len(rows) or not rows:
-        yield f"{len(judged)} of {len(rows)} faults were judged."
+    yield from _failures(rows, hold_s)
+    # A fault that runs only on request is not missing.
+    wanted = [row for row in rows if not row.experiment.is_unrequested]
+    if len(judged) < len(wanted) or not wanted:
+        yield f"{len(judged)} of {len(wanted)} faults were judged."
     if result.final_problem:
-        yield f"The lab worked before the sweep, and does not work now: {_printable(result.final_problem)}"
+        yield f"The lab worked before the sweep, and does not work now: {printable(result.final_problem)}"
     if result.repair_command:
         yield f"To fix it, run {result.repair_command}."
+    yield from _left_untested(result)
     yield from _differences_from_a_fresh_lab(result)
     if result.possible_jobs:
         yield (
@@ -127,6 +140,41 @@ def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
         yield "No fault caused an outage."
 
 
+def _failures(rows: Sequence[Row], hold_s: float) -> Iterator[str]:
+    for row in rows:
+        if row.outcome is Outcome.BROKEN:
+            cure = f" Restarting {row.culprit} cured it." if row.culprit else ""
+            yield f"The lab never recovered from {row.experiment}.{cure}"
+    yield from _exits(rows)
+    if points := list(_with_shares(rows)):
+        yield f"Single points of failure (no failover within {hold_s:g} s): {', '.join(points)}"
+    for row in rows:
+        if row.outcome is Outcome.DOWN and not _is_outage(row):
+            yield f"Requests failed only after the restore of {row.experiment}."
+
+
+def _left_untested(result: SweepResult) -> Iterator[str]:
+    if result.command_for_rest:
+        yield f"Then sweep the remaining faults: {result.command_for_rest}"
+    if result.pods_left_out:
+        yield (
+            f"Pods of operators and DaemonSets were left out: {', '.join(result.pods_left_out)}. "
+            f"To sweep them, add: {shlex.join(result.pod_arguments)}"
+        )
+    if result.drill_command:
+        yield f"Without kills, reconnection was not tested. To test it: {result.drill_command}"
+
+
+def _exits(rows: Sequence[Row]) -> Iterator[str]:
+    """Yield a sentence for each way in which a service exited, with the faults that caused it."""
+    faults_by_exit: dict[str, list[str]] = {}
+    for row in rows:
+        for text in row.exits:
+            faults_by_exit.setdefault(text, []).append(str(row.experiment))
+    for text, faults in faults_by_exit.items():
+        yield f"{text} because of {', '.join(faults)}."
+
+
 def _differences_from_a_fresh_lab(result: SweepResult) -> Iterator[str]:
     if result.presumed_jobs:
         yield (
@@ -138,14 +186,20 @@ def _differences_from_a_fresh_lab(result: SweepResult) -> Iterator[str]:
             f"These had exited, and did not run again: {', '.join(result.not_started)}. "
             f"If the lab lacks their work, run {command_to_run(result.not_started)}."
         )
-    for service, files in result.unread_edits:
-        restart = result.system.restart_command([service])
+    yield from edit_lines(result.unread_edits, result.edited_code, result.system)
+
+
+def edit_lines(
+    unread: Sequence[tuple[str, Sequence[str]]], edited_code: Mapping[str, Sequence[str]], system: System
+) -> Iterator[str]:
+    """Yield a sentence for each service that may not have read its mounted files or its edited code."""
+    for service, files in unread:
         yield (
             f"{first_few(files)} had changed since {service} started. "
-            f"If that is an edit that it must read, run {restart}."
+            f"If that is an edit that it must read, run {system.restart_command([service])}."
         )
-    if result.edited_code:
-        yield f"Warning: {edit_warning(result.edited_code)}."
+    if edited_code:
+        yield f"Warning: {edit_warning(edited_code)}."
 
 
 def summary_lines(result: SweepResult, hold_s: float) -> Iterator[str]:
@@ -153,7 +207,7 @@ def summary_lines(result: SweepResult, hold_s: float) -> Iterator[str]:
     yield from findings(result, hold_s)
     unexpected = [row for row in result.rows if row.outcome is Outcome.DOWN and not row.passes]
     if unexpected:
-        flags = [f"--expect {label}" for label in single_points_of_failure(unexpected)]
+        flags = dict.fromkeys(f"--expect {row.experiment.label}" for row in unexpected)
         yield f"To accept these outages, add: {' '.join(flags)}"
     if result.command_for_more:
         yield f"Some faults run only on request. To include them: {result.command_for_more}"
@@ -166,9 +220,12 @@ def sweep_json(result: SweepResult) -> dict[str, Any]:
         "singlePointsOfFailure": single_points_of_failure(result.rows),
         "faults": [_row_json(row) for row in result.rows],
         "betweenRounds": {"action": result.survey.reset_method.value, "reason": reset_line(result.survey)},
-        "intervals": [asdict(interval) for interval in result.intervals],
+        "intervals": [
+            {"name": one.name, "requests": one.requests, "failed": one.failed} for one in result.intervals
+        ],
         "problemAfterSweep": result.final_problem or None,
         "possibleJobs": list(result.possible_jobs),
+        "podsLeftOut": list(result.pods_left_out),
     }
 
 
@@ -188,6 +245,9 @@ def _row_json(row: Row) -> dict[str, Any]:
         "notes": list(row.all_notes),
         "pod": row.experiment.pod or None,
         "olderData": list(row.carried_data),
+        "failedShare": row.failed_share,
+        "exits": list(row.exits),
+        "culprit": row.culprit or None,
     }
 
 
@@ -219,7 +279,7 @@ def latency_text(seconds: float | None) -> str:
     return "-" if seconds is None else f"{seconds * 1000:.0f} ms"
 
 
-def _printable(text: str) -> str:
+def printable(text: str) -> str:
     """Replace control characters with spaces.
 
     A command's output may have control characters, which a terminal obeys.

@@ -43,6 +43,7 @@ class LabFacts:
         obstacles: The reasons why replacing all containers and pods would not give a fresh lab.
         network_owners: For each sidecar of an attachment, the service whose network it uses.
         mentioned_names: For each service of an attachment, the host names in its command and environment.
+        commands: Each service's entrypoint and arguments. They may hold secrets.
     """
 
     services: Sequence[Service] = ()
@@ -57,6 +58,7 @@ class LabFacts:
     obstacles: list[str] = field(default_factory=list)
     network_owners: dict[str, str] = field(default_factory=dict)
     mentioned_names: dict[str, set[str]] = field(default_factory=dict)
+    commands: dict[str, tuple[str, ...]] = field(default_factory=dict, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,11 +68,13 @@ class LabSurvey:
     Attributes:
         reason: Why the sweep may not delete and recreate the lab's services.
         carried_data: Descriptions of the data that survives a round, and may still reflect a failover.
+        repairs: Nothing is reset, but what a fault has left broken is restarted.
     """
 
     reset_method: ResetMethod = ResetMethod.DISCARD
     reason: str = ""
     carried_data: tuple[str, ...] = ()
+    repairs: bool = False
 
 
 def survey_of(facts: LabFacts, *, may_restart: bool) -> LabSurvey:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
+from operator import attrgetter
 from pathlib import Path
 
 from forge.api import Lab
@@ -30,20 +31,34 @@ from forge.errors import ForgeError
 from forge.host.mount_writes import MountWatch
 from forge.plan.faults import FaultTarget
 from forge.plan.folders import writable_sources
+from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.lifetimes import completed_services
 from forge.plan.reports.run import RunOutcome
-from forge.plan.reports.status import Health
 from forge.plan.values import Key, Phase, Plan
 from forge.spec.lifetime import Lifetime
+from forge.stack.pod_containers import workload_of
 from forge.sweep import discard
-from forge.sweep.error_lines import last_errors
+from forge.sweep.callers import Part
+from forge.sweep.error_lines import ServiceLog
+from forge.sweep.health import Restart
+from forge.sweep.parts import part_of_service, part_of_workload
 from forge.sweep.reset import LabFacts, LabSurvey, ResetMethod, survey_of
 from forge.sweep.stale_lab import failed_services_error
 from forge.sweep.survey import NewerFiles, admit, find_facts, images_with_mounted_edits, newer_files
-from forge.sweep.workloads import lasting_volumes, list_items, running_workloads, setup_obstacles
+from forge.sweep.workloads import (
+    lasting_volumes,
+    list_items,
+    lone_pods,
+    namespaces_of,
+    pod_restarts,
+    running_workloads,
+    setup_obstacles,
+)
 
 _LOG_TAIL = 1000
+_SEARCHED_LINES = 20_000
+"""How much of a log is searched for errors. A server may log a stack trace for each failed request."""
 _POLL_S = 0.3
 _STAY_UP_S = 0.5
 """The seconds that a server without a readiness probe must stay up after a sweep has recreated it.
@@ -56,13 +71,22 @@ class Rounds:
     """Starts the lab of a sweep, and resets it between faults.
 
     Attributes:
+        command: `sweep` or `drill`, for messages.
         facts: The observations that decide whether the lab may be reset.
         kept_images: The images that are not built again, because only mounted files have changed.
         is_halted: True while the sweep has ended services for a reset, and has not started them again yet.
     """
 
-    def __init__(self, located: labs.LocatedLab, options: RunOptions, *, may_restart: bool = False) -> None:
+    def __init__(
+        self,
+        located: labs.LocatedLab,
+        options: RunOptions,
+        *,
+        may_restart: bool = False,
+        command: str = "sweep",
+    ) -> None:
         self.located = located
+        self.command = command
         self._may_restart = may_restart
         self._began = time.time()
         self._runner = Runner(located, replace(options, repeats_one_offs=False))
@@ -70,6 +94,7 @@ class Rounds:
         self._mounts: dict[str, MountWatch] = {}
         self.kept_images: frozenset[Key] = frozenset()
         self._workloads: list[FaultTarget] = []
+        self._targets: dict[str, FaultTarget] = {}  # of the workloads that `parts` has listed
         self.lab = Lab(located, timeline=self._timeline)
         self.facts = LabFacts()
         self._running: set[str] = set()  # at the baseline
@@ -247,8 +272,89 @@ class Rounds:
         self._runner.apply(partial(services.restart, self.located, names))
         self.is_halted = False
 
+    def is_disposable(self) -> bool:
+        """Whether a sweep would discard this lab between rounds, so that a restart can lose nothing."""
+        self._look_at_mounts()
+        return self.survey.reset_method is ResetMethod.DISCARD
+
+    def replica_names(self) -> dict[str, str]:
+        """Return the name of the Compose service for each of its replicas."""
+        names: dict[str, str] = {}
+        for project in self.located.load().compose_projects:
+            for service, replicas in project.replicas.items():
+                names.update(dict.fromkeys(replicas, service))
+        return names
+
+    def parts(self) -> list[Part]:
+        """Describe the services and workloads that ran at the baseline. Jobs are not among them."""
+        replica_of = self.replica_names()
+        facts = self.facts
+        found = []
+        for service in facts.services:
+            name = service.name
+            if name in self._running:
+                # A restart of a container also restarts the sidecars that use its network.
+                sharers = [name, *(one for one, owner in facts.network_owners.items() if owner == name)]
+                tmpfs = next((facts.tmpfs[one] for one in sharers if one in facts.tmpfs), "")
+                found.append(
+                    part_of_service(service, replica_of.get(name, name), facts.commands[name], tmpfs)
+                )
+        items = list_items(self.lab) if self.lab.spec().clusters else ()
+        workloads = running_workloads(self.lab, items)
+        for cluster in (item for item in items if item.kind == "cluster"):
+            pods = lone_pods(self.lab, cluster, namespaces_of(cluster, items))
+            workloads += [pod for pod in pods if workload_of(pod.manifest)[0] != "DaemonSet"]
+        for workload in workloads:
+            is_ours = workload.is_in_own_cluster or self.system.traits.kills_on_nodes
+            self._targets[str(workload.target)] = workload.target
+            found.append(part_of_workload(workload, may_replace_pods=is_ours))
+        return found
+
+    def restart_parts(self, names: Sequence[str]) -> Collection[str]:
+        """Restart services, and replace the pods of workloads. Return the services that changed address."""
+        workloads = [self._targets[name] for name in names if name in self._targets]
+        if workloads:
+            self.lab.note(f"the {self.command} replaces pods")
+            self._runner.change(partial(discard.replace_pods, self.located, workloads))
+        own_services = [name for name in names if name not in self._targets]
+        return self._restart_services(own_services) if own_services else ()
+
+    def _restart_services(self, names: Sequence[str]) -> Collection[str]:
+        try:
+            self.restart(names)
+        finally:
+            self.is_halted = False
+            self._timeline.find_crashes(report=False)
+        return ()
+
+    def restart_command(self, names: Sequence[str]) -> str:
+        """Return the commands with which the user restarts these services or workloads, in backticks."""
+        own_services = [name for name in names if name not in self._targets]
+        commands = [self.system.restart_command(own_services)] if own_services else []
+        for target in (self._targets[name] for name in names if name in self._targets):
+            rollout = f"-n {target.namespace} rollout restart {target.kind.lower()}/{target.name}"
+            commands.append(f"`praxis-forge cluster kubectl {target.cluster} -- {rollout}`")
+        return " and ".join(commands)
+
+    def has_lost_a_server(self) -> bool:
+        """Whether a service that ran at the baseline has exited. This is much quicker than a status."""
+        return bool(self._running) and not self._running <= self.services_in(Phase.RUNNING, Phase.STARTING)
+
+    def policy_restarts(self) -> list[Restart]:
+        """Return the last start of each service, and each pod's container, that has crashed and restarts."""
+        found = []
+        for row in self.lab.status().rows:
+            live = row.live
+            is_due = live is not None and live.phase is Phase.STARTING
+            if row.key.kind == "service" and live is not None and (live.restarts or is_due):
+                found.append(Restart(live.started_at or 0.0, is_due))
+            for workload in row.workloads:
+                if workload.restarts:
+                    found += pod_restarts(self.lab, workload)
+        return found
+
     def _note_halt(self) -> None:
-        self.lab.note("the sweep restarts services")
+        self.lab.note(f"the {self.command} restarts services")
         self.is_halted = True
         self._timeline.forget_runs()
 
@@ -269,31 +375,34 @@ class Rounds:
             return "`praxis-forge stop`, and then `praxis-forge start`"
         return self.system.restart_command(ended or self.servers)
 
-    def last_errors(self, since: float) -> list[str]:
-        """Return the last error lines that services logged after the Unix time *since*, with secrets masked.
+    def logs_since(
+        self, since: float, restored_at: float, names: Collection[str] = ()
+    ) -> dict[str, ServiceLog]:
+        """Return what all services, and the workloads among *names*, have logged since a Unix time.
 
-        If any service is down or unhealthy, only those services count. The list is empty if the logs cannot
-        be read.
+        Secrets are masked. The result is empty if the logs cannot be read.
         """
+        lines: dict[str, list[LogLine]] = {}
         try:
-            down = {name for name, run in services.service_runs(self.located).items() if run.is_dead}
-            down.update(
-                row.key.name
-                for row in self.lab.status().rows
-                if row.key.kind == "service" and row.health is Health.UNHEALTHY
-            )
-            request = LogRequest(tail=_LOG_TAIL, since=since, only_services=True)
-            lines = LabLogs(self.located, request).stored()
+            request = LogRequest(tail=_SEARCHED_LINES, since=since, only_services=True)
+            for line in LabLogs(self.located, request).stored():
+                lines.setdefault(line.service, []).append(line)
+            for name in filter(lambda name: "/" in name, names):
+                pods = replace(request, names=(name,), only_services=False)
+                # The sort keeps the lines of each pod's stack traces together.
+                lines[name] = sorted(LabLogs(self.located, pods).stored(), key=attrgetter("service"))
             masker = Masker()
             masker.learn(all_secrets(self.located, skip_unreachable=True))
-        # The log lines only explain a broken row. If they cannot be read, the row is still right without
-        # them.
+        # The log lines only explain a finding, which is still right without them.
         except ForgeError:
-            return []
-        logs: dict[str, list[str]] = {name: [] for name in down}
-        for line in lines:
-            logs.setdefault(line.service, []).append(line.text)
-        return last_errors({name: masker.log(texts).split("\n") for name, texts in logs.items()}, down)
+            return {}
+        logs = {}
+        for name, own in lines.items():
+            ordered = sorted(own, key=lambda line: line.at >= restored_at)
+            masked = masker.log(line.text for line in ordered).split("\n")
+            later = sum(line.at >= restored_at for line in own)
+            logs[name] = ServiceLog(masked, max(0, len(masked) - later))
+        return logs
 
     def name_next_fault(self, name: str) -> None:
         """Set the name under which the report's timeline shows the next fault, to match the table's row."""

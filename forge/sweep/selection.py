@@ -8,7 +8,8 @@ from fnmatch import fnmatchcase
 
 from forge.api import fault_kinds
 from forge.errors import UsageError
-from forge.plan.faults import TargetType
+from forge.plan.faults import FaultMode, TargetType
+from forge.sweep.probe_times import ProbeHold
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +48,9 @@ class Experiment:
             and commands, and for all clusters.
         opt_in: Set if the experiment runs only when an argument names its fault, as `kill:*` does.
         peer: The other side of a network fault between pods.
+        probe_hold: The hold that the readiness probe of the target's pods needs.
+        kind_to_name: Set for a type of target that a sweep leaves out unless an argument names the type, as
+            `dev/pod/*` does, or the target itself.
     """
 
     fault: str
@@ -61,6 +65,8 @@ class Experiment:
     program: str = field(default="", repr=False)
     opt_in: OptIn | None = None
     peer: str = ""
+    probe_hold: ProbeHold = field(default_factory=ProbeHold)
+    kind_to_name: str = ""
 
     def __str__(self) -> str:
         return f"{self.fault}:{self.label}"
@@ -74,6 +80,31 @@ class Experiment:
             cluster, _namespace, kind, name = parts
             names.add(f"{cluster}/{kind}/{name}")
         return names
+
+    @property
+    def is_unrequested(self) -> bool:
+        """Whether the experiment is skipped only because no argument asks for it."""
+        return self.opt_in is not None and self.skip_reason == self.opt_in.reason
+
+    def hold_s(self, usual_s: float, *, is_chosen: bool) -> float:
+        """Return how long the fault lasts. *is_chosen* says that the user has passed `--hold`."""
+        return usual_s if is_chosen else max(usual_s, self.probe_hold.default_s)
+
+    @property
+    def is_extra(self) -> bool:
+        """Whether arguments such as `'*'` and `'kill:*'` leave this experiment out, without a row."""
+        return bool(self.kind_to_name) or self.fault == FaultMode.REFUSE
+
+    def is_asked_for(self, argument: str, possible: Sequence[Experiment]) -> bool:
+        """Whether an argument names this extra experiment's fault or type of target, as it must."""
+        fault, _, target = argument.rpartition(":")
+        if not self.matches(argument) or (self.fault == FaultMode.REFUSE and fault != self.fault):
+            return False
+        if not self.kind_to_name:
+            return True
+        is_named = target in self.names or self.kind_to_name in target.split("/")[:-1]
+        # A service or a namespace may have the same name, and the argument then keeps that meaning.
+        return is_named and not any(other.matches(argument) for other in possible if not other.kind_to_name)
 
     def is_named_exactly(self, arguments: Sequence[str]) -> bool:
         """Return True if a command-line argument is exactly this experiment's `FAULT:TARGET`.
@@ -121,6 +152,7 @@ def select(
     for pattern in (*only, *skipped, *expected):
         if not any(experiment.matches(pattern) for experiment in possible):
             raise _no_match(pattern, possible)
+    possible = with_asked_extras(possible, only)
     order = _order()
     selected = []
     for experiment in sorted(possible, key=lambda one: order.index(one.fault)):
@@ -143,11 +175,34 @@ def select(
     return selected
 
 
+def with_asked_extras(possible: Sequence[Experiment], only: Sequence[str]) -> list[Experiment]:
+    """Return the experiments without the extra ones that no argument asks for."""
+    return [
+        experiment
+        for experiment in possible
+        if not experiment.is_extra or any(experiment.is_asked_for(argument, possible) for argument in only)
+    ]
+
+
+def pods_left_out(possible: Sequence[Experiment], only: Sequence[str], skipped: Sequence[str]) -> list[str]:
+    """Return the pods that the arguments select, but that a sweep leaves out because they must be named."""
+    chosen = {experiment.target for experiment in with_asked_extras(possible, only)}
+    pods = []
+    for experiment in possible:
+        is_selected = any(map(experiment.matches, only or ["*"])) and not any(
+            map(experiment.matches, skipped)
+        )
+        if experiment.kind_to_name == "pod" and is_selected and experiment.target not in chosen:
+            pods.append(experiment.target)
+    return list(dict.fromkeys(pods))
+
+
 def requests_for_more(
     possible: Sequence[Experiment], only: Sequence[str], skipped: Sequence[str]
 ) -> list[str]:
     """Return the arguments that would add the opt-in faults of the selected targets, such as `kill:*`."""
     arguments = []
+    possible = with_asked_extras(possible, only)
     for experiment in possible:
         opt_in = experiment.opt_in
         if opt_in is None or not experiment.awaits_request(only, possible):

@@ -16,10 +16,9 @@ from forge.host.source_folders import is_in_a_database
 from forge.host.written_files import is_scratch
 from forge.plan.build_inputs import edited_images_in_use
 from forge.plan.deletion_policy import DeletionPolicy
-from forge.plan.editor_files import is_editor_file
 from forge.plan.lifetimes import completed_services
 from forge.plan.resources import ImageResource
-from forge.plan.source_files import is_database_file
+from forge.plan.source_files import is_written_by_programs
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Key, Phase, RecordPhase
 from forge.spec.lifetime import Lifetime
@@ -48,6 +47,7 @@ def find_facts(prepared: PreparedPlan) -> LabFacts:
     programs = {key: live for key, live in observed.items() if key.kind == "service" or key.traits.is_cluster}
     facts = LabFacts(spec.services, [*written_volumes(spec.services, observed), *sorted(programs)])
     for service in spec.services:
+        facts.commands[service.name] = (*(service.entrypoint or ()), *service.arguments)
         if path := data_in_memory(service, spec.volumes):
             facts.tmpfs[service.name] = path
     for key, live in programs.items():
@@ -184,7 +184,7 @@ def newer_files(
 ) -> Iterator[NewerFiles]:
     """Yield, for each of a service's bind mounts, the files that changed after the Unix time *started_at*.
 
-    Database files and editors' swap files are ignored. Nothing is yielded for a service with
+    Logs, database files and swap files are ignored. Nothing is yielded for a service with
     `restartOnChange: []`, which reloads its files by itself.
 
     Args:
@@ -205,8 +205,9 @@ def newer_files(
     for path, target in mounts.items():
         names = []
         for file in changed_files(path, started_at):
-            is_data = holds_data(file, target if path in written else "") or is_database_file(file.name)
-            if not is_editor_file(file.name) and not is_data and not is_in_a_database(file, path):
+            is_data = holds_data(file, target if path in written else "")
+            is_by_product = is_written_by_programs(file.name) or file.name in (".keep", ".gitkeep")
+            if not is_by_product and not is_data and not is_in_a_database(file, path):
                 names.append(file.name)
         if names:
             yield NewerFiles(service.name, names, are_edits=path not in written)

@@ -11,19 +11,23 @@ from forge.app.faults.kind import FaultKind
 from forge.app.faults.workloads import ANY_POD, replicas
 from forge.app.systems.base import OWN_LAB, Traits
 from forge.app.user_folders import user_folders
-from forge.plan.faults import KINDS, FaultMode, TargetType
+from forge.plan.faults import KINDS, POD, FaultMode, TargetType
 from forge.plan.values import Phase
 from forge.spec.lifetime import Lifetime
 from forge.spec.model import Cluster
 from forge.spec.services import NamedVolume, Service
+from forge.sweep.probe_times import probe_hold
 from forge.sweep.selection import Experiment, OptIn
 from forge.sweep.survey import data_in_memory
 from forge.sweep.workloads import (
     Workload,
     list_items,
+    lone_pods,
     loss_when_scaled_down,
     loss_with_memory,
     loss_with_pod,
+    namespaces_of,
+    pod_spec,
     running_workloads,
 )
 
@@ -68,7 +72,7 @@ def list_experiments(
             continue
         own = [workload for workload in workloads if workload.target.cluster == cluster.name]
         is_reachable = cluster.on_lab_network or has_nodes(cluster.name)
-        for workload in own:
+        for workload in (*own, *lone_pods(lab, cluster, namespaces_of(cluster, items))):
             experiments += _of_workload(workload, has_nodes=is_reachable, is_users_own=traits.kills_on_nodes)
             if is_reachable and (lab.runtime != "embedded" or not cluster.on_lab_network):
                 experiments += _partitions_of_members(workload)
@@ -136,11 +140,11 @@ def _of_service(
 def _of_workload(
     workload: Workload, *, has_nodes: bool = False, is_users_own: bool = False
 ) -> Iterator[Experiment]:
-    if workload.target.kind not in KINDS:
+    if workload.target.kind not in (*KINDS, POD):
         return
     target = str(workload.target)
     count = replicas(workload.manifest)
-    containers = workload.manifest["spec"]["template"]["spec"]["containers"]
+    containers = pod_spec(workload.manifest)["containers"]
     program = repr([(one.get("image"), one.get("command"), one.get("args")) for one in containers])
     for kind in _kinds(TargetType.WORKLOAD):
         hits_one_pod = count > 1 and "pod" in kind.settings
@@ -156,7 +160,12 @@ def _of_workload(
         elif kind.ends_processes:
             skip_reason = (loss_with_pod if hits_one_pod else loss_when_scaled_down)(workload.manifest)
         whole = Experiment(kind.mode.value, target, target, skip_reason, program=program, opt_in=opt_in)
-        if not hits_one_pod:
+        # A pod that is deleted leaves its Service at once, but only a probe can notice one that hangs.
+        if hits_one_pod and kind.mode is FaultMode.PAUSE:
+            whole = replace(whole, probe_hold=probe_hold(workload.target.kind, pod_spec(workload.manifest)))
+        if workload.target.kind == POD:
+            yield replace(whole, kind_to_name="pod")
+        elif not hits_one_pod:
             yield whole
         elif workload.target.kind != "StatefulSet":
             yield replace(whole, pod=ANY_POD, pods=count, has_twin=True)

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from datetime import datetime
 
 from forge.api import Item, ItemHealth, Lab
 from forge.errors import Unhealthy
 from forge.host.written_files import is_scratch
-from forge.plan.faults import KINDS, FaultTarget, TargetType
+from forge.plan.faults import KINDS, POD, FaultTarget, TargetType
 from forge.plan.objects import Object
+from forge.plan.reports.status import WorkloadStatus
 from forge.plan.values import Recorded
 from forge.stack.helm.storage import hook_programs, last_revisions
+from forge.stack.pod_containers import SYSTEM_NAMESPACES, containers_of, workload_of
+from forge.sweep.health import Restart
 
 _WITH_PODS = (*KINDS, "DaemonSet")
 _ALWAYS_READ_ONLY = ("configMap", "secret", "projected", "downwardAPI", "image")
@@ -21,7 +25,7 @@ _READ_S = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """A Deployment, StatefulSet, ReplicaSet or DaemonSet that a sweep found running.
+    """A Deployment, StatefulSet, ReplicaSet, DaemonSet or single pod that a sweep found running.
 
     Attributes:
         is_in_own_cluster: True if Forge created the workload's cluster.
@@ -61,6 +65,48 @@ def running_workloads(lab: Lab, items: Sequence[Item]) -> list[Workload]:
             ):
                 found.append(Workload(target, manifest, cluster.on_lab_network))
     return found
+
+
+def lone_pods(lab: Lab, cluster: Item, namespaces: Collection[str]) -> list[Workload]:
+    """List a cluster's running pods that no Deployment, StatefulSet or Job owns, as an operator's."""
+    found = []
+    for namespace in sorted(set(namespaces).difference(SYSTEM_NAMESPACES)):
+        for pod in lab.objects(cluster.name, "pods", namespace=namespace):
+            kind, _ = workload_of(pod)
+            is_running = (pod.get("status") or {}).get("phase") == "Running"
+            if is_running and kind not in (*KINDS, "Job", "Node"):
+                target = FaultTarget(
+                    TargetType.WORKLOAD, pod["metadata"]["name"], cluster.name, POD, namespace
+                )
+                found.append(Workload(target, pod, cluster.on_lab_network))
+    return found
+
+
+def namespaces_of(cluster: Item, items: Sequence[Item]) -> set[str]:
+    """Return the namespaces in which a cluster has objects of the user's."""
+    return {item.id.split("/")[1] for item in items if item.parent == cluster.id and not item.system}
+
+
+def pod_restarts(lab: Lab, workload: WorkloadStatus) -> list[Restart]:
+    """Return the last start of each container of a workload that the kubelet has restarted."""
+    ref = workload.ref
+    found = []
+    for pod in lab.objects(workload.cluster, "pods", namespace=ref.namespace):
+        if (ref.kind, ref.name) not in (workload_of(pod), (POD, pod["metadata"]["name"])):
+            continue
+        for container in containers_of(workload.cluster, pod):
+            state = container.status.get("state") or {}
+            earlier = (container.status.get("lastState") or {}).get("terminated")
+            started = (state.get("running") or state.get("terminated") or earlier or {}).get("startedAt")
+            if container.restarts and started:
+                found.append(Restart(datetime.fromisoformat(started).timestamp(), not container.is_running))
+    return found
+
+
+def pod_spec(workload: Object) -> Object:
+    """Return the spec of a workload's pods, or that of a single pod."""
+    spec: Object = workload["spec"].get("template", workload)["spec"]
+    return spec
 
 
 def loss_when_scaled_down(workload: Object) -> str:
@@ -137,7 +183,7 @@ def _not_restarted(lab: Lab, cluster: str, step: Recorded) -> Iterator[str]:
 
 def _data_volumes(workload: Object) -> list[Object]:
     """Return the volumes that a workload's containers mount for writing, other than scratch folders."""
-    pod = workload["spec"]["template"]["spec"]
+    pod = pod_spec(workload)
     written = set()
     for container in pod["containers"]:
         for mount in container.get("volumeMounts") or ():

@@ -136,7 +136,7 @@ class SharedLab:
         if not system_of(self._located).traits.is_declared:
             # Forge does not restart the crashed containers of an attached project, so they are checked before
             # each test.
-            require_working(self._located)
+            require_working(self._located, self._say)
             if not self._is_ready and (faults := lab.fault.active()):
                 self._say(f"using the attachment as it is, with {', '.join(map(str, faults))}")
         elif not lab.is_up:

@@ -27,7 +27,7 @@ EXEMPT = {
     "app/environments.py:remove_orphans": "`gc`, which has no plan",
     "app/state_cleanup.py:delete_state": "Forge's own files, at the end of `down`",
     "app/reconcile/executor.py:_remove": "a kind's `remove`, which this test covers",
-    "cli/sweep.py:_clear_report": "the files of an earlier sweep",
+    "cli/fault_run.py:_clear_report": "the files of an earlier sweep or drill",
     "spec/schema.py": "a list",
     "stack/dependencies.py": "a list",
 }

@@ -7,10 +7,11 @@ command that the user can run.
 from __future__ import annotations
 
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 from forge.app.lab import LocatedLab
 from forge.app.status import status
+from forge.app.systems import system_of
 from forge.errors import Unhealthy
 from forge.plan.attachment import Attachment
 from forge.plan.values import PAUSED, Phase
@@ -22,13 +23,15 @@ _STARTING_S = 60.0
 """How long to wait for a container or workload that is still starting."""
 
 
-def require_working(lab: LocatedLab) -> None:
+def require_working(lab: LocatedLab, note: Callable[[str], None]) -> None:
     """Wait until the containers or workloads of an attached Compose project or kind cluster are ready.
 
     Raises Unhealthy FG0973 after a minute, or at once if one of them is paused or has ended, or if there are
     none. While any fault is active, those that are not ready are accepted, unless they have drifted.
     """
+    system_of(lab).require_selected()
     deadline = time.monotonic() + _STARTING_S
+    has_noted = False
     while True:
         found = status(lab, lambda _: None)
         attachment = lab.required_attachment()
@@ -45,6 +48,10 @@ def require_working(lab: LocatedLab) -> None:
             why = "\n".join(f"{row.key}: {'; '.join(problems_of(row))}" for row in broken)
             hint = _advice(attachment, paused, ended)
             raise Unhealthy("FG0973", f"{attachment} does not work", why=why, hint=hint, changed=False)
+        if not has_noted:
+            names = ", ".join(str(row.key) for row in broken)
+            note(f"warning: waiting up to {_STARTING_S:g} s until this is healthy: {names}")
+            has_noted = True
         time.sleep(_POLL_S)
 
 

@@ -11,10 +11,11 @@ from pathlib import Path
 
 from forge.app.attach.lookup import engine_of, looked_up, refresh
 from forge.app.lab import DIRECTORY, FILE, NAMED_LABS, LocatedLab
+from forge.app.systems import system_of
 from forge.errors import UsageError
 from forge.host.engine import Engine, compose_containers
 from forge.host.engine.compose_containers import FoundProject
-from forge.plan.attachment import Attachment
+from forge.plan.attachment import PROJECT_VARIABLE, Attachment
 from forge.state import attachments, lock
 from forge.state.model import State
 from forge.state.store import StateStore
@@ -40,10 +41,16 @@ def attach(
     may_mean_a_service = name is not None and not is_cluster and nearest.config.exists()
     _refuse_running_lab(folder, nearest, may_mean_a_service=may_mean_a_service)
     lab = LocatedLab(folder / FILE, attachments.state_dir_of(folder), nearest.options)
+    # As with Compose's `-p`, a name on the command line wins over the variable.
+    overruled = os.environ.get(PROJECT_VARIABLE, "") if name is not None and not is_cluster else ""
     earlier = lab.attachment
     if earlier is not None:
         if is_cluster != earlier.is_cluster or name not in (None, earlier.name):
             raise _refusal(f"this folder is attached to {earlier}", "run `praxis-forge detach` first")
+        if name is None:
+            system_of(lab).require_selected()
+        elif earlier.overruled_project != overruled:
+            attachments.write(lab.state_dir, replace(earlier, overruled_project=overruled))
         refresh(lab)
         return lab
 
@@ -54,7 +61,8 @@ def attach(
         projects = compose_containers.list_projects(engine)
         chosen = _chosen_project(projects, name, folder, may_mean_a_service=may_mean_a_service)
     with lab.locked(chosen, "praxis-forge attach", note, if_attached=True):
-        _record(lab, Attachment(chosen, "", str(folder), engine.runtime, engine.endpoint, is_cluster))
+        new = Attachment(chosen, "", str(folder), engine.runtime, engine.endpoint, is_cluster)
+        _record(lab, replace(new, overruled_project=overruled))
     return lab
 
 
@@ -158,7 +166,7 @@ def _chosen_project(
         )
         what = f"{count} started from {folder}"
     # With this variable, the user's own `docker compose` means another project than the folder's usual one.
-    selected = os.environ.get("COMPOSE_PROJECT_NAME", "") if name is None else ""
+    selected = os.environ.get(PROJECT_VARIABLE, "") if name is None else ""
     if len(matches) == 1 and selected in ("", matches[0].name):
         return matches[0].name
     if len(matches) == 1:

@@ -43,7 +43,9 @@ def lapse(fault: Fault, containers: Mapping[Key, ContainerInfo]) -> str:
     if container.id != hit.id:
         return f"the container of {key} was replaced"
     if _run_of(container) != hit and not _was_about_to_restart(fault, container):
-        return f"{key} was started again outside Forge"
+        # A start by hand sets the engine's count of restarts back to 0.
+        by_whom = "by its restart policy" if container.restarts else "outside Forge"
+        return f"{key} was started again {by_whom}"
     if fault.mode is FaultMode.PAUSE and not container.is_up:
         return f"{key} was stopped outside Forge"
     if fault.traffic and fault.traffic.paths and not fault.has_named_peers:

@@ -91,6 +91,13 @@ def mentioned_names(attachment: Attachment) -> dict[str, set[str]]:
     return {by_id[container_id]: mentioned for container_id, mentioned in found.items()}
 
 
+def commands(attachment: Attachment) -> dict[str, tuple[str, ...]]:
+    """Ask the engine for the command of each attached container. The words may hold secrets."""
+    names = {one.id: one.name for one in attachment.containers}
+    found = compose_containers.commands(engine_of(attachment), names) if names else {}
+    return {names[container_id]: words for container_id, words in found.items()}
+
+
 def _names_in_faults(lab: LocatedLab) -> set[str]:
     state = lab.store.read()
     names = set()

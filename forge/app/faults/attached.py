@@ -5,11 +5,10 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Collection, Mapping
-from contextlib import suppress
-from ipaddress import ip_address
 
 from forge.app.attach.container_runs import lapse, target_key, with_container
 from forge.app.attach.lookup import refresh
+from forge.app.attach.restart import start_order
 from forge.app.journal import Journal
 from forge.app.lab import LocatedLab
 from forge.app.readiness.services import ServiceTarget, await_service
@@ -72,7 +71,7 @@ class ContainerRestore:
         """
         before = self._attachment()
         results: dict[Key, bool | ForgeError] = {}
-        for fault in sorted(self._faults, key=lambda one: _start_order(one, before)):
+        for fault in sorted(self._faults, key=lambda one: start_order(before.container(one.target.name))):
             try:
                 results[fault.key] = self._resume(fault)
                 self._restart_sidecars(fault.key)
@@ -168,16 +167,3 @@ class ContainerRestore:
                 has_reported = True
             if context.cancel.wait(_POLL_S):
                 return
-
-
-def _start_order(fault: Fault, attachment: Attachment) -> tuple[bool, int]:
-    """Return the sort key that starts sidecars last, and other containers by their old addresses.
-
-    The engine gives each the lowest free address, so two containers would otherwise swap theirs.
-    """
-    container = attachment.container(fault.target.name)
-    if container is None:
-        return True, 0
-    with suppress(ValueError):
-        return False, int(ip_address(container.address))
-    return bool(container.network_owner), 0

@@ -76,6 +76,7 @@ def inject(  # noqa: PLR0913 - the options of every fault command
     _check_settings(kind, asked, duration_s)
     limit = Deadline(cancel, timeout_s)
     with locked_context(lab, command, listener, limit, grace_s, request) as context:
+        context.system.require_selected()
         for name in asked.names:
             _require_supported_target_type(kind, context, name)
         why_no_disk_faults = context.system.traits.why_no_disk_faults

@@ -5,6 +5,7 @@ Forge injects faults into these, and never creates or removes a part of them.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
@@ -16,7 +17,7 @@ from forge.app.systems.base import Traits, Wording
 from forge.host.engine import Engine, compose_containers
 from forge.host.engine.models import ContainerInfo
 from forge.plan.attached_lab import desired_resources
-from forge.plan.attachment import Attachment, why_no_network_fault
+from forge.plan.attachment import PROJECT_VARIABLE, Attachment, why_no_network_fault
 from forge.plan.faults import Fault
 from forge.plan.values import Desired, Key
 from forge.spec.redaction.origins import is_harmless_setting
@@ -68,6 +69,9 @@ class ComposeProject(_Attached):
         _TRAITS, why_kills_are_opt_in="a kill runs its entrypoint again on your data, so it must be asked for"
     )
 
+    def require_selected(self) -> None:
+        self._attachment.require_project(os.environ.get(PROJECT_VARIABLE, ""))
+
     def add_secrets(self, known: KnownValues) -> None:
         containers = self._attachment.containers
         if not containers:
@@ -75,8 +79,10 @@ class ComposeProject(_Attached):
         engine = Engine(self._attachment.runtime)
         variables, words = compose_containers.read_settings(engine, [one.id for one in containers])
         known.names.update(container.service for container in containers)
+        addresses = _published_addresses(self._attachment)
         for variable in variables:
-            if variable.is_from_image or is_harmless_setting(variable.name, variable.value):
+            is_public = variable.is_from_image or variable.value in addresses
+            if is_public or is_harmless_setting(variable.name, variable.value):
                 known.add_credentials(variable.name, variable.value)
             else:
                 known.add(variable.name, variable.value)
@@ -106,6 +112,9 @@ class KindCluster(_Attached):
         why_kills_are_opt_in="a kill replaces your pods, so it must be asked for",
     )
 
+    def require_selected(self) -> None:
+        pass
+
     def add_secrets(self, known: KnownValues) -> None:
         pass
 
@@ -117,6 +126,15 @@ class KindCluster(_Attached):
 
     def restart_command(self, services: Collection[str]) -> str:  # noqa: ARG002
         return "`kubectl rollout restart` for the workloads that do not work"
+
+
+def _published_addresses(attachment: Attachment) -> set[str]:
+    """Return the project's host ports as a variable may spell them. `docker ps` shows them to anyone."""
+    addresses: set[str] = set()
+    for container in attachment.containers:
+        for port in container.ports:
+            addresses.update((str(port.host), f"{port.bind}:{port.host}"))
+    return addresses
 
 
 def _add_arguments(known: KnownValues, words: Sequence[str]) -> None:

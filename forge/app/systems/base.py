@@ -66,6 +66,9 @@ class System(Protocol):
     def refresh(self) -> None:
         """Look up the containers or workloads again, if another tool may have replaced them."""
 
+    def require_selected(self) -> None:
+        """Raise UsageError if the user's shell means another system, so that no fault may be injected."""
+
     def found_resources(self) -> dict[Key, Desired] | None:
         """Return the resources that the last lookup found, or None if forge.yaml declares them."""
 
@@ -101,6 +104,9 @@ class OwnLab:
         return "this lab"
 
     def refresh(self) -> None:
+        pass
+
+    def require_selected(self) -> None:
         pass
 
     def found_resources(self) -> dict[Key, Desired] | None:

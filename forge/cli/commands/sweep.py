@@ -1,9 +1,10 @@
-"""The `fault sweep` command and its flags. forge/cli/sweep.py runs the sweep."""
+"""The `fault sweep` and `fault drill` commands and their flags. forge/cli/fault_run.py runs them."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 from typer import Argument, Option
 
@@ -11,11 +12,50 @@ from forge.cli.completion import names_of
 from forge.cli.options import LAB, TIMEOUT_S, GlobalFlags, Timeout, global_flags, seconds_option
 from forge.cli.session import session
 
+if TYPE_CHECKING:
+    from forge.app.lab import LocatedLab
+    from forge.sweep.rounds import Rounds
+
 _DAY_S = 86_400
+_HOLD_S = 5.0
+_REST_S = 2.0
+_RECOVERY_S = 30.0
+_REQUEST_TIMEOUT_S = 2.0
 
 
 def _time_option(text: str) -> Any:
     return seconds_option(text, least=0.001, most=_DAY_S)
+
+
+Url = Annotated[
+    str | None, Option("--url", metavar="URL", help="Request this URL. The final status must be 2xx.")
+]
+Headers = Annotated[
+    list[str] | None,
+    Option("--header", "-H", metavar="LINE", help="Send 'Name: value', or the lines of @FILE. Repeatable."),
+]
+Data = Annotated[
+    list[str] | None, Option("--data", "-d", metavar="DATA", help="POST this body, or @FILE, as curl does.")
+]
+BinaryData = Annotated[
+    list[str] | None, Option(metavar="DATA", help="Like --data, but keep the line ends of @FILE.")
+]
+Method = Annotated[
+    str | None, Option("--request", "-X", metavar="METHOD", help="Use this method. Default: GET or POST.")
+]
+Insecure = Annotated[bool, Option("--insecure", "-k", help="Do not verify the server's certificate.")]
+Command = Annotated[
+    str | None, Option(metavar="LINE", help="Run this shell command instead. It must exit with 0.")
+]
+Rest = Annotated[float, _time_option("Seconds without a failed request around each fault.")]
+Rate = Annotated[
+    float | None,
+    Option(min=0.5, max=100, metavar="N", help="Requests a second. Default: 10, or 4 with --command."),
+]
+ReportFolder = Annotated[
+    Path | None,
+    Option(metavar="DIR", help="Where the timeline, JSON and JUnit go. Default: a temporary directory."),
+]
 
 
 @global_flags(*LAB, "runtime", "output", "lock_timeout")
@@ -30,31 +70,13 @@ def sweep(
             autocompletion=names_of("service", "cluster"),
         ),
     ] = None,
-    url: Annotated[
-        str | None, Option("--url", metavar="URL", help="Request this URL. The final status must be 2xx.")
-    ] = None,
-    header: Annotated[
-        list[str] | None,
-        Option(
-            "--header", "-H", metavar="LINE", help="Send 'Name: value', or the lines of @FILE. Repeatable."
-        ),
-    ] = None,
-    data: Annotated[
-        list[str] | None,
-        Option("--data", "-d", metavar="DATA", help="POST this body, or @FILE, as curl does."),
-    ] = None,
-    data_binary: Annotated[
-        list[str] | None, Option(metavar="DATA", help="Like --data, but keep the line ends of @FILE.")
-    ] = None,
-    method: Annotated[
-        str | None, Option("--request", "-X", metavar="METHOD", help="Use this method. Default: GET or POST.")
-    ] = None,
-    insecure: Annotated[
-        bool, Option("--insecure", "-k", help="Do not verify the server's certificate.")
-    ] = False,
-    command: Annotated[
-        str | None, Option(metavar="LINE", help="Run this shell command instead. It must exit with 0.")
-    ] = None,
+    url: Url = None,
+    header: Headers = None,
+    data: Data = None,
+    data_binary: BinaryData = None,
+    method: Method = None,
+    insecure: Insecure = False,
+    command: Command = None,
     expect: Annotated[
         list[str] | None, Option(metavar="[FAULT:]NAME", help="Accept this outage. Repeatable.")
     ] = None,
@@ -68,25 +90,27 @@ def sweep(
         bool,
         Option("--ignore-edits", help="Sweep a process whose code was edited as it is, without a restart."),
     ] = False,
-    hold: Annotated[float, _time_option("Seconds for which each fault lasts.")] = 5.0,
-    rest: Annotated[float, _time_option("Seconds without a failed request around each fault.")] = 2.0,
-    recovery: Annotated[float, _time_option("Seconds for a recovery, and for a proxy's cooldown.")] = 30.0,
-    request_timeout: Annotated[float, _time_option("Seconds after which a request has failed.")] = 2.0,
-    rate: Annotated[
+    hold: Annotated[
         float | None,
-        Option(min=0.5, max=100, metavar="N", help="Requests a second. Default: 10, or 4 with --command."),
+        _time_option("Seconds for which each fault lasts. Default: 5, or as a readiness probe needs."),
     ] = None,
-    report: Annotated[
-        Path | None,
-        Option(metavar="DIR", help="Where the timeline, JSON and JUnit go. Default: a temporary directory."),
-    ] = None,
+    rest: Rest = _REST_S,
+    recovery: Annotated[
+        float, _time_option("Seconds for a recovery, and for a proxy's cooldown.")
+    ] = _RECOVERY_S,
+    request_timeout: Annotated[
+        float, _time_option("Seconds after which a request has failed.")
+    ] = _REQUEST_TIMEOUT_S,
+    rate: Rate = None,
+    report: ReportFolder = None,
     timeout: Timeout = TIMEOUT_S,
 ) -> None:
     """Find single points of failure, without writing a test.
 
     Pauses, partitions and kills each service, workload and cluster in turn while it sends requests. A
     killed service runs its entrypoint again. Without --restart, only a lab that the sweep made itself is
-    reset between faults. After `attach`, it kills only if an argument such as 'kill:*' asks for that. Exits
+    reset between faults. After `attach`, it kills only if an argument such as 'kill:*' asks for that, and
+    --restart restarts only what a fault has left broken. Exits
     with 6 after an outage that is not expected, or if the lab does not recover.
 
     \b
@@ -95,29 +119,151 @@ def sweep(
       praxis-forge fault sweep --url https://web/cart -k -H @headers.txt -d item=1
       praxis-forge fault sweep --command ./check.sh --hold 30s --expect proxy
     """
-    from forge.app.run_options import RunOptions
-    from forge.cli import sweep as use_case
-    from forge.sweep.attached_rounds import AttachedRounds
+    from forge.cli.fault_run import RunFlags
+    from forge.cli.sweep import SweepRun
     from forge.sweep.curl_flags import request_shape
-    from forge.sweep.rounds import Rounds
-    from forge.sweep.run import Timing
+    from forge.sweep.waits import Timing
 
     with session(flags) as (located, console):
-        options = use_case.SweepOptions(
+        timing = Timing(
+            hold or _HOLD_S, rest, recovery, _rate(rate, command), is_hold_chosen=hold is not None
+        )
+        given = {
+            "--hold": hold,
+            "--request-timeout": request_timeout if request_timeout != _REQUEST_TIMEOUT_S else None,
+        }
+        run_flags = RunFlags(
             url=url,
             command=command,
             shape=request_shape(method, header or (), data or (), data_binary or (), insecure=insecure),
             only=names or (),
             skipped=skip or (),
             expected=expect or (),
-            timing=Timing(hold, rest, recovery, rate or (4 if command else 10)),
+            timing=timing,
             request_timeout_s=request_timeout,
             report=report,
             ignores_edits=ignore_edits,
+            may_restart=restart,
+            repeated=_repeated(
+                given, rest, recovery, rate, {"--restart": restart, "--ignore-edits": ignore_edits}
+            ),
         )
-        if restart:
-            located.refuse_attachment("restart services between faults")
-        rounds_type = AttachedRounds if located.is_attached else Rounds
-        rounds = rounds_type(located, RunOptions(timeout_s=timeout), may_restart=restart)
+        rounds = _rounds(located, timeout, "sweep", may_restart=restart)
         with rounds.lab:
-            use_case.sweep(rounds, console, options)
+            SweepRun(rounds, console, run_flags).run()
+
+
+@global_flags(*LAB, "runtime", "output", "lock_timeout")
+def drill(
+    flags: GlobalFlags,
+    *,
+    names: Annotated[
+        list[str] | None,
+        Argument(
+            metavar="NAME",
+            help="Only these targets, such as db or 'cache*'. A member of a replicated store must be named.",
+            autocompletion=names_of("service"),
+        ),
+    ] = None,
+    url: Url = None,
+    header: Headers = None,
+    data: Data = None,
+    data_binary: BinaryData = None,
+    method: Method = None,
+    insecure: Insecure = False,
+    command: Annotated[
+        str | None,
+        Option(metavar="LINE", help="Run this smoke test instead, one at a time. It must exit with 0."),
+    ] = None,
+    skip: Annotated[
+        list[str] | None, Option(metavar="NAME", help="Leave these targets out. Repeatable.")
+    ] = None,
+    restart: Annotated[
+        bool,
+        Option("--restart", help="After a finding, restart the suspects to find the culprit, and go on."),
+    ] = False,
+    ignore_edits: Annotated[
+        bool, Option("--ignore-edits", help="Drill even if a process runs code that has since been edited.")
+    ] = False,
+    hold: Annotated[float, _time_option("Seconds for which each refusal lasts.")] = _HOLD_S,
+    rest: Rest = _REST_S,
+    recovery: Annotated[
+        float, _time_option("Seconds within which everything must work again.")
+    ] = _RECOVERY_S,
+    request_timeout: Annotated[
+        float | None,
+        _time_option("Seconds after which a request has failed. Default: 2, or at least 30 with --command."),
+    ] = None,
+    rate: Rate = None,
+    report: ReportFolder = None,
+    timeout: Timeout = TIMEOUT_S,
+) -> None:
+    """Check that everything recovers by itself after a dependency's outage.
+
+    Watches which services call which. Each called service then resets its connections and refuses new
+    ones, twice. Nothing is killed, but open transactions are aborted. Exits with 6 if a service does not
+    recover, or if there is no verdict.
+
+    \b
+    Examples:
+      praxis-forge fault drill --url http://127.0.0.1:8080/
+      praxis-forge fault drill db --restart --command 'make smoke'
+    """
+    from forge.cli.drill import DrillRun
+    from forge.cli.fault_run import RunFlags
+    from forge.sweep.curl_flags import request_shape
+    from forge.sweep.waits import Timing
+
+    with session(flags) as (located, console):
+        given = {"--hold": hold if hold != _HOLD_S else None, "--request-timeout": request_timeout}
+        run_flags = RunFlags(
+            url=url,
+            command=command,
+            shape=request_shape(method, header or (), data or (), data_binary or (), insecure=insecure),
+            only=names or (),
+            skipped=skip or (),
+            expected=(),
+            timing=Timing(hold, rest, recovery, _rate(rate, command), is_serial=bool(command)),
+            request_timeout_s=request_timeout,
+            report=report,
+            ignores_edits=ignore_edits,
+            may_restart=restart,
+            repeated=_repeated(
+                given, rest, recovery, rate, {"--restart": restart, "--ignore-edits": ignore_edits}
+            ),
+        )
+        # A drill never resets a lab, so its `--restart` means nothing to the rounds.
+        rounds = _rounds(located, timeout, "drill", may_restart=False)
+        with rounds.lab:
+            DrillRun(rounds, console, run_flags).run()
+
+
+def _rate(given: float | None, command: str | None) -> float:
+    return given or (4 if command else 10)
+
+
+def _repeated(
+    durations: Mapping[str, float | None],
+    rest: float,
+    recovery: float,
+    rate: float | None,
+    switches: Mapping[str, bool],
+) -> list[str]:
+    """Return the flags that differ from their defaults, for the commands that a run suggests."""
+    words = [f"{flag}={seconds:g}s" for flag, seconds in durations.items() if seconds is not None]
+    if rest != _REST_S:
+        words.append(f"--rest={rest:g}s")
+    if recovery != _RECOVERY_S:
+        words.append(f"--recovery={recovery:g}s")
+    if rate is not None:
+        words.append(f"--rate={rate:g}")
+    return [*words, *(flag for flag, is_set in switches.items() if is_set)]
+
+
+def _rounds(located: LocatedLab, timeout_s: float, command: str, *, may_restart: bool) -> Rounds:
+    from forge.app.run_options import RunOptions
+    from forge.sweep.attached_rounds import AttachedRounds
+    from forge.sweep.rounds import Rounds
+
+    rounds_type = AttachedRounds if located.is_attached else Rounds
+    return rounds_type(located, RunOptions(timeout_s=timeout_s), may_restart=may_restart, command=command)

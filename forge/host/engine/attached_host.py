@@ -107,10 +107,7 @@ class AttachedHost(ContainerHost):
         containers.resume(self._engine, observed)
 
     def restart(self, container: ContainerInfo) -> None:
-        """Restart a container that shares another container's network namespace.
-
-        Such a sidecar loses its network when the other container ends.
-        """
+        """Restart a container, or start it if it has exited."""
         try:
             self._engine.run("container", "restart", container.id, timeout_s=container.stop_timeout_s + 60.0)
         except EngineError as error:

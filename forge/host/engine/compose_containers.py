@@ -200,3 +200,9 @@ def names_in_settings(
         text = " ".join([*values, *(container.get("Args") or ())])
         mentioned[container["Id"]] = set(re.findall(r"[\w-]+", text)).intersection(names)
     return mentioned
+
+
+def commands(engine: Engine, container_ids: Collection[str]) -> dict[str, tuple[str, ...]]:
+    """Return each container's entrypoint and arguments, by its id. They may hold secrets."""
+    containers = engine.inspect("container", sorted(container_ids))
+    return {one["Id"]: (one.get("Path") or "", *(one.get("Args") or ())) for one in containers}

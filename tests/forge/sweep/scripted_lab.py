@@ -1,5 +1,6 @@
 """A lab of two replicas behind a proxy, with its traffic and its resets, on a virtual clock."""
 
+import math
 from contextlib import contextmanager
 from dataclasses import dataclass
 from types import SimpleNamespace
@@ -11,18 +12,18 @@ from forge.app.systems.base import OWN_LAB
 from forge.plan.reports.status import Health
 from forge.plan.values import Key, Observed, Phase
 from forge.spec.services import Service
-from forge.sweep import run
+from forge.sweep import run, waits
 from forge.sweep.reset import LabFacts, LabSurvey
 
 SECRET = "hunter22"
-TIMING = run.Timing(hold_s=4, rest_s=2, recovery_s=6, rate=4)
+TIMING = waits.Timing(hold_s=4, rest_s=2, recovery_s=6, rate=4)
 
 
 def status_row(unhealthy="", phase=Phase.RUNNING, kind="service", **observed):
     key = Key(kind, "a")
     health = Health.UNHEALTHY if unhealthy else Health.HEALTHY
     live = Observed(key, None, None, phase, **observed)
-    return SimpleNamespace(key=key, health=health, health_detail=unhealthy, live=live)
+    return SimpleNamespace(key=key, health=health, health_detail=unhealthy, live=live, workloads=())
 
 
 @dataclass(frozen=True)
@@ -31,13 +32,14 @@ class Effect:
 
     Attributes:
         outage_s: How long requests fail, from `delay_s` after its injection.
-        status: The service's row after the restore.
+        status: The service's row after the restore, which lasts for `status_s`.
         refusal, restore_error: What its injection and its restore raise.
     """
 
     outage_s: float = 0
     delay_s: float = 0
     status: object = None
+    status_s: float = math.inf
     refusal: Exception | None = None
     restore_error: Exception | None = None
     note: str = ""
@@ -89,6 +91,7 @@ class ScriptedLab:
     """Both the `Lab` and the `Rounds` of a sweep. Each fault has the next of `effects`."""
 
     system = OWN_LAB
+    command = "sweep"
 
     def __init__(self, monkeypatch):
         self.lab = self.fault = self
@@ -102,11 +105,14 @@ class ScriptedLab:
         self.after_reset = lambda: None
         self.reset_at = []
         self.kept_logs = []
+        self.restarts = []
+        self.well_at = math.inf
         monkeypatch.setenv("FORGE_MIN_UPTIME", "4")
-        monkeypatch.setattr(run, "time", self.traffic)
-        monkeypatch.setattr(run, "sender_of", lambda traffic: traffic)
-        monkeypatch.setattr(run, "recording_since", VirtualTraffic.recording_since)
-        monkeypatch.setattr(run, "in_background", _at_once)
+        for module in (run, waits):
+            monkeypatch.setattr(module, "time", self.traffic)
+            monkeypatch.setattr(module, "sender_of", lambda traffic: traffic)
+            monkeypatch.setattr(module, "recording_since", VirtualTraffic.recording_since)
+        monkeypatch.setattr(waits, "in_background", _at_once)
         self.progress = []
         self.sweep = run.Sweep(self, self.traffic, TIMING, self.progress.append, "proxy")
 
@@ -127,6 +133,7 @@ class ScriptedLab:
         yield
         traffic.spans.append(FaultSpan(target, target, began, began, traffic.now, traffic.now))
         self.row = effect.status or self.row
+        self.well_at = traffic.now + effect.status_s
         if effect.restore_error:
             raise effect.restore_error
 
@@ -137,6 +144,8 @@ class ScriptedLab:
         self.after_reset()
 
     def status(self):
+        if self.traffic.now >= self.well_at:
+            self.row = status_row()
         return SimpleNamespace(rows=[status_row(kind="network", phase=Phase.FAILED), self.row])
 
     def masker(self):
@@ -151,8 +160,17 @@ class ScriptedLab:
     def await_jobs(self, timeout_s):
         return self.unfinished
 
-    def last_errors(self, since):
-        return []
+    def logs_since(self, *_):
+        return {}
+
+    def active(self):
+        return ()
+
+    def has_lost_a_server(self):
+        return self.row.live.phase is Phase.FAILED
+
+    def policy_restarts(self):
+        return self.restarts
 
     def keep_logs(self, name, target):
         self.kept_logs.append(name)

@@ -157,6 +157,26 @@ def test_the_ports_of_a_shared_network_make_no_stand_in(owners, image, expected)
 
 
 @pytest.mark.parametrize(
+    ("image", "ports", "command", "client", "expected"),
+    [
+        pytest.param("box", {81}, ["proxy"], [], set(), id="two programs in one image"),
+        pytest.param("box", {80}, ["proxy"], [], {"b"}, id="they share a port"),
+        pytest.param("box", {81}, ["serve"], [], {"b"}, id="they share a command"),
+        pytest.param("box", {81}, ["proxy"], ["a", "b"], {"b"}, id="a third service uses both"),
+        pytest.param("box", {81}, ["proxy"], ["a"], set(), id="it uses only one"),
+        pytest.param("box", None, ["proxy"], [], {"b"}, id="the ports are unknown"),
+        pytest.param(None, {81}, ["proxy"], [], {"b"}, id="processes of one program"),
+    ],
+)
+def test_an_image_alone_makes_no_replica(image, ports, command, client, expected):
+    fields = {"image": image} if image else {"command": "python3"}
+    pair = [Service.model_validate({"name": name, **fields}) for name in "ab"]
+    services = by_name([*pair, service("c", *client, image="other")])
+    commands = {"a": ["serve"], "b": command}
+    assert Layout(services, {"a": {80}, "b": ports, "c": {99}}, commands=commands).stand_ins("a") == expected
+
+
+@pytest.mark.parametrize(
     ("action", "name", "expected"),
     [
         (Path.read_text, "rows", False),

@@ -13,6 +13,7 @@ from forge.plan.faults import FaultTarget, TargetType
 from forge.plan.folders import FolderWriter
 from forge.plan.values import Key
 from forge.sweep.discard import discard
+from forge.sweep.error_lines import error_lines
 from forge.sweep.reset import ResetMethod
 from forge.sweep.rounds import Rounds
 from tests.forge.kit.compose import write_files
@@ -248,7 +249,8 @@ def test_a_failed_repeat_of_a_one_off_is_only_listed(lab):
 def test_a_broken_row_gets_the_failing_services_errors_masked(lab):
     leaking = {"args": ["say", "error: login hunter22 refused"], "env": {"PASSWORD": "hunter22"}}
     lab.declare(db=SERVER | leaking, web=SERVER)
-    assert lab.begin().last_errors(0.0) == ["db | error: login *** refused"]
+    logs = lab.begin().logs_since(0.0, 0.0)
+    assert error_lines(logs, (), ["db"]) == ["db | error: login *** refused"]
 
 
 @pytest.mark.parametrize(("db", "repeats"), [(DB, False), (SERVER, True)])

@@ -8,14 +8,17 @@ import pytest
 
 from forge.errors import Interrupted, LockHeld, OperationFailed, ToolMissing, Unhealthy, UsageError
 from forge.plan.values import Phase
+from forge.sweep.health import Restart
+from forge.sweep.probe_times import ProbeHold
 from forge.sweep.probes import RequestFailed
 from forge.sweep.reset import LabSurvey, ResetMethod
-from forge.sweep.run import require_an_answer
 from forge.sweep.selection import Experiment
+from forge.sweep.waits import require_an_answer
 from tests.forge.sweep.scripted_lab import SECRET, TIMING, Effect, ScriptedLab, status_row
 
 A, B, DB = (Experiment("kill", f"service/{name}", name) for name in ("a", "b", "db"))
 TWIN = replace(A, has_twin=True)
+POD = Experiment("pause", "dev/default/deployment/web", "web", pod="any", pods=2)
 HARMLESS = Effect()
 OUTAGE = Effect(outage_s=4)
 NEVER_RESET = LabSurvey(ResetMethod.NONE, "it is older", ("the whole lab",))
@@ -55,7 +58,6 @@ def outcomes(rows):
     [
         (Effect(note="b restarted without a fault"), "unaffected", "b restarted"),
         (Effect(outage_s=1), "recovered", "***"),
-        (Effect(outage_s=9), "down", "***"),
         (Effect(outage_s=11), "broken", "8 of the last 8 requests fail after 6 s"),
         pytest.param(
             Effect(outage_s=90, delay_s=7.5), "broken", "requests fail", id="a crash after the restart"
@@ -64,8 +66,27 @@ def outcomes(rows):
         (Effect(status=status_row(phase=Phase.FAILED, exit_code=1)), "broken", "is not running"),
         (Effect(status=status_row(restarts=1, started_at=math.inf)), "broken", "must stay up"),
         (Effect(status=status_row(restarts=1, started_at=111)), "unaffected", ""),
-        (Effect(restore_error=Unhealthy("FG0782", SECRET)), "broken", "FG0782: ***"),
-        (Effect(restore_error=OperationFailed("FG0782", SECRET)), "broken", "FG0782: ***"),
+        pytest.param(
+            Effect(
+                status=status_row("starting"),
+                status_s=5,
+                restore_error=Unhealthy("FG0402", "no retries left"),
+            ),
+            "unaffected",
+            "",
+            id="a slow start gets the whole recovery time",
+        ),
+        pytest.param(
+            Effect(
+                status=status_row("starting"),
+                status_s=9,
+                restore_error=Unhealthy("FG0402", "no retries left"),
+            ),
+            "broken",
+            "is unhealthy: starting",
+            id="and no more",
+        ),
+        (Effect(restore_error=OperationFailed("FG0782", SECRET)), "not-judged", "FG0782: ***"),
         (Effect(restore_error=AssertionError("it ran again")), "not-judged", "it ran again"),
         (Effect(outage_s=11, restore_error=AssertionError("it ran again")), "broken", "requests fail"),
         (Effect(refusal=UsageError("FG0783", "no", why="it has no disk")), "skipped", "it has no disk"),
@@ -78,7 +99,8 @@ def test_a_round_and_the_next_on_a_reset_lab(lab, effect, outcome, said):
     assert (first.outcome, second.outcome, second.notes) == (outcome, "unaffected", ())
     assert said in first.errors + "".join(first.notes)
     assert len(lab.reset_at) == (0 if effect.refusal else 1)
-    assert lab.kept_logs == ([] if effect.refusal or outcome == "unaffected" else ["kill:a"])
+    has_no_recording = effect.refusal or isinstance(effect.restore_error, OperationFailed)
+    assert lab.kept_logs == ([] if has_no_recording or outcome == "unaffected" else ["kill:a"])
     assert lab.sweep.finish() == ""
 
 
@@ -96,9 +118,13 @@ def test_skipped_faults_and_a_fault_on_one_pod(lab):
         pytest.param(LabSurvey(), [TWIN, TWIN], [OUTAGE] * 3, "down down", id="confirmed once"),
         pytest.param(LabSurvey(), [TWIN], [OUTAGE, HARMLESS], "not-judged", id="two tries disagree"),
         pytest.param(LabSurvey(), [replace(TWIN, is_outage_expected=True)], [OUTAGE], "down", id="expected"),
-        pytest.param(LabSurvey(), [TWIN, B], [HARMLESS, OUTAGE], "unaffected down", id="forgotten"),
+        pytest.param(LabSurvey(), [TWIN, B], [HARMLESS, OUTAGE, OUTAGE], "unaffected down", id="forgotten"),
         pytest.param(NEVER_RESET, [A, B], [HARMLESS, OUTAGE], "unaffected not-judged", id="remembered"),
-        pytest.param(NEVER_RESET, [TWIN], [OUTAGE], "down", id="no second try"),
+        pytest.param(NEVER_RESET, [TWIN], [OUTAGE], "down", id="the second try could hit the standby"),
+        pytest.param(NEVER_RESET, [DB, DB], [OUTAGE] * 3, "down down", id="a lone target is confirmed once"),
+        pytest.param(NEVER_RESET, [DB], [OUTAGE, HARMLESS], "not-judged", id="the machine stalled once"),
+        pytest.param(NEVER_RESET, [DB], [OUTAGE, Effect(900)], "broken", id="it survives only one outage"),
+        pytest.param(NEVER_RESET, [POD], [OUTAGE], "down", id="another pod could be the standby"),
         pytest.param(NEVER_RESET, [A, B, A], [Effect(900)], "broken not-judged not-judged", id="it lasts"),
     ],
 )
@@ -115,8 +141,10 @@ def test_an_outage(lab, survey, experiments, effects, expected):
         pytest.param(NEVER_RESET, [A, B], [HARMLESS, HARMLESS], 1, id="after a failover"),
         pytest.param(NEVER_RESET, [A, B], [OUTAGE, HARMLESS], 1, id="after timeouts on the other replica"),
         pytest.param(NEVER_RESET, [B, A, B], [OUTAGE, HARMLESS, HARMLESS], 2, id="it was down before"),
-        pytest.param(NEVER_RESET, [DB, B], [OUTAGE, HARMLESS], 1, id="after an undeclared dependency"),
-        pytest.param(NEVER_RESET, [A, DB], [HARMLESS, OUTAGE], 0, id="nothing could take over"),
+        pytest.param(
+            NEVER_RESET, [DB, B], [OUTAGE, OUTAGE, HARMLESS], 1, id="after an undeclared dependency"
+        ),
+        pytest.param(NEVER_RESET, [A, DB], [HARMLESS, OUTAGE, OUTAGE], 0, id="nothing could take over"),
         pytest.param(NEVER_RESET, [A, A], [HARMLESS, HARMLESS], 0, id="only it was hit"),
         pytest.param(LabSurvey(), [A, B], [HARMLESS, HARMLESS], 0, id="the proxy is new"),
     ],
@@ -208,10 +236,65 @@ def test_a_lab_that_is_not_reset_gets_over_one_replicas_fault_before_the_others(
     lab.survey = NEVER_RESET
     assert outcomes(swept(lab, [A, second], [HARMLESS] * 2)) == "unaffected unaffected"
     earlier, later = lab.traffic.spans
-    assert (later.at - earlier.ended_at > 4 + TIMING.recovery_s) == waits  # a restart must first last 4 s
+    assert (later.at - earlier.ended_at >= 4 + TIMING.recovery_s) == waits  # a restart must first last 4 s
 
 
 def test_a_service_that_had_exited_before_the_sweep_fails_no_round(lab):
     lab.row = status_row(phase=Phase.FAILED, exit_code=1)
     lab.facts.exited = {"a"}
     assert outcomes(swept(lab, [B], [HARMLESS])) == "unaffected"
+
+
+def test_no_wait_is_made_twice(lab):
+    lab.survey = NEVER_RESET
+    assert outcomes(swept(lab, [DB, DB, DB], [HARMLESS, Effect(900)])) == "unaffected broken not-judged"
+    first, second = lab.traffic.spans
+    assert second.at - first.ended_at < 4.5  # a restart must last 4 s, and that includes the rest
+    assert lab.sweep.finish()
+    assert lab.traffic.now - second.ended_at < TIMING.recovery_s + 1
+    assert lab.sweep.untried == [DB]
+
+
+@pytest.mark.parametrize("outage_s", [0, 900], ids=["requests succeed", "requests fail"])
+@pytest.mark.parametrize(("phase", "waits"), [(Phase.FAILED, False), (Phase.STARTING, True)])
+def test_a_service_that_nothing_will_restart_ends_the_wait(lab, outage_s, phase, waits):
+    ended = Effect(outage_s, status=status_row(phase=phase, exit_code=1, restarts=5, started_at=math.inf))
+    assert outcomes(swept(lab, [replace(DB, fault="pause")], [ended])) == "broken"
+    assert (lab.traffic.now - lab.traffic.spans[0].ended_at > TIMING.recovery_s) == waits
+
+
+@pytest.mark.parametrize(
+    ("restart", "expected"),
+    [
+        pytest.param(Restart(0, is_due=True), "down", id="it has not started since the fault"),
+        pytest.param(Restart(math.inf, is_due=True), "broken", id="it has crashed again without the fault"),
+        pytest.param(Restart(0, is_due=False), "broken", id="it was restarted long ago"),
+    ],
+)
+def test_a_restart_policys_back_off_does_not_count_as_recovery_time(lab, restart, expected):
+    lab.restarts = [restart]
+    assert outcomes(swept(lab, [replace(DB, is_outage_expected=True)], [Effect(20)])) == expected
+
+
+def test_a_failed_api_call_costs_one_row(lab):
+    lab.survey = NEVER_RESET
+    no_answer = Effect(refusal=OperationFailed("FG0707", "the API server does not answer"))
+    rows = swept(lab, [DB, DB], [no_answer, HARMLESS])
+    assert (outcomes(rows), lab.sweep.finish()) == ("not-judged unaffected", "")
+    assert "does not answer" in rows[0].notes[0]
+
+
+@pytest.mark.parametrize(
+    ("probe_hold", "is_chosen", "outcome", "advice"),
+    [
+        pytest.param(ProbeHold(12, 12), False, "recovered", False, id="the fault outlasts the probe"),
+        pytest.param(ProbeHold(12, 12), True, "down", True, id="--hold wins"),
+        pytest.param(ProbeHold(12, 0), False, "down", True, id="a liveness probe would kill the pod"),
+        pytest.param(ProbeHold(), False, "down", False, id="there is no probe"),
+    ],
+)
+def test_a_pod_hangs_until_its_readiness_probe_could_notice(lab, probe_hold, is_chosen, outcome, advice):
+    lab.survey = NEVER_RESET
+    lab.sweep._timing = replace(TIMING, is_hold_chosen=is_chosen)
+    (row,) = swept(lab, [replace(POD, probe_hold=probe_hold)], [Effect(7)])
+    assert (row.outcome, "needs --hold 12s" in "".join(row.notes)) == (outcome, advice)

@@ -7,7 +7,7 @@ import pytest
 from forge.app.status import status
 from forge.plan.listeners import Listener
 from forge.sweep.reset import LabFacts
-from forge.sweep.run import Sweep, Timing
+from forge.sweep.waits import Judge, Timing
 from tests.forge.kit.fake_host import FakeHost
 from tests.forge.kit.fake_lab import FakeLab, file
 
@@ -21,10 +21,10 @@ def test_a_service_that_does_not_listen_after_a_fault(tmp_path, monkeypatch, at_
     lab.up()
     api = SimpleNamespace(status=lambda: status(lab.lab, print, lab.request), masker=lambda: str)
     rounds = SimpleNamespace(lab=api, facts=LabFacts())
-    sweep = Sweep(rounds, SimpleNamespace(_sender=None), Timing(1, 1, 1, 1), print, "")
+    judge = Judge(rounds, SimpleNamespace(_sender=None), Timing(1, 1, 1, 1))
     monkeypatch.setattr(FakeHost, "listeners", lambda *_: at_first)
-    assert sweep._unhealthy() == ""
+    assert judge.ailments() == []
 
-    sweep._has_met_a_fault = True
+    judge.has_met_a_fault = True
     monkeypatch.setattr(FakeHost, "listeners", lambda *_: ())
-    assert ("does not listen" in sweep._unhealthy()) is is_damaged
+    assert ("does not listen" in str(judge.ailments())) is is_damaged

@@ -29,6 +29,7 @@ class Refuse(FaultKind):
 
     mode = FaultMode.REFUSE
     targets = (TargetType.SERVICE,)
+    swept = (TargetType.SERVICE,)
     settings = ("peers",)
     acts_on_traffic = True
 
