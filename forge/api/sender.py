@@ -92,6 +92,8 @@ class Sender:
         self._begun = 0
         self._late_successes: list[float] = []
         self.is_running = False
+        self.is_serial = False
+        """If True, a call that is due while another runs is left out, and not recorded as a failure."""
         self._is_paused = False
         self._sending = threading.Lock()
         self._open: dict[int, Request] = {}  # by number, oldest first
@@ -194,7 +196,7 @@ class Sender:
             due = max(due + self._pause_s, now - _CATCH_UP_S)
             earliest = now + self._pause_s / 2
             with self._sending:
-                if not self._is_paused:
+                if not self._is_paused and not (self.is_serial and self._open):
                     self._send()
 
     def _now(self) -> float:

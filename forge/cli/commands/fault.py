@@ -10,7 +10,7 @@ import typer
 from typer import Argument, Option
 from typer.core import TyperGroup
 
-from forge.cli.commands.sweep import sweep
+from forge.cli.commands.sweep import drill, sweep
 from forge.cli.completion import names_of
 from forge.cli.options import (
     LAB,
@@ -406,6 +406,7 @@ def _inject(
         console.result(injected_lines(held, time.time()), faults_json(held))
 
 
+app.command()(drill)
 app.command()(sweep)
 
 

@@ -1,0 +1,66 @@
+"""Turn the diagnosis of a broken system into a drill's findings. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from forge.sweep.callers import CallGraph
+from forge.sweep.drill.outcomes import Finding
+from forge.sweep.error_lines import ServiceLog, erring_services, error_lines
+from forge.sweep.health import Ailment
+from forge.sweep.repair import Diagnosis
+
+_HOST_CLIENT = "A program on this machine keeps a connection to the target, and Forge cannot restart it."
+
+
+def findings_of(
+    found: Diagnosis,
+    damage: str,
+    ailing: Sequence[Ailment],
+    logs: Mapping[str, ServiceLog],
+    graph: CallGraph,
+    *,
+    has_host_client: bool,
+) -> list[Finding]:
+    """Return a finding for each service that is known to be at fault, or else one that names the suspects.
+
+    Args:
+        damage: Why the system did not work when the recovery time ran out.
+        ailing, logs: The state of the services at that time, before any restart.
+    """
+    notes = [found.restart_note] if found.restarted else []
+    if not found.is_cured:
+        notes += [f"{name} is never restarted, because {why}." for name, why in found.off_limits.items()]
+    if has_host_client and not found.is_cured and not found.exited:
+        notes.append(_HOST_CLIENT)
+
+    findings = []
+    for service in found.exited:
+        first = next(one for one in ailing if one.has_exited and graph.service_of(one.name) == service)
+        how = "it exited" if first.exit_code is None else f"it exited with {first.exit_code}"
+        errors = tuple(error_lines(logs, [first.name], ()))
+        findings.append(Finding(service, f"{how}, and nothing restarts it", (), errors))
+    if found.culprit:
+        errors = _first_errors([found.culprit], ailing, logs, graph)
+        symptom = "the system stayed broken once the exited services ran again" if found.exited else damage
+        findings.append(Finding(found.culprit, symptom, (), errors))
+    if not findings:
+        # After a cure, only the restarted services can have been at fault.
+        suspects = found.restarted if found.is_cured else found.suspects
+        findings.append(Finding("", damage, suspects, _first_errors(suspects, ailing, logs, graph)))
+    last = findings.pop()
+    return [*findings, Finding(last.service, last.symptom, last.suspects, last.errors, tuple(notes))]
+
+
+def _first_errors(
+    services: Sequence[str], ailing: Sequence[Ailment], logs: Mapping[str, ServiceLog], graph: CallGraph
+) -> tuple[str, ...]:
+    """Return the error of one replica of each service. One that keeps crashing shows its last."""
+    crashing = {one.name for one in ailing if one.exit_code is not None}
+    erring = erring_services(logs)
+    lines: list[str] = []
+    for service in services:
+        replicas = sorted(graph.replicas([service]), key=lambda name: name not in erring)
+        for name in replicas[:1]:
+            lines += error_lines(logs, crashing & {name}, [name])
+    return tuple(lines)

@@ -1,0 +1,262 @@
+"""Run a drill: watch the calls, and then make each target refuse its callers twice."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import replace
+from functools import partial
+
+from forge.api import Traffic
+from forge.api.call_watch import watch_calls
+from forge.api.observations import Request
+from forge.api.traffic import sender_of
+from forge.errors import ForgeError, ToolMissing, UsageError
+from forge.plan.calls import HOST
+from forge.sweep import health
+from forge.sweep.callers import CallGraph, call_graph
+from forge.sweep.drill import steady
+from forge.sweep.drill.findings import findings_of
+from forge.sweep.drill.meter import Meter
+from forge.sweep.drill.outcomes import Finding, TargetResult
+from forge.sweep.drill.steady import Flow
+from forge.sweep.drill.targets import Target
+from forge.sweep.error_lines import erring_services, error_lines
+from forge.sweep.outcomes import Outcome
+from forge.sweep.repair import Diagnosis, Repairer
+from forge.sweep.rounds import Rounds
+from forge.sweep.run import DOES_NOT_APPLY
+from forge.sweep.waits import Aftermath, Judge, Timing, failure_text, hold
+
+BASELINE_S = 6.5
+REFUSALS = 2
+"""Some clients recover once, and then never again."""
+_LONGEST_REFUSAL_S = 60.0
+"""How long a refusal waits for a whole run of a slow `--command`. A longer one could cause failovers."""
+_POLL_S = 0.2
+
+
+class Drill:
+    """Runs the baseline and the refusals of a drill, on a system that is up and receives its requests.
+
+    Args:
+        may_restart: Given the names of some services, returns whether they may be restarted.
+
+    Attributes:
+        graph: Who calls whom, once `watch_baseline` has returned.
+        problem: Why the system does not work now, or an empty string.
+        unrepaired: The services whose restart should repair it in that case.
+        lacks_permission: A restart was needed, but not allowed.
+    """
+
+    def __init__(
+        self,
+        rounds: Rounds,
+        traffic: Traffic,
+        timing: Timing,
+        progress: Callable[[str], None],
+        may_restart: Callable[[Sequence[str]], bool],
+    ) -> None:
+        self._lab = rounds.lab
+        self._rounds = rounds
+        self._sender = sender_of(traffic)
+        self._timing = timing
+        self._progress = progress
+        self._may_restart = may_restart
+        self._judge = Judge(rounds, traffic, timing)
+        self._steady: dict[Flow, float] = {}
+        self.graph = CallGraph()
+        self.problem = ""
+        self.unrepaired: Sequence[str] = ()
+        self.lacks_permission = False
+
+    def watch_baseline(self, stack: ExitStack) -> Sequence[Request]:
+        """Check that the system works, learn who calls whom, and return the requests of that time.
+
+        Raises Unhealthy FG0940. The watch goes on until *stack* closes.
+        """
+        self._progress("checking the baseline")
+        self._judge.require_working()
+        self._progress("watching who calls whom")
+        self._meter = Meter(stack.enter_context(watch_calls(self._lab)))
+        first = self._meter.read()
+        with self._meter.running():
+            requests = self._judge.check_baseline(BASELINE_S)
+        seconds = self._meter.since(first.at)
+        self.graph = call_graph(self._rounds.parts(), first.snapshot, self._meter.read().snapshot)
+        self._steady = steady.steady_flows(steady.rates(seconds, self.graph))
+        if self._steady:
+            stack.enter_context(self._meter.running())
+        self._repairer = Repairer(self._rounds, self._judge, self.graph, self._progress)
+        return requests
+
+    def results(self, targets: Sequence[Target]) -> Iterator[TargetResult]:
+        """Drill the targets in turn, until the system stays broken, and yield the result of each."""
+        for number, target in enumerate(targets, 1):
+            if self.problem:
+                return
+            try:
+                yield self._drill(target, f"{number} of {len(targets)}: {target.label}")
+            except ForgeError as error:
+                note = failure_text(error, self._judge.mask)
+                self.problem = self._judge.after_error()
+                yield TargetResult(target, Outcome.NOT_JUDGED, notes=(note,))
+
+    def _drill(self, target: Target, title: str) -> TargetResult:
+        result = TargetResult(target, Outcome.SKIPPED)
+        for number in range(1, REFUSALS + 1):
+            self._progress(f"{title} refuses its callers ({number} of {REFUSALS})")
+            try:
+                result = self._refuse(replace(result, refusals=number))
+            except (UsageError, ToolMissing) as refusal:
+                self._sender.pause()
+                outcome = Outcome.SKIPPED if refusal.code == DOES_NOT_APPLY else Outcome.NOT_JUDGED
+                note = failure_text(refusal, self._judge.mask)
+                return replace(result, outcome=outcome, refusals=number - 1).with_notes(note)
+            if not result.passes or self.problem:
+                break
+        return result
+
+    def _refuse(self, result: TargetResult) -> TargetResult:
+        """Make one refusal, wait for the system to recover, and return the target's result so far."""
+        target = result.target
+        restarts_before = health.restart_counts(self._judge.last_status)
+        self._rounds.name_next_fault(f"refuse:{target.label}")
+        # A run of a slow command must begin after the refusal, or the refusal would have to wait for two.
+        began = time.time() if self._timing.is_serial else self._sender.resume()
+        injection = self._lab.fault.refuse(target.part.target, peers=target.peers)
+        in_effect_at = self._sender.resume()
+        cut_short: list[str] = []
+        after = self._judge.outlast(injection, partial(self._hold, in_effect_at, cut_short), restarts=False)
+        self.problem = after.damage
+
+        restarts = health.restart_counts(self._judge.last_status)
+        restarted = [name for name, count in restarts.items() if count > restarts_before.get(name, count)]
+        result = result.with_notes(*cut_short)
+        if not after.damage:
+            services = self.graph.services_of(restarted)
+            result = result.with_notes(
+                *(f"{one} exited, and its restart policy started it again" for one in services)
+            )
+        if after.lapse and not self._has_crashed(target, restarted):
+            return replace(result, outcome=Outcome.NOT_JUDGED).with_notes(self._judge.mask(after.lapse))
+        if after.damage:
+            self._rounds.keep_logs(f"refuse:{target.label}", target.part.target)
+            result = self._with_findings(result, self._find_culprits(target, began, after))
+        elif not after.has_hit and not after.lapse:
+            return result.with_notes(f"nobody called it during refusal {result.refusals}")
+        else:
+            failures = [one for one in self._sender.requests_since(began) if not one.ok]
+            late_s = max((one.at - after.restored_at for one in failures), default=0.0)
+            recovered_after_s = max(result.recovered_after_s, late_s)
+            result = replace(result, outcome=Outcome.RECOVERED, recovered_after_s=recovered_after_s)
+        return result if self.problem else self._with_quiet_workers(result, began, after)
+
+    def _hold(self, began: float, notes: list[str]) -> None:
+        """Wait for `--hold`, and until one whole run of a command has met the refusal."""
+        hold(self._timing.hold_s)
+        longest_s = max(self._timing.hold_s, _LONGEST_REFUSAL_S)
+        while self._timing.is_serial and not any(one.at >= began for one in self._sender.requests):
+            if time.time() > began + longest_s:
+                notes.append(f"no run of the command ended within the refusal's {longest_s:g} s")
+                return
+            time.sleep(_POLL_S)
+
+    def _has_crashed(self, target: Target, restarted: Collection[str]) -> bool:
+        """Whether the target itself exited, as a server may when its connections are reset.
+
+        That ends the refusal early, but only after it has had its effect.
+        """
+        name = target.part.name
+        return name in restarted or any(one.name == name and one.has_exited for one in self._judge.ailments())
+
+    def _with_findings(self, result: TargetResult, findings: Sequence[Finding]) -> TargetResult:
+        return replace(result, outcome=Outcome.BROKEN, findings=(*result.findings, *findings))
+
+    def _find_culprits(self, target: Target, began: float, after: Aftermath) -> list[Finding]:
+        """Explain why the system has not recovered, and repair it if restarts are allowed."""
+        graph = self.graph
+        ailing = self._judge.ailments()
+        logs = self._rounds.logs_since(began, after.restored_at, graph.parts)
+        seconds = self._seconds_since(after.restored_at)
+        quiet = (
+            [flow.service for flow in steady.quiet_flows(self._steady, seconds)]
+            if len(seconds) > steady.WINDOW
+            else []
+        )
+        found = self._repairer.diagnose(
+            target.part.name, erring_services(logs), spares_target=True, quiet=quiet
+        )
+        if found.can_be_repaired and self._is_allowed(found.restartable):
+            found = self._repairer.repair(found, self._await_recovery)
+        # A restart of what is off limits may lose data, so it is suggested only after an exit.
+        untried = [one for one in found.restartable if one not in found.restarted]
+        self.unrepaired = () if found.is_cured else found.exited or untried
+        has_host_client = HOST in target.callers
+        return findings_of(found, after.damage, ailing, logs, graph, has_host_client=has_host_client)
+
+    def _is_allowed(self, services: Sequence[str]) -> bool:
+        is_allowed = self._may_restart(services)
+        self.lacks_permission |= not is_allowed
+        return is_allowed
+
+    def _await_recovery(self) -> str:
+        self._sender.resume()
+        self.problem = self._judge.await_working(self._judge.min_uptime_s)
+        return self.problem
+
+    def _seconds_since(self, at: float) -> list[dict[Flow, float]]:
+        return steady.rates(self._meter.since(at), self.graph)
+
+    def _await_traffic(self, flows: Mapping[Flow, float], since: float) -> list[Flow]:
+        """Send requests until these flows are back, and return those that stay quiet for `--recovery`."""
+        quiet = steady.quiet_flows(flows, self._seconds_since(since))
+        if not quiet:
+            return []
+        began = self._sender.resume()
+        deadline = began + self._timing.recovery_s + steady.WINDOW
+        while quiet and time.time() < deadline:
+            hold(_POLL_S)
+            quiet = steady.quiet_flows(flows, self._seconds_since(since))
+        self._sender.pause()
+        return quiet
+
+    def _with_quiet_workers(self, result: TargetResult, began: float, after: Aftermath) -> TargetResult:
+        """Add a finding for each service whose traffic only a restart brings back, and else a warning."""
+        quiet = self._await_traffic(self._steady, after.restored_at)
+        services = {flow.service for flow in quiet}
+        name = result.target.part.name
+        found = self._repairer.diagnose(name, spares_target=True, quiet=services) if quiet else Diagnosis()
+        for service in (one for one in found.suspects if one in services):
+            own = {flow: self._steady[flow] for flow in quiet if flow.service == service}
+            seconds = self._seconds_since(after.restored_at)
+            # The restart of an earlier suspect may have given this one work again.
+            if self.problem or not (still_quiet := steady.quiet_flows(own, seconds)):
+                continue
+            symptom = steady.describe(still_quiet[0], own[still_quiet[0]], seconds)
+            replicas = self.graph.replicas([service])
+            logs = self._rounds.logs_since(began, after.restored_at, replicas)
+            why_not = found.off_limits.get(service, "")
+            if not why_not and not self._may_restart([service]):
+                why_not = "pass --restart to find out whether it has stalled"
+            if not why_not and self._restart_brings_back(service, own):
+                errors = tuple(error_lines(logs, (), replicas[:1]))
+                cure = f"Restarting {service} brought the traffic back."
+                result = self._with_findings(result, [Finding(service, symptom, (), errors, (cure,))])
+                continue
+            doubt = f"It was not restarted: {why_not}" if why_not else "A restart did not bring it back"
+            result = result.with_notes(f"warning: {service} may have stalled: {symptom}. {doubt}")
+            self._steady = {flow: rate for flow, rate in self._steady.items() if flow not in own}
+        return result
+
+    def _restart_brings_back(self, service: str, flows: Mapping[Flow, float]) -> bool:
+        def remaining_problem() -> str:
+            restarted_at = time.time()
+            return self._await_recovery() or (
+                "it is quiet" if self._await_traffic(flows, restarted_at) else ""
+            )
+
+        is_cured = self._repairer.repair(Diagnosis(suspects=(service,)), remaining_problem).is_cured
+        self.unrepaired = (service,) if self.problem else ()
+        return is_cured
