@@ -198,7 +198,7 @@ def drill(
     report: ReportFolder = None,
     timeout: Timeout = TIMEOUT_S,
 ) -> None:
-    """Check that everything recovers by itself after a dependency's outage.
+    """Check that everything recovers from a dependency's outage.
 
     Watches which services call which. Each called service then resets its connections and refuses new
     ones, twice. Nothing is killed, but open transactions are aborted. Exits with 6 if a service does not

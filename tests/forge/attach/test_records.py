@@ -214,3 +214,13 @@ def test_every_command_that_an_attached_folder_knows_exists():
     commands = re.findall(r"(?m)^## praxis-forge (.+)$", reference.page("commands"))
     known = {*_WITHOUT_LOOKUP, *_WITH_LOOKUP, *_COMPOSE_VERBS}
     assert known - set(commands) == set()
+
+
+@pytest.mark.parametrize(("after", "expected"), [((3000, 80), []), ((3001, 80), ["3001 instead of 3000"])])
+def test_a_port_that_is_published_twice_has_not_moved(after, expected):
+    def published(*hosts):
+        ports = tuple(PortBinding("", host, 80) for host in hosts)
+        return ProjectContainer("web", "web", 1, "id", "shop-web-1", "nginx", ports=ports)
+
+    changes = address_changes(published(3000, 80), published(*after))
+    assert changes == [f"web came back on the host port {text}" for text in expected]

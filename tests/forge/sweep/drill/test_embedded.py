@@ -1,0 +1,18 @@
+"""A drill of processes, without a container engine."""
+
+import pytest
+
+from tests.forge.kit.drilled import STORE, WEB, culprits, drill
+from tests.forge.kit.sweeps import embedded_lab
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.mark.parametrize(("mode", "expected"), [("keeps", ["web"]), ("fixed", [])])
+def test_a_lab_that_the_drill_has_made_is_repaired_without_asking(tmp_path, mode, expected):
+    web = {"name": "web", "command": "python3 web.py", "env": {"MODE": mode}, "ports": ["127.0.0.1::8000"]}
+    spec = {"services": [{"name": "store", "command": "python3 store.py"}, web | {"dependsOn": ["store"]}]}
+    with embedded_lab(tmp_path / "lab", spec, {"store.py": STORE, "web.py": WEB}) as forge:
+        recovery = "--recovery=5s" if expected else "--recovery=30s"
+        _, rows = drill(forge, "--url=http://web/", recovery, check=6 if expected else 0)
+        assert (list(rows), culprits(rows["store"])) == (["store"], expected)
