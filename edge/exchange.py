@@ -178,12 +178,16 @@ class Exchange(RequestState):
         if proceed is not None and self.end is None:
             proceed(WAIT)
 
-    def skip_candidate(self, cause: Cause, *, is_unproven: bool = False) -> None:
+    def skip_candidate(
+        self, cause: Cause, *, is_unproven: bool = False, is_circuit_open: bool = False
+    ) -> None:
         """Mark the chosen candidate as skipped, so that the request fails over to the next one.
 
         A per-attempt filter calls this and then returns a response, which is used if no candidate is left.
         """
-        self._skip_fault = RemoteFault(cause, unsent=True, is_unproven=is_unproven)
+        self._skip_fault = RemoteFault(
+            cause, unsent=True, is_unproven=is_unproven, is_circuit_open=is_circuit_open
+        )
 
     def skip_paid_api(self, cause: Cause, refusal: LocalFault) -> Response:
         """Skip a paid candidate because of a spending limit, and return the response to use if none is left.

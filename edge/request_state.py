@@ -124,7 +124,7 @@ class RequestState(Handler):
         self.max_clusters = 0  # grid_route, at the first failover
         self.next_upstream: NextUpstream | None = None  # grid_route: picks the failover candidate
         self.trusts_unsent = False  # grid_route: the chosen cluster is a provider hop over mTLS
-        self.listed_at = 0.0  # grid_route: since when Grid has reported the chosen cluster as up
+        self.listed_at = 0.0  # grid_route: since when Grid has reported the chosen candidate as up
         self.sent_at = 0.0  # grid_route: when the current attempt began
         self.is_probe = False  # grid_route: the gateway makes this request itself, to test a server
         self.is_external = False  # grid_route: the candidate is a third party's API

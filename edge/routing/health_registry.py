@@ -70,6 +70,13 @@ class HealthRegistry:
             server.restore(cause)
             self.publish(key, server)
 
+    def note_reachable(self, cluster: str, stable_id: str) -> None:
+        """Restore a cluster that has responded, and its candidate too if an open circuit made that down."""
+        self.restore(cluster, "answered")
+        candidate = self.troubled.get(stable_id)
+        if candidate is not None and candidate.state is State.DOWN:
+            self.restore(stable_id, "answered")
+
     def mark_down(self, cluster: str, cause: str, now: float) -> None:
         server = self.server(cluster, cluster)
         server.mark_down(cause, now)

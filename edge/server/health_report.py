@@ -21,7 +21,7 @@ class HealthReport:
     """Logs and counts changes in server health, and passes health check results to the registry.
 
     stands_for_breaker: returns True if a server's failure or recovery also counts in the circuit breaker's
-        metric, as it does for a short-form configuration.
+        metric, as it does for the short form, and for a site without that filter.
     """
 
     def __init__(

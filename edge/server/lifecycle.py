@@ -82,14 +82,21 @@ class Server:
     def _health_report(self) -> HealthReport:
         process = self.process
         return HealthReport(
-            process.state.health, process.metrics, self.engine.connector, process.now, self._has_short_form
+            process.state.health, process.metrics, self.engine.connector, process.now, self._lacks_breaker
         )
 
     def lacks_shared_state(self) -> bool:
         return self._usage_saver.lacks_shared_spend or self._key_sync.lacks_shared_keys(self.config)
 
-    def _has_short_form(self) -> bool:
-        return self.config is not None and isinstance(self.config.loaded.document, ExpandedDocument)
+    def _lacks_breaker(self) -> bool:
+        """Return whether this is the short form, or a site that has no `circuit_breaker` filter."""
+        if self.config is None:
+            return False
+        loaded = self.config.loaded
+        if loaded.gateway.topology is None:
+            return isinstance(loaded.document, ExpandedDocument)
+        steps = [step for chain in self.config.chains.values() for step in chain.steps]
+        return all(step.name != "circuit_breaker" for step in steps)
 
     async def start(self, config: RuntimeConfig) -> None:
         """Start the background tasks, and activate *config*, which opens its listeners.

@@ -86,6 +86,8 @@ class RemoteFault:
     is_limited: true if a provider gateway rejected the request because of a rate or concurrency limit.
     is_unproven: true if a circuit breaker is open after failures that clients' requests may have caused, so
         the server is not proven to be down.
+    is_circuit_open: true if a circuit breaker stopped the attempt, which says nothing about the cluster's
+        other models.
     """
 
     cause: Cause
@@ -93,6 +95,7 @@ class RemoteFault:
     endpoint: str | None = None
     is_limited: bool = False
     is_unproven: bool = False
+    is_circuit_open: bool = False
 
     @property
     def status(self) -> int:

@@ -2,6 +2,9 @@
 
 `edge.filters.failure_policy` says which failures count. While all of them could have been caused by one
 tenant's requests, the circuit opens only for that tenant. Breaker state survives reloads.
+
+A static route has one circuit for its cluster. A request that is routed by model has one for each candidate,
+because a cluster can be a whole site, whose models fail independently.
 """
 
 from __future__ import annotations
@@ -19,6 +22,7 @@ from edge.filters.failure_policy import BY_CAUSE, final_result, has_begun_well
 from edge.routing.health import Result
 from edge.wire.faults import Cause
 from grid.contract.names import is_api_cluster, site_cluster
+from grid.contract.overlay import MAX_ALL_CANDIDATES
 from grid.telemetry.metrics import Counter
 
 log = logging.getLogger("edge.circuit_breaker")
@@ -30,7 +34,7 @@ _IDLE_WINDOWS: Final = 3  # recovery windows without a request, after which an o
 
 @dataclass(slots=True)
 class Circuit:
-    """One cluster's breaker. `tenant` is set while the current failures all belong to that tenant."""
+    """One cluster's or candidate's breaker. `tenant` is set while all current failures are that tenant's."""
 
     breaker: BreakerState = field(default_factory=BreakerState)
     tenant: str | None = None
@@ -49,6 +53,22 @@ class Circuit:
         return "open" if self.tenant is None else "open_for_tenant"
 
 
+class CandidateCircuits:
+    """The circuits of one cluster's candidates, which survive reloads."""
+
+    def __init__(self) -> None:
+        self._circuits: dict[str, Circuit] = {}
+
+    def circuit_of(self, key: str) -> Circuit:
+        circuit = self._circuits.get(key)
+        if circuit is None:
+            if len(self._circuits) >= MAX_ALL_CANDIDATES:  # most of them have left the overlay
+                self._circuits.clear()
+            circuit = Circuit()
+            self._circuits[key] = circuit
+        return circuit
+
+
 class _FilterMetadata:
     """A filter's class attributes, such as its options model, which are read when a chain is built."""
 
@@ -60,11 +80,26 @@ class _FilterMetadata:
 
 @dataclass(frozen=True, slots=True)
 class CircuitRule:
-    """One cluster's breaker settings and its circuit, which survives reloads."""
+    """One cluster's breaker settings and a circuit, which survives reloads.
+
+    model: the model of the candidate that `circuit` belongs to; empty for the cluster's own circuit.
+    """
 
     name: str
     settings: BreakerSettings
     circuit: Circuit
+    candidates: CandidateCircuits = field(default_factory=CandidateCircuits)
+    model: str = ""
+
+    def for_attempt(self, exchange: Exchange) -> CircuitRule:
+        """Return the rule with the circuit of the attempt's candidate, or this rule on a static route."""
+        if exchange.candidate is None:
+            return self
+        route = exchange.route
+        # At a provider gateway, the cluster is one backend, so the model identifies the candidate.
+        model = (exchange.model or "") if route is None else route.name
+        circuit = self.candidates.circuit_of(model if route is None else route.stable_id)
+        return CircuitRule(self.name, self.settings, circuit, self.candidates, model)
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,8 +131,10 @@ class CircuitBreaker(_FilterMetadata):
                 settings = listed.get(site_cluster(sites[name]))  # the API shared that cluster up to 0.9.0
             settings = settings or listed.get("*")
             if settings is not None:
-                circuit = context.state.get_or_create(f"{context.filter_id}/{name}", Circuit, Circuit)
-                rules[name] = CircuitRule(name, settings, circuit)
+                state_id = f"{context.filter_id}/{name}"
+                circuit = context.state.get_or_create(state_id, Circuit, Circuit)
+                candidates = context.state.get_or_create(state_id, CandidateCircuits, CandidateCircuits)
+                rules[name] = CircuitRule(name, settings, circuit, candidates)
         return cls(rules, context.now, context.metrics.circuit_changes)
 
     def on_body(self, exchange: Exchange) -> Response | None:
@@ -107,17 +144,18 @@ class CircuitBreaker(_FilterMetadata):
         rule = self.rules.get(exchange.cluster or "")
         if rule is None:
             return None
+        rule = rule.for_attempt(exchange)
         if exchange.listed_at > rule.circuit.listed_at:
             rule.circuit.listed_at = exchange.listed_at
-            # Grid has seen the cluster fail and recover since the last request, so an open circuit is out of
-            # date.
+            # Grid has seen the candidate fail and recover since the last request, so an open circuit is out
+            # of date.
             self._close_provisionally(rule)
         wait_s = None if rule.circuit.breaker.opened_at is None else self._admit_probe(exchange, rule)
         if wait_s is None:
             self.in_flight[exchange] = rule, len(exchange.attempts)
             return None
         cause = Cause.NO_ENDPOINT if rule.circuit.tenant is None else Cause.TENANT_CIRCUIT_OPEN
-        exchange.skip_candidate(cause, is_unproven=not rule.circuit.is_proven)
+        exchange.skip_candidate(cause, is_unproven=not rule.circuit.is_proven, is_circuit_open=True)
         return refuse(exchange, 503, "circuit_open", retry_after_s=wait_s, fields=_STATE)
 
     def _admit_probe(self, exchange: Exchange, rule: CircuitRule) -> int | None:
@@ -201,9 +239,10 @@ class CircuitBreaker(_FilterMetadata):
         after = circuit.state()
         if after != before:
             self.changes.add(rule.name, after)
-            log.warning(
-                "circuit breaker", extra={"cluster": rule.name, "state": after, "previous_state": before}
-            )
+            facts = {"cluster": rule.name, "state": after, "previous_state": before}
+            if rule.model:
+                facts["model"] = rule.model
+            log.warning("circuit breaker", extra=facts)
 
 
 def _outcome(exchange: Exchange, attempt: int) -> str | None:

@@ -34,7 +34,7 @@ class ClusterBreakerOptions(StrictModel):
 class Options(StrictModel):
     """Options of the `circuit_breaker` filter.
 
-    Error status: 503.
+    After `grid_route` or `provider_route`, each model at a cluster has its own circuit. Error status: 503.
 
     clusters: the breaker of each cluster; an unlisted cluster has none.
     """

@@ -387,7 +387,7 @@ class RequestFailover:
         exchange.candidate = target.stable_id
         exchange.route = target.candidate
         exchange.trusts_unsent = target.trusts_unsent
-        exchange.listed_at = routing.overlays.listed_at.get(target.cluster, 0.0)
+        exchange.listed_at = routing.overlays.listed_at.get(target.stable_id, 0.0)
         exchange.credential = target.credential
         exchange.sent_at = now
         exchange.failover_s = routing.within_s

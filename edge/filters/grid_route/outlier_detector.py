@@ -99,7 +99,7 @@ class OutlierDetector:
         elif fault.cause is Cause.UNSENT and exchange.is_unjudged and exchange.candidate is not None:
             # The server's own site judges its health, but the request has failed there all the same.
             self._note_no_answer(exchange.candidate, Result.UNREACHABLE, fault.cause.value, is_doubted=False)
-        self._record(exchange, result, fault.cause.value)
+        self._record(exchange, result, fault.cause.value, is_circuit_open=fault.is_circuit_open)
 
     def awaits_proof(self, exchange: Exchange, fault: RemoteFault) -> bool:
         """Return whether an open circuit breaker stopped the attempt although the server may still work.
@@ -129,7 +129,7 @@ class OutlierDetector:
             return
         self._memory.outcomes.note_forwarded(exchange.model or "")
         if self.registry.troubled:
-            self.registry.restore(exchange.cluster or "", "answered")
+            self.registry.note_reachable(exchange.cluster or "", exchange.candidate or "")
         if reply.status >= 300:
             self._record_refusal(exchange, reply, self._result_of(exchange, reply))
 
@@ -284,12 +284,14 @@ class OutlierDetector:
         cause: str,
         retry_after_s: float = 0.0,
         words: bytes = b"",
+        *,
+        is_circuit_open: bool = False,
     ) -> None:
         """Report an attempt's *result* to the health registry, and start a probe if the server is in doubt.
 
         Each attempt is reported at most once. A connection failure counts against the whole cluster, and any
-        other failure against the candidate. A *result* of None is not reported, and neither is the refusal of
-        a request that runs no model.
+        other failure, including an open circuit, against the candidate. A *result* of None is not reported,
+        and neither is the refusal of a request that runs no model.
         """
         cluster, key = exchange.cluster, exchange.candidate
         is_unjudged, exchange.is_unjudged = exchange.is_unjudged, False
@@ -300,7 +302,9 @@ class OutlierDetector:
         stable_id = key
         model, path = exchange.model or "", self._probe_path(exchange)
         if result is Result.UNREACHABLE:
-            key, model, path = cluster, "", b""
+            path = b""
+            if not is_circuit_open:
+                key, model = cluster, ""
         self.registry.note_tenant(exchange.tenant)
         server = self.registry.server(key, cluster, model)
         is_left_to_clients = server.refuses_probes and result is not Result.REFUSED
