@@ -30,6 +30,13 @@ _OUTPUTS: Final = ("choices", "output", "content")
 _UNFINISHED: Final = ("queued", "in_progress")
 _REASONING_TYPES: Final = ("reasoning", "thinking", "redacted_thinking", "thinking_delta", "signature_delta")
 _REASONING_MEMBERS: Final = ("reasoning", "reasoning_content", "reasoning_details")
+_TOOL_INPUT_ENDINGS: Final = ("_call_arguments.delta", "_call_input.delta", "_call_code.delta")
+
+# What a stream event shows about the model's tool calls. They are numbers, because each event is checked.
+NO_TOOL_CALL: Final = 0
+OPENS_TOOL_CALL: Final = 1
+CONTINUES_TOOL_CALL: Final = 2
+CLOSES_TOOL_CALL: Final = 3
 
 
 def text_tokens(value: object, bytes_per_token: int) -> int:
@@ -115,6 +122,36 @@ def shows_reasoning(event: Event) -> bool:
         return True
     part = event.item or event.content_block or event.delta
     return isinstance(part, dict) and part.get("type") in _REASONING_TYPES
+
+
+def tool_call_step(event: Event) -> int:
+    """Return whether a stream event opens, continues or closes a tool call, as one of the constants above.
+
+    Chat's calls all end together with the choice, so they count as one that continues until then.
+    """
+    if event.choices is not None:
+        for choice in event.choices:
+            if choice.finish_reason:
+                return CLOSES_TOOL_CALL
+            delta = choice.delta
+            if isinstance(delta, dict) and (delta.get("tool_calls") or delta.get("function_call")):
+                return CONTINUES_TOOL_CALL
+        return NO_TOOL_CALL
+    kind = event.type or ""
+    if kind == "content_block_delta":
+        return CONTINUES_TOOL_CALL if _type_of(event.delta) == "input_json_delta" else NO_TOOL_CALL
+    if kind == "content_block_start" and _type_of(event.content_block).endswith("tool_use"):
+        return OPENS_TOOL_CALL
+    if kind == "content_block_stop":  # Anthropic's blocks do not overlap
+        return CLOSES_TOOL_CALL
+    if _type_of(event.item).endswith("_call"):
+        return CLOSES_TOOL_CALL if kind.endswith(".done") else OPENS_TOOL_CALL
+    return CONTINUES_TOOL_CALL if kind.endswith(_TOOL_INPUT_ENDINGS) else NO_TOOL_CALL
+
+
+def _type_of(part: object) -> str:
+    kind = part.get("type") if isinstance(part, dict) else None
+    return kind if isinstance(kind, str) else ""
 
 
 def _has_only_reasoning(delta: object) -> bool:

@@ -8,9 +8,18 @@ from __future__ import annotations
 
 from typing import Final
 
-from edge.money.model_text import body_tokens, event_bytes, shows_reasoning
+from edge.money.model_text import (
+    CLOSES_TOOL_CALL,
+    NO_TOOL_CALL,
+    OPENS_TOOL_CALL,
+    body_tokens,
+    event_bytes,
+    shows_reasoning,
+    tool_call_step,
+)
 from edge.money.usage_fields import (
     INVALID,
+    Event,
     Usage,
     error_of,
     read_body,
@@ -61,6 +70,7 @@ class UsageReader(BodyObserver):
     is_object: True if the body is a JSON object.
     has_begun: True once the body has more than whitespace and comment lines.
     is_answering: True if the stream has had answer text, and no reasoning since. Needs `bytes_per_token`.
+    open_tool_calls: the tool calls that the stream has begun and not ended. Needs `bytes_per_token`.
     is_done: True once the stream's last event, `[DONE]`, has arrived. Clients often leave right after it.
         Reliable only with `bytes_per_token`.
     has_other_model: True if `tokens` includes those of a further model, such as Anthropic's advisor.
@@ -85,6 +95,7 @@ class UsageReader(BodyObserver):
         self.unreported: int | None = None
         self.has_begun = False
         self.is_answering = False
+        self.open_tool_calls = 0
         self.is_done = False
         self.has_other_model = False
         self.error = b""
@@ -240,10 +251,7 @@ class UsageReader(BodyObserver):
         if self.bytes_per_token:
             size = event_bytes(event)
             self._count_text(size)
-            if shows_reasoning(event):
-                self.is_answering = False
-            elif size:
-                self.is_answering = True
+            self._follow_answer(event, size)
         if event.choices is None:
             usage = usage_of(event)
             if usage is not None:
@@ -257,6 +265,22 @@ class UsageReader(BodyObserver):
             self.is_running_total = any(choice.finish_reason is None for choice in event.choices)
         elif event.choices and event.choices[0].finish_reason:
             self._has_finish_reason = True
+
+    def _follow_answer(self, event: Event, size: int) -> None:
+        """Note whether the model reasons, answers or writes a tool call. *size* is the event's text bytes."""
+        step = tool_call_step(event)
+        if shows_reasoning(event):
+            self.is_answering = False
+        elif size:
+            self.is_answering = True
+        if step == NO_TOOL_CALL:
+            if size:
+                self.open_tool_calls = 0
+        elif step == CLOSES_TOOL_CALL:
+            self.open_tool_calls = max(0, self.open_tool_calls - 1)
+        elif step == OPENS_TOOL_CALL or not self.open_tool_calls:
+            self.open_tool_calls += 1
+            self.is_answering = True
 
     def _report_scanned(self, scanner: UsageScanner) -> None:
         if scanner.found:

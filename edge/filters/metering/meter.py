@@ -158,9 +158,10 @@ class TokenMeter(UsageReader):
 
         That is the time of the last event if the stream fell silent in the middle of the answer's text, which
         is a stall. Otherwise it is *now*, because any other silence may be hidden reasoning: before the first
-        text, after a summary of the reasoning, or once the model has begun to reason again.
+        text, after a summary of the reasoning, or once the model has begun to reason again. An open tool call
+        is work too, because an API may hold back an argument until it is complete.
         """
-        if self.is_answering and self._last_event_at is not None:
+        if self.is_answering and not self.open_tool_calls and self._last_event_at is not None:
             return self._last_event_at
         return now
 

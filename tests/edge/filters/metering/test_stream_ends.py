@@ -20,6 +20,14 @@ SUMMARY = [{"type": "response.reasoning_summary_text.delta", "delta": "Planning"
 TEXT_DELTA = [{"type": "content_block_delta", "delta": {"type": "text_delta", "text": "word"}}]
 THINKING_BLOCK = [{"type": "content_block_start", "content_block": {"type": "thinking", "thinking": ""}}]
 THINKING = [{"type": "content_block_delta", "delta": {"type": "thinking_delta", "thinking": "Planning"}}]
+TOOL_BLOCK = [{"type": "content_block_start", "content_block": {"type": "tool_use", "name": "write"}}]
+TOOL_INPUT = [{"type": "content_block_delta", "delta": {"type": "input_json_delta", "partial_json": "{"}}]
+BLOCK_STOP = [{"type": "content_block_stop"}]
+TOOL_CALLS = [{"choices": [{"delta": {"tool_calls": [{"function": {"name": "write", "arguments": ""}}]}}]}]
+CALLS_END = [{"choices": [{"delta": {}, "finish_reason": "tool_calls"}]}]
+CALL_ITEM = [{"type": "response.output_item.added", "item": {"type": "function_call"}}]
+ARGUMENTS = [{"type": "response.function_call_arguments.delta", "delta": "{"}]
+CALL_DONE = [{"type": "response.output_item.done", "item": {"type": "function_call"}}]
 
 
 @pytest.mark.parametrize(
@@ -37,6 +45,16 @@ THINKING = [{"type": "content_block_delta", "delta": {"type": "thinking_delta", 
         pytest.param([TEXT_DELTA, THINKING_BLOCK], 14, id="messages: thinking after text"),
         pytest.param([THINKING_BLOCK, THINKING], 14, id="messages: a summary is not the answer"),
         pytest.param([THINKING, TEXT_DELTA], 2, id="messages: a stall after the thinking"),
+        pytest.param([TEXT_DELTA, BLOCK_STOP, TOOL_BLOCK, PING], 18, id="messages: an open tool call"),
+        pytest.param([TOOL_BLOCK, TOOL_INPUT], 14, id="messages: part of an argument"),
+        pytest.param([TOOL_BLOCK, TOOL_INPUT, BLOCK_STOP], 4, id="messages: a stall after a tool call"),
+        pytest.param([WORD, TOOL_CALLS], 14, id="chat: an open tool call"),
+        pytest.param([TOOL_CALLS, TOOL_CALLS, CALLS_END], 4, id="chat: a stall after the tool calls"),
+        pytest.param([TOOL_CALLS, WORD], 2, id="chat: a stall in text after a tool call"),
+        pytest.param([OUTPUT_TEXT, CALL_ITEM], 14, id="responses: an open tool call"),
+        pytest.param([CALL_ITEM, ARGUMENTS], 14, id="responses: part of an argument"),
+        pytest.param([CALL_ITEM, CALL_ITEM, CALL_DONE], 16, id="responses: one of two calls is open"),
+        pytest.param([CALL_ITEM, ARGUMENTS, CALL_DONE], 4, id="responses: a stall after a tool call"),
     ],
 )
 def test_the_clock_of_an_estimate_stops_at_the_last_event_after_text(pieces, seconds):
