@@ -7,7 +7,7 @@ differently. Each server is a cluster and a static candidate of `grid_route`; a 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import PurePath
 
@@ -35,12 +35,10 @@ _MAX_QUEUED = 4096
 _SPEND_PATH = "/v1/spend"
 _MODERATION_PATH = "/v1/moderations"
 _DEFAULT_MODERATION = "omni-moderation-latest"
-_NO_ROUTE = {
-    "message": "No such endpoint. The base URL ends in /v1.",
-    "type": "invalid_request_error",
-    "param": None,
-    "code": "no_route",
-}
+_NO_ROUTE = "No such endpoint. The base URL ends in /v1."
+_NO_RETRIEVAL = (
+    "This gateway does not retrieve, cancel or delete responses. To continue one, send previous_response_id."
+)
 
 
 @dataclass(slots=True)
@@ -118,13 +116,9 @@ def _admission(short: ShortForm) -> Iterator[Plain | Sourced]:
     served.append({"path_prefix": "/v1/models", "methods": ["GET", "HEAD"]})
     if _has_usage_file(short):
         served.append({"path": _SPEND_PATH, "methods": ["GET"]})
-    yield {
-        "filter": "static_response",
-        "conditions": [{"unless": match} for match in served],
-        "status": 404,
-        "headers": [{"name": "Content-Type", "value": "application/json"}],
-        "body": json.dumps({"error": _NO_ROUTE}),
-    }
+    unserved = [{"unless": match} for match in served]
+    yield _not_found([{"when": {"path_prefix": "/v1/responses/"}}, *unserved], _NO_RETRIEVAL)
+    yield _not_found(unserved, _NO_ROUTE)
     yield {
         "filter": "json_body_field",
         "field": "model",
@@ -138,6 +132,17 @@ def _admission(short: ShortForm) -> Iterator[Plain | Sourced]:
             quota = {"filter": "quota", "name": name, "window_secs": window_s, "request_usage": False}
             quota |= short.model_dump(include={"on_store_failure"}, exclude_defaults=True)
             yield quota | {"default": tenants.pop("default")} | ({"tenants": tenants} if tenants else {})
+
+
+def _not_found(conditions: Sequence[object], message: str) -> Plain:
+    error = {"message": message, "type": "invalid_request_error", "param": None, "code": "no_route"}
+    return {
+        "filter": "static_response",
+        "conditions": conditions,
+        "status": 404,
+        "headers": [{"name": "Content-Type", "value": "application/json"}],
+        "body": json.dumps({"error": error}),
+    }
 
 
 def _default_models(short: ShortForm) -> dict[str, str]:
@@ -185,8 +190,8 @@ def _route(short: ShortForm, upstreams: list[Upstream], candidates: list[Plain])
         route["prefix_scopes"] = short.prefix_scopes
     if any("max_concurrency" in candidate for candidate in candidates):
         route["queue"] = {"timeout_secs": short.timeout_secs, "max_requests": _MAX_QUEUED}
-    if any(model.fallback or len(model.servers) > 1 for model in short.models):
-        route["stored_responses"] = {"enabled": True}
+    lasting_names = {each.name: each.account for each in upstreams}
+    route["stored_responses"] = {"enabled": True, "lasting_names": lasting_names}
     lengths = {model.name: model.context_length for model in short.models if model.context_length}
     if lengths:
         route["context_lengths"] = lengths

@@ -9,6 +9,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from pathlib import PurePath
 from typing import Any
 
 from edge.config.base_url import parse_base_url
@@ -71,6 +72,13 @@ class Upstream:
     @property
     def has_key(self) -> bool:
         return self.server.has_key
+
+    @property
+    def account(self) -> str:
+        """The server's address and the name of its key. Unlike `name`, no other server affects it."""
+        url = parse_base_url(self.server.url)
+        key_name = self.server.api_key_env or PurePath(self.server.api_key_file or "").name
+        return f"{url.authority}{url.path} {key_name}".rstrip()
 
     @property
     def is_retried(self) -> bool:

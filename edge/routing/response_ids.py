@@ -4,6 +4,8 @@ The IDs are encrypted, and edges need no shared state to read them.
 
 `ID = "resp_g1_" base64url(AES-SIV(provider tag, provider's ID, " ", model; associated data: the tenant))`
 
+With static candidates, a newline and the marks of `edge.routing.moved_providers` follow the model.
+
 An item's ID keeps its own kind, as in "msg_g1_", and has "item" as further associated data. AES-SIV (RFC
 5297) is deterministic, so a response has the same ID in every event and at every edge.
 """
@@ -45,11 +47,13 @@ class StoredResponse:
     """The decrypted content of a Responses API ID, which says where a response or an item is stored.
 
     `provider` is a `provider_tag`, `id` is that provider's own ID for it, and `model` is the model's name.
+    `marks` help to find the provider after the configuration has changed.
     """
 
     provider: bytes
     id: str
     model: str
+    marks: tuple[str, ...] = ()
 
 
 def provider_tag(candidate: Candidate) -> bytes:
@@ -89,7 +93,8 @@ class ResponseIdCodec:
         return self._open(public_id, [lp(tenant.encode()), b"item"])
 
     def _seal(self, stored: StoredResponse, associated: list[bytes]) -> str:
-        plain = stored.provider + f"{stored.id} {stored.model}".encode()
+        text = "\n".join((f"{stored.id} {stored.model}", *stored.marks))
+        plain = stored.provider + text.encode()
         return urlsafe_b64encode(self._ciphers[0].encrypt(plain, associated)).decode().rstrip("=")
 
     def _open(self, public_id: str, associated: list[bytes]) -> StoredResponse | None:
@@ -99,6 +104,7 @@ class ResponseIdCodec:
             with suppress(InvalidTag, ValueError):
                 sealed = urlsafe_b64decode(public_id.partition(ITEM_MARK)[2] + "==")
                 plain = cipher.decrypt(sealed, associated)
-                own_id, _, model = plain[_TAG_BYTES:].decode().partition(" ")
-                return StoredResponse(plain[:_TAG_BYTES], own_id, model)
+                names, *marks = plain[_TAG_BYTES:].decode().split("\n")
+                own_id, _, model = names.partition(" ")
+                return StoredResponse(plain[:_TAG_BYTES], own_id, model, tuple(marks))
         return None

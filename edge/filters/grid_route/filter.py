@@ -36,6 +36,7 @@ from edge.overlay_reload import OverlayFile
 from edge.routing.affinity import InvalidSessionId, read_session
 from edge.routing.coverage import routable
 from edge.routing.decision import Reason
+from edge.routing.moved_providers import ProviderMarks
 from edge.routing.overlay_store import OverlayStore, OverlayView
 from edge.routing.placement import Session
 from edge.routing.response_ids import ResponseIdCodec
@@ -115,9 +116,9 @@ class GridRoute(_FilterMetadata):
         stored, responses = options.stored_responses or StoredResponseOptions(), None
         has_secret = affinity is not None and bool(affinity.secret_file)
         if stored.enabled and (has_secret or options.stored_responses is not None):
-            responses = StoredResponses(
-                routing, ResponseIdCodec(routing.rules.secrets), stored.allow_provider_ids
-            )
+            codec = ResponseIdCodec(routing.rules.secrets)
+            marks = ProviderMarks(stored.lasting_names) if file is None else None
+            responses = StoredResponses(routing, codec, stored.allow_provider_ids, marks)
         catalog = context.state.get_or_create(
             context.filter_id, ToolCatalog, partial(ToolCatalog, context.now)
         )

@@ -193,10 +193,12 @@ class StoredResponseOptions(StrictModel):
 
     enabled: rewrite response and item IDs, so that later requests reach the provider that holds them.
     allow_provider_ids: forward a `previous_response_id` that no edge issued, without checking its tenant.
+    lasting_names: by a static candidate's cluster, a name by which IDs find it after the cluster is renamed.
     """
 
     enabled: bool = True
     allow_provider_ids: bool = True
+    lasting_names: dict[str, str] = Field(default_factory=dict)
 
 
 class RouteClassOptions(StrictModel):

@@ -20,6 +20,7 @@ from edge.filters.grid_route.stored_items import NamedItems, NotFound, resolve_i
 from edge.filters.json_object import encoded, read_members, read_value
 from edge.routing.decision import Reason
 from edge.routing.eligibility import open_to_existing, resident
+from edge.routing.moved_providers import ProviderMarks
 from edge.routing.placement import Session
 from edge.routing.response_ids import (
     PREFIX,
@@ -50,11 +51,16 @@ class _Named(NamedItems):
 
 @dataclass(frozen=True, slots=True)
 class StoredResponses:
-    """Routes grid_route's Responses API requests to the provider that holds the stored response."""
+    """Routes grid_route's Responses API requests to the provider that holds the stored response.
+
+    marks: follows a provider through edits of static candidates. It is None with an overlay, which also lacks
+        the providers that are only down.
+    """
 
     routing: RoutingState
     codec: ResponseIdCodec
     allow_provider_ids: bool
+    marks: ProviderMarks | None = None
 
     def handles(self, exchange: Exchange) -> bool:
         path = match_path(normalise(exchange.request.path))
@@ -78,6 +84,8 @@ class StoredResponses:
         except (ValueError, RecursionError):
             why = f"The body must be a JSON object, with '{_PREVIOUS}' as a string in exactly this spelling."
             return refuse(exchange, 400, "invalid_body", why, param=_PREVIOUS)
+        named.required = [self._follow(each) for each in named.required]
+        named.preferred = [self._follow(each) for each in named.preferred[-1:]]
         if len({each.provider for each in named.required}) > 1:
             why = "The request names items of several providers. Send their content instead."
             return refuse(exchange, 400, "invalid_body", why, param="input")
@@ -88,14 +96,16 @@ class StoredResponses:
             return Reason.FORBIDDEN
         failover = start_failover(self.routing, exchange, model, snapshot, session)
 
+        def issued(own_id: str) -> StoredResponse:
+            holder = failover.candidate
+            marks = () if self.marks is None else self.marks.marks_for(holder, self._candidates(model))
+            return StoredResponse(provider_tag(holder), own_id, model, marks)
+
         def public_id(own_id: str) -> str:
-            issued = StoredResponse(provider_tag(failover.candidate), own_id, model)
-            return named.known.get(own_id) or self.codec.encode(issued, tenant)
+            return named.known.get(own_id) or self.codec.encode(issued(own_id), tenant)
 
         def public_item_id(own_id: str) -> str:
-            return self.codec.encode_item(
-                StoredResponse(provider_tag(failover.candidate), own_id, model), tenant
-            )
+            return self.codec.encode_item(issued(own_id), tenant)
 
         exchange.rewriter = ResponseIdRewriter(public_id, public_item_id if named.is_stored else None)
         if stored is None and named.preferred and self._holder(snapshot, named.preferred[-1], model):
@@ -105,10 +115,22 @@ class StoredResponses:
         if not self.routing.serves(snapshot):
             return Reason.EXPIRED
         holder = self._holder(snapshot, stored, model)
-        if holder is not None:
-            failover.pin(holder)
-            return None
-        return self._without_holder(exchange, snapshot, stored, model)
+        if holder is None:
+            return self._without_holder(exchange, snapshot, stored, model)
+        # A pinned request goes even to a full server. With only one, it can take its turn in the queue.
+        if self.marks is not None and exchange.model is not None and len(self._candidates(model)) == 1:
+            return failover.begin()
+        failover.pin(holder)
+        return None
+
+    def _follow(self, stored: StoredResponse) -> StoredResponse:
+        return stored if self.marks is None else self.marks.follow(stored, self._candidates(stored.model))
+
+    def _candidates(self, model: str) -> tuple[Candidate, ...]:
+        """Return all of the model's candidates, whichever of them a tenant may use."""
+        snapshot = self.routing.view.snapshot
+        route = None if snapshot is None else snapshot.routes.get((INFERENCE_MODEL, model))
+        return () if route is None else route.candidates
 
     def _without_holder(
         self, exchange: Exchange, snapshot: Snapshot, stored: StoredResponse, model: str
