@@ -105,7 +105,7 @@ def _bill_json(bill: Bill) -> dict[str, object]:
         "only_this_file": bill.own_months,
         "current": bill.is_current,
     }
-    usd = round(_sum(bill.tenants.values()).usd, 6)
+    usd = _rounded(_sum(bill.tenants.values()).usd)
     return {"covers": covers, "usd": usd, "tenants": _tenant_rows(bill), "upstreams": _upstream_rows(bill)}
 
 
@@ -131,9 +131,9 @@ def _tenant_rows(bill: Bill) -> list[dict[str, object]]:
 def _tenant_row(tenant: str, amounts: Amounts) -> dict[str, object]:
     return {
         "tenant": tenant or None,
-        "estimated_usd": round(amounts.estimated_usd, 6),
+        "estimated_usd": _rounded(amounts.estimated_usd),
         "unpriced_requests": amounts.unpriced_requests,
-        "usd": round(amounts.usd, 6),
+        "usd": _rounded(amounts.usd),
     }
 
 
@@ -143,7 +143,7 @@ def _upstream_rows(bill: Bill) -> list[dict[str, object]]:
         if not billed_as and not round(usd, 6):  # estimates that were booked again under a name
             continue
         rows.append(
-            _dated(day, {"model": model or None, "upstream": billed_as or None, "usd": round(usd, 6)})
+            _dated(day, {"model": model or None, "upstream": billed_as or None, "usd": _rounded(usd)})
         )
     return rows
 
@@ -199,9 +199,9 @@ def _usage_row(names: tuple[str, str, str], whole: Amounts, paid: Amounts) -> di
         "estimated_tokens": whole.estimated_tokens,
         "paid_input_tokens": paid.input_tokens,
         "paid_output_tokens": paid.output_tokens,
-        "estimated_usd": round(whole.estimated_usd, 6),
+        "estimated_usd": _rounded(whole.estimated_usd),
         "unpriced_requests": whole.unpriced_requests,
-        "usd": round(whole.usd, 6),
+        "usd": _rounded(whole.usd),
     }
 
 
@@ -222,6 +222,11 @@ def _table(columns: Mapping[str, str], rows: Sequence[Mapping[str, object]]) -> 
         for line, cell in zip(lines, cells, strict=True):
             line.append(cell.rjust(width) if is_number else cell.ljust(width))
     return "".join("  ".join(line).rstrip() + "\n" for line in lines)
+
+
+def _rounded(usd: float) -> float:
+    """Round USD for a report. A corrected sum can be a rounding error below 0, which must not show as -0."""
+    return round(usd, 6) + 0.0
 
 
 def _cell(value: object) -> str:

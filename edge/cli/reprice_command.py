@@ -46,7 +46,9 @@ def reprice_day(args: argparse.Namespace, config: Path) -> int:
     where = "" if change is None else ", at all gateways together"
     if change is None:
         change = correct(file, args.day, args.model, rule)
-    text = f"{args.model} on {args.day}: {change.before_usd:.4f} USD are now {change.after_usd:.4f}{where}\n"
+    text = (
+        f"{args.model} on {args.day}: {change.before_usd:z.4f} USD are now {change.after_usd:z.4f}{where}\n"
+    )
     if change.kept_usd > ROUNDING_USD and args.usd is not None:
         text += f"{change.kept_usd:.4f} USD of these were kept, since other upstreams charged them\n"
     elif change.kept_usd > ROUNDING_USD:
