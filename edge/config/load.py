@@ -18,6 +18,7 @@ from edge.config.clusters import Cluster
 from edge.config.document import YamlDocument
 from edge.config.expand import LoadContext
 from edge.config.model import Gateway, Listener
+from edge.config.price_warnings import price_warnings
 from edge.config.problems import ConfigProblem, ConfigRejected, Path, did_you_mean
 from edge.config.short_billing import billing_warnings
 from edge.config.short_expansion import expand_short_form
@@ -147,6 +148,7 @@ def parse_partial(file: str, text: str, load_context: LoadContext) -> LoadedConf
     problems += [loaded.document.problem(path, why) for path, why in _chains_exist(loaded)]
     problems += [loaded.document.problem(path, why) for path, why in _admin_is_private(loaded)]
     warnings += tuple(loaded.document.problem(path, why) for path, why in idle_limits(loaded.gateway))
+    warnings += tuple(loaded.document.problem(path, why) for path, why in price_warnings(loaded.gateway))
     return replace(loaded, problems=tuple(dict.fromkeys(problems)), warnings=warnings)
 
 

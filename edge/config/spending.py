@@ -62,7 +62,7 @@ class Spending(Caps):
     """Prices and caps. A cost that the API reports replaces the prices. Days and months begin at 00:00 UTC.
 
     Unless both `input_price` and `output_price` are set, the unset prices come from `genai-prices`.
-    An embedding model that it does not list needs only `input_price`.
+    For an embedding model that it does not list, set `output_price: 0`.
 
     input_price: USD per million prompt tokens.
     output_price: USD per million generated tokens.

@@ -183,12 +183,11 @@ filter_chains:
         local_region: {json.dumps(region)}  # for the access log
         spread: least_request
         affinity: {{session_header: X-Praxis-Session-ID, secret_file: secrets/affinity-key}}
-      - filter: circuit_breaker
-        clusters: [{{name: "*", consecutive_failures: 10, recovery_window_secs: 2}}]
       - filter: usage  # for `praxis-edge usage`
         file: {usage_file}
         request_usage: ["*"]
         request_external_usage: false
+        allow_background: false  # at a paid API, such a response would be booked at its whole output limit
         spend_path: /v1/spend
       - filter: credential_inject
       - filter: load_balancer

@@ -110,10 +110,9 @@ filter_chains:
         {{- if and $edge (not (.Values.routing).affinity) }}
         affinity: {session_header: X-Praxis-Session-ID, secret_file: /etc/praxis/keys/affinity-key}
         {{- end }}
-      - filter: circuit_breaker
-        clusters: [{name: "*", consecutive_failures: 10, recovery_window_secs: 2}]
       {{- end }}
       {{- with $usage }}
+      {{- if not (hasKey . "allow_background") }}{{ $_ := set . "allow_background" false }}{{ end }}
       {{- if ($.Values.persistence).enabled }}{{ $_ := merge . (dict "file" "/var/lib/praxis/usage.db") }}{{ end }}
       {{- if and $edge ($.Values.persistence).enabled (not (hasKey . "spend_path")) }}{{ $_ := set . "spend_path" "/v1/spend" }}{{ end }}
       - {{ toJson . }}

@@ -53,19 +53,6 @@ def with_params(request: Request, params: Params) -> bytes:
     return msgspec.json.encode(members)
 
 
-def asks_for_background(request: Request) -> bool:
-    """Return whether this is a Responses API request with `background: true`.
-
-    The client of such a request has to retrieve the result later.
-    """
-    if not request.path.endswith(b"/responses"):
-        return False
-    try:
-        return bytes(read_members(request.body).get("background", b"")) == b"true"
-    except (ValueError, RecursionError):
-        return False
-
-
 def _fit_thinking_budget(members: Members, limit: int) -> None:
     """Lower `thinking.budget_tokens` if it is not below the output *limit*, which Anthropic refuses.
 

@@ -38,6 +38,12 @@ NO_OUTPUT_PRICE: Final = LocalFault(
     "Ask the operator to set its output_price.",
     may_retry=False,
 )
+NO_BACKGROUND: Final = LocalFault(
+    400,
+    "invalid_body",
+    "This gateway cannot count what a background response costs at a paid API. Remove 'background'.",
+    param="background",
+)
 
 
 def refusal_at_cap(claim: Claim, spend: Mapping[Scope, Spend], wall: float, request: Request) -> LocalFault:
@@ -103,8 +109,8 @@ def _period(
     usd: float, estimated_usd: float, unpriced: int, budget_usd: float | None, resets_at: int
 ) -> dict[str, object]:
     return {
-        "usd": round(usd, 6),
-        "estimated_usd": round(estimated_usd, 6),
+        "usd": round(usd, 6) + 0.0,  # the sum turns -0.0 into 0.0
+        "estimated_usd": round(estimated_usd, 6) + 0.0,
         "unpriced_requests": unpriced,
         "budget_usd": budget_usd,
         "resets_at": format_time(resets_at),

@@ -19,10 +19,17 @@ from pathlib import Path
 from typing import ClassVar, Final
 
 from edge.chain import WAIT, Chain, Exchange, Reply, Response, Traits, recheck, refuse
+from edge.filters.background import asks_for_background
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.metering.meter import TokenMeter
 from edge.filters.metering.pricing import add_to_spend, final_charges, most_usd, running_charge, total_usd
-from edge.filters.usage.answers import NO_OUTPUT_PRICE, TRANSIENT_REFUSALS, refusal_at_cap, spend_response
+from edge.filters.usage.answers import (
+    NO_BACKGROUND,
+    NO_OUTPUT_PRICE,
+    TRANSIENT_REFUSALS,
+    refusal_at_cap,
+    spend_response,
+)
 from edge.filters.usage.journal import Journal
 from edge.filters.usage.options import Options, read_budgets, read_tariffs
 from edge.filters.usage.recent_prompts import prompt_blocks
@@ -139,6 +146,8 @@ class Usage(_FilterMetadata):
         meter.is_free_upstream = bool(self._free) and not self._free.isdisjoint(exchange.cluster_names)
         exchange.outlives_client = False
         tariff = self.tariff_for(exchange)
+        if not self.options.allow_background and self._is_paid_background(exchange, meter, tariff):
+            return exchange.refuse(NO_BACKGROUND)
         self._ask_for_usage(exchange, meter, tariff)
         outcome = None
         if tariff is None:
@@ -147,6 +156,14 @@ class Usage(_FilterMetadata):
             outcome = self._begin_paid(exchange, meter, tariff)
         meter.decoded = None
         return outcome
+
+    def _is_paid_background(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff | None) -> bool:
+        """Return whether the attempt asks for a background response at an upstream that is not free."""
+        if not asks_for_background(exchange.request):
+            return False
+        if tariff is None:
+            return exchange.is_external and not meter.is_free_upstream
+        return is_free_by_tariff(tariff, self.journal.cost_reporters, self._wall()) is not True
 
     def tariff_for(self, exchange: Exchange) -> Tariff | None:
         """Return the price and the caps of the attempt's upstream; None if it has no price."""

@@ -65,7 +65,7 @@ class PaidModel(Spending):
 class Options(StrictModel):
     """Options of the `usage` filter.
 
-    Put it after routing and before `upstream_rewrite`. Error statuses: 429, 503.
+    Put it after routing and before `upstream_rewrite`. Error statuses: 400, 429, 503.
 
     file: the SQLite file that keeps usage by day, key and model across restarts, for `praxis-edge usage`.
     request_usage: the clusters that are asked for the usage of streams, or `*` for all, besides the priced
@@ -80,6 +80,8 @@ class Options(StrictModel):
         by tenant with a `default`. Null in that mapping is unlimited.
     spend_path: the path at which a GET tells the client its tenant's spend and budgets.
     free_clusters: `external` clusters whose tokens do not count as paid.
+    allow_background: false refuses `background: true` at a paid API or a priced server. Such a response
+        reports no usage unless it streams, so it is booked at its whole output limit.
     on_store_failure: while the `store` is down, `local` goes on from the last known spend, and `reject` sends
         no request that is under a limit in USD.
     """
@@ -96,6 +98,7 @@ class Options(StrictModel):
     usd_per_month: Budgets = None
     spend_path: Annotated[str, Field(pattern=r"^/[!-~]{0,255}$")] | None = None
     free_clusters: list[Text] = Field(default_factory=list, max_length=10_000)
+    allow_background: bool = True
     on_store_failure: Literal["local", "reject"] = "local"
 
     @rule
