@@ -55,6 +55,7 @@ class Exchange(RequestState):
     """
 
     __slots__ = (
+        "_cancel",
         "_chain",
         "_checkpoint",
         "_is_amended",
@@ -63,8 +64,10 @@ class Exchange(RequestState):
         "_skip_fault",
         "amend",
         "configuration",
+        "finds_alternative",
         "first_refusal",
         "holds_streams",
+        "is_written_off",
         "on_left",
         "spending_stop",
         "take_back",
@@ -85,6 +88,10 @@ class Exchange(RequestState):
         self.amend: Callable[[Exchange, Reply], bool] | None = None  # usage: see `takes_back`
         self.first_refusal: Response | None = None  # grid_route: see `_or_first_refusal`
         self._is_amended = False
+        # grid_route, provider_route: see `has_alternative`
+        self.finds_alternative: Callable[[Exchange], bool] | None = None
+        self.is_written_off = False  # see `write_off`
+        self._cancel: Callable[[], None] | None = None
 
     @property
     def chain(self) -> Hooks:
@@ -217,6 +224,28 @@ class Exchange(RequestState):
             self.on_left(self)
         return True
 
+    def on_absent_client(self, cancel: Callable[[], None]) -> None:
+        self._cancel = cancel
+
+    def write_off(self) -> bool:
+        """Stop waiting for a hung server's answer if the client has left, and return whether that was so.
+
+        The request is then booked only for its prompt and any output that has arrived. A paid API's request
+        is never written off, because the API may still finish it and bill for it.
+        """
+        cancel = self._cancel
+        if cancel is None or self.is_external:
+            return False
+        self.is_written_off = True
+        cancel()
+        return True
+
+    def has_alternative(self) -> bool:
+        return self.finds_alternative is not None and self.finds_alternative(self)
+
+    def says_frozen(self, reply: Reply) -> bool:
+        return self.trusts_unsent and reply.get(b"x-ai-provider-frozen") == b"1"
+
     def clear_route(self) -> None:
         """Discard an earlier filter's candidate and its credential, before routing the request elsewhere."""
         if self._checkpoint is not None:
@@ -225,6 +254,7 @@ class Exchange(RequestState):
         self.trusts_unsent, self.rewriter, self.take_back = False, None, None
         self.is_external = self.is_unjudged = False
         self.route = None
+        self.finds_alternative = None
         self.holds_streams = False
         self._end_attempt()
 
@@ -442,6 +472,8 @@ class Exchange(RequestState):
                 log.exception("filter failed at the end")
         # These refer back to this exchange. Clear them so that no request needs the cycle collector.
         self.next_upstream = self.record = self.rewriter = None
+        self.finds_alternative = None
+        self._cancel = None
         self.take_back = None
 
 

@@ -85,6 +85,12 @@ class ClusterTls(StrictModel):
     client_cert: ClientCert | None = None
 
 
+def _check_health_path(path: str) -> str:
+    if not _HEALTH_PATH.fullmatch(path):
+        raise ValueError("must begin with '/' and contain only printable ASCII without spaces")
+    return path
+
+
 class HealthCheck(StrictModel):
     """Health checks of each endpoint.
 
@@ -111,17 +117,26 @@ class HealthCheck(StrictModel):
     passive_healthy_threshold: Annotated[int, Field(ge=1)] | None = None
     panic_threshold_percent: Annotated[int, Field(ge=0, le=99)] = 0
 
-    @field_validator("path")
-    @classmethod
-    def _check_path(cls, path: str) -> str:
-        if not _HEALTH_PATH.fullmatch(path):
-            raise ValueError("must begin with '/' and contain only printable ASCII without spaces")
-        return path
+    _check_path = field_validator("path")(_check_health_path)
 
     @rule
     def _check_timeout(self) -> None:
         if self.timeout_ms >= self.interval_ms:
             raise ValueError("timeout_ms must be shorter than interval_ms")
+
+
+class FreezeCheck(StrictModel):
+    """A GET every 2 s that notices a frozen server. Any status, or output on any request, is an answer.
+
+    After 10 s without an answer the cluster is `down`. After 30 s its requests end, if `grid_route` has
+    another candidate for them.
+
+    path: the path of the GET.
+    """
+
+    path: str = "/health"
+
+    _check_path = field_validator("path")(_check_health_path)
 
 
 class Strategy(StrictModel):
@@ -201,6 +216,7 @@ class Cluster(StrictModel):
     max_attempts: Annotated[int, Field(ge=1, le=10)] = 3
     tls: ClusterTls | None = None
     health_check: HealthCheck | None = None
+    freeze_check: FreezeCheck | None = None
     host: str | None = None
     proxy: ProxySetting | None = None
 
@@ -222,6 +238,8 @@ class Cluster(StrictModel):
     def _check_limits(self) -> None:
         if self.proxy is not None and self.tls is None:
             raise ValueError("proxy needs tls")
+        if self.freeze_check is not None and len(self.endpoints) > 1:
+            raise ValueError("freeze_check needs a single endpoint: use a health_check of type http instead")
         if (
             self.load_balancer_strategy.name == "consistent_hash"
             and len(self.endpoints) > _MAX_HASH_ENDPOINTS

@@ -5,7 +5,7 @@ The options are read as they were written, since they are validated only when th
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from edge.config.model import Gateway
@@ -35,7 +35,7 @@ def price_warnings(gateway: Gateway) -> Iterator[tuple[Path, str]]:
                     yield ("filter_chains", index, "filters", at, *path), why
 
 
-def _warnings_of(usage: Options, rewrites: list[Options]) -> Iterator[tuple[Path, str]]:
+def _warnings_of(usage: Options, rewrites: Sequence[Options]) -> Iterator[tuple[Path, str]]:
     refusing = _clusters_without_background(rewrites)
     books_background = False
     for path, upstream, spending in _priced_models(usage):
@@ -70,7 +70,7 @@ def _lacks_output_price(upstream: Options, spending: Options) -> bool:
     return find_listing(url if isinstance(url, str) else None, [str(name) for name in names]) is None
 
 
-def _clusters_without_background(rewrites: list[Options]) -> list[object]:
+def _clusters_without_background(rewrites: Sequence[Options]) -> list[object]:
     names = []
     for options in rewrites:
         if options.get("allow_background") is False:

@@ -54,6 +54,9 @@ class Server(StrictModel):
         set different numbers, each is held to its own, and all together to the highest.
     retry_when_busy: its refusals for load, or while it loads the model, prove that it did no work, so such a
         request goes to another server.
+    freeze_check: send it `GET /health` every 2 s, to notice if it freezes. If unset, true for an `http://`
+        entry of `servers` whose model has another server or a fallback. Set false for a server that scales
+        to zero, or that answers only one request at a time. A fallback is never checked.
     spending: its prices, and the most that may be spent on it for this model. If unset, a URL that
         `genai-prices` knows has the prices listed there.
     set_params: top-level fields that replace the client's, except in requests that only count tokens. An
@@ -79,6 +82,7 @@ class Server(StrictModel):
     weight: Annotated[int, Field(ge=1, le=MAX_WEIGHT)] = 1
     max_concurrency: Annotated[int, Field(ge=1, le=MAX_CONCURRENCY)] | None = None
     retry_when_busy: bool = False
+    freeze_check: bool | None = None
     spending: Spending | None = None
     set_params: SetParams = Field(default_factory=dict)
     default_params: SetParams = Field(default_factory=dict)
@@ -124,6 +128,11 @@ class Server(StrictModel):
 
 class Fallback(Server):
     """A third party's API. It has the settings of a server."""
+
+    @rule
+    def _check_unchecked(self) -> None:
+        if self.freeze_check:
+            raise ValueError("freeze_check is only for servers: a fallback is never checked")
 
 
 class Model(StrictModel):

@@ -85,6 +85,14 @@ class Upstream:
         return any(entry.retry_when_busy for entry in self.entries.values())
 
     @property
+    def has_freeze_check(self) -> bool:
+        """Whether the server gets `GET /health`. One entry with `freeze_check: false` turns that off."""
+        stated = [entry.freeze_check for entry in self.entries.values() if entry.freeze_check is not None]
+        if stated:
+            return all(stated)
+        return self.has_backup and not parse_base_url(self.server.url).is_tls
+
+    @property
     def is_asked_for_usage(self) -> bool:
         """Whether streaming requests to this server ask it to report token usage, even without a price.
 
@@ -175,6 +183,8 @@ def cluster_of(upstream: Upstream, timeout_s: int) -> Sourced:
         cluster["proxy"] = server.proxy or FROM_ENVIRONMENT
     if upstream.has_backup:
         cluster["health_check"] = _HEALTH_CHECK
+    if upstream.has_freeze_check:  # the kernel accepts connections for a frozen process too
+        cluster["freeze_check"] = {"path": "/health"}
     return Sourced(upstream.source, cluster)
 
 

@@ -55,6 +55,7 @@ BY_CAUSE: Final = {
     Cause.FIRST_BYTE_TIMEOUT: _SILENCE,
     Cause.TOTAL_TIMEOUT: _SILENCE,
     Cause.IDLE_TIMEOUT: _SILENCE,
+    Cause.FROZEN: FailurePolicy(Result.NOT_READY, "cluster"),  # unanswered checks have confirmed it
     Cause.RESET: _ERROR,
     Cause.PROTOCOL: _ERROR,
     Cause.TOO_LARGE: FailurePolicy(),

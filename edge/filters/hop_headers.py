@@ -27,6 +27,10 @@ OWN_SERVER: Final = b"x-ai-routing-own-server"
 NAME_BACKEND: Final = b"x-ai-routing-name-backend"
 """The header that asks a provider gateway to name its backend in the response header BACKEND."""
 BACKEND: Final = b"x-ai-provider-backend"
+HAS_ALTERNATIVE: Final = b"x-ai-routing-has-alternative"
+"""The header that allows a provider gateway to end the request if its backend freezes."""
+FROZEN: Final = b"x-ai-provider-frozen"
+"""The header on a provider gateway's 503 for a request that it has ended because its backend froze."""
 
 _API_HEADERS: Final = frozenset(name.encode() for name in API_HEADERS)
 

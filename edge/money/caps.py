@@ -45,8 +45,9 @@ class Claim:
         first_charge: The estimated cost that is booked when the attempt is sent. It stays booked if the
             gateway is killed then.
         arrived_at: When the claim was made, in Unix seconds.
-        must_fit: True if the attempt may be sent only if its whole reservation fits under each cap. This is
-            set for the gateway's health probes.
+        must_fit: True if the attempt may be sent only if its whole reservation fits under each cap, beside
+            the cost of ended requests. This is set for the gateway's health probes. Other reservations do not
+            count, since they may be those of the very requests that hang.
     """
 
     tariff: Tariff
@@ -223,16 +224,7 @@ def decide(
         if reached_caps(claim.caps, spend):
             verdicts[claim] = Admission.CAPPED
             continue
-        full = []
-        for scope, caps in claim.caps.items():
-            ahead = [each for each in held[scope] if each.since < claim.arrived_at]
-            ahead_usd = sum(each.reserved_usd for each in ahead)
-            # A request may overtake a waiting one only if the waiting one still fits under the cap
-            # afterwards.
-            if claim.must_fit or any(each.since for each in ahead):
-                ahead_usd += claim.reserved_usd
-            if scope in awaited or ahead_usd >= spend.get(scope, Spend()).room(caps):
-                full.append(scope)
+        full = [scope for scope in claim.caps if _is_full(scope, claim, spend, held[scope], awaited)]
         if not full:
             verdicts[claim] = Admission.ADMITTED
             for reservation in claim.running(today, claim.first_charge.usd):
@@ -250,6 +242,21 @@ def decide(
         added += [claim.waiting(today, scope) for scope in full if scope not in awaited]
         awaited.update(full)
     return verdicts, added
+
+
+def _is_full(
+    scope: Scope, claim: Claim, spend: Mapping[Scope, Spend], held: list[Reservation], awaited: set[Scope]
+) -> bool:
+    """Return whether the cap of *scope* has no room for *claim*, beside the reservations that are *held*."""
+    room_usd = spend.get(scope, Spend()).room(claim.caps[scope])
+    if claim.must_fit:
+        return claim.reserved_usd >= room_usd
+    ahead = [each for each in held if each.since < claim.arrived_at]
+    ahead_usd = sum(each.reserved_usd for each in ahead)
+    # A request may overtake a waiting one only if the waiting one still fits under the cap afterwards.
+    if any(each.since for each in ahead):
+        ahead_usd += claim.reserved_usd
+    return scope in awaited or ahead_usd >= room_usd
 
 
 def _by_scope(

@@ -105,6 +105,10 @@ class HealthRegistry:
                 server.drop_unconfirmed(now)
                 self.publish(key, server)
 
+    def was_unable(self, key: str, since: float) -> bool:
+        """Return whether a server is failing or down, and was still avoided for that at the time *since*."""
+        return self.avoided_as(key, since) in (State.FAILING, State.DOWN)
+
     def avoided_as(self, key: str, now: float) -> State:
         """Return the state that makes new requests avoid a server, or SERVING if they do not avoid it."""
         server = self.troubled.get(key)

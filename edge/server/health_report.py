@@ -64,6 +64,13 @@ class HealthReport:
         elif not cluster.panicking:
             self._registry.mark_down(cluster.name, "failed its health checks", self._now())
 
+    def on_silence(self, cluster: Cluster, is_down: bool) -> None:
+        """Avoid a cluster whose `freeze_check` gets no answer, or restore it once it answers again."""
+        if is_down:
+            self._registry.mark_down(cluster.name, "answers neither checks nor requests", self._now())
+        elif cluster.endpoints[0].healthy:
+            self._registry.restore(cluster.name, "answered")
+
     def states(self) -> dict[tuple[str, ...], float]:
         """Return how many servers are in each state other than serving, by (cluster, state).
 

@@ -15,6 +15,7 @@ import socket
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from edge.clusters.freeze_monitor import FreezeMonitor
 from edge.clusters.health_check import HealthCheck, HealthCheckSettings
 from edge.clusters.health_state import HealthThresholds
 from edge.config.clusters import HealthCheck as CheckModel
@@ -72,6 +73,8 @@ class Server:
     _watch: asyncio.Task[None] | None = None
     _trust_checked_at: float = 0.0
     _usage_saver: UsageSaver = field(init=False)
+    _freeze_monitor: FreezeMonitor = field(init=False)
+    _watching_freezes: asyncio.Task[None] | None = None
     _key_sync: KeySync = field(default_factory=KeySync)
     _syncing_keys: asyncio.Task[None] | None = None
 
@@ -113,6 +116,9 @@ class Server:
         self.process.metrics.server_states = self._health_report.states
         self.process.state.outbound.connector = self.engine.connector
         self._watch = self._group.create_task(self._measure())
+        shared = self.process.state.shared
+        self._freeze_monitor = FreezeMonitor(self.engine.connector, self._health_report.on_silence, shared)
+        self._watching_freezes = self._group.create_task(self._freeze_monitor.run())
         if self.process.state.shared is None:  # otherwise the supervisor keeps the totals
             restore_usage(config, self.process.metrics.usage)
         self._usage_saver.follow(config)
@@ -153,6 +159,7 @@ class Server:
         self._retire_chains(config)
         self._usage_saver.follow(config)
         self._swap_clusters(config)
+        self._freeze_monitor.follow(config.clusters)
         self.process.store.activate(config.store[1] if config.store else None, self._group)
         self.engine.bodies.limit = overload.body_memory_limit(config.loaded.gateway)
         self.engine.busy_polling = config.loaded.gateway.runtime.busy_polling
@@ -198,10 +205,9 @@ class Server:
         self.process.state.outbound.connector = None
         self._usage_saver.stop()
         await self.process.store.stop()
-        for task in (*self._checks.values(), self._watch):
-            task.cancel()
-        if self._syncing_keys is not None:
-            self._syncing_keys.cancel()
+        for task in (*self._checks.values(), self._watch, self._watching_freezes, self._syncing_keys):
+            if task is not None:
+                task.cancel()
         self._watch = None
         await self._group.__aexit__(None, None, None)
         await self._key_sync.close()

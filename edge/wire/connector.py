@@ -18,7 +18,7 @@ from edge.wire.pool import Cluster, Endpoint, UpstreamTls
 from edge.wire.tls_transport import TlsTransport, as_protocol
 from edge.wire.transports import describe_error, notice_vanished_peer
 from edge.wire.tunnel import open_socket, open_tunnel
-from edge.wire.upstream import UpstreamConnection
+from edge.wire.upstream import ReadCount, UpstreamConnection
 
 log = logging.getLogger("edge.wire.engine")
 
@@ -57,6 +57,7 @@ class Connector:
         self._group = group
         self._dials: set[asyncio.Task[None]] = set()
         self._resolver = DnsResolver()
+        self._reads: dict[tuple[str, int], ReadCount] = {}
 
     def close(self) -> None:
         """Close all connections and cancel the attempts in progress."""
@@ -70,6 +71,16 @@ class Connector:
         for upstream in self.upstreams:
             if upstream.endpoint is endpoint and upstream.transport is not None:
                 notice_vanished_peer(upstream.transport, is_urgent=True)
+
+    def reads_from(self, endpoint: Endpoint) -> ReadCount:
+        """Return the count of reads from the endpoint's address, which all clusters at that address share."""
+        return self._reads.setdefault((endpoint.host, endpoint.port), ReadCount())
+
+    def report_frozen(self, endpoint: Endpoint) -> None:
+        """Tell each request that is open at *endpoint* that its server is frozen, so that it can end."""
+        for upstream in tuple(self.upstreams):
+            if upstream.endpoint is endpoint and upstream.active_request is not None:
+                upstream.active_request.on_frozen()
 
     def dial(self, cluster: Cluster, endpoint: Endpoint, callbacks: ConnectCallbacks) -> asyncio.Task[None]:
         """Start a task that connects to *endpoint*, and return the task.
@@ -111,7 +122,9 @@ class Connector:
         return upstream
 
     async def _connect(self, cluster: Cluster, endpoint: Endpoint) -> UpstreamConnection:
-        tls, upstream = cluster.tls, UpstreamConnection(self._dispatcher, self.upstreams, cluster, endpoint)
+        tls = cluster.tls
+        reads = self.reads_from(endpoint)
+        upstream = UpstreamConnection(self._dispatcher, self.upstreams, cluster, endpoint, reads)
         # uvloop caches its clock for a whole loop iteration, which is too coarse to time a fast connection.
         began_at = time.monotonic()
         try:

@@ -35,6 +35,7 @@ MESSAGES: Final = {
     "upstream_connect_timeout": "The upstream could not be reached in time.",
     "upstream_declined": "The upstream is busy. Try again later.",
     "upstream_first_byte_timeout": "The upstream did not answer in time.",
+    "upstream_frozen": "The upstream has stopped answering. Try again to reach another one.",
     "upstream_full": "The upstream is at its connection limit. Try again later.",
     "upstream_idle_timeout": "The upstream stopped sending.",
     "upstream_no_endpoint": "No upstream is available. Try again later.",

@@ -45,6 +45,7 @@ class Cause(StrEnum):
     FIRST_BYTE_TIMEOUT = "first_byte_timeout"
     IDLE_TIMEOUT = "idle_timeout"
     TOTAL_TIMEOUT = "total_timeout"
+    FROZEN = "frozen"  # the server answers neither checks nor requests, and another one could serve a retry
     RESET = "reset"  # closed or reset before the response was complete
     PROTOCOL = "protocol"  # an invalid response
     UNSENT = "unsent"  # a trusted provider gateway reports that it forwarded nothing
@@ -66,6 +67,7 @@ UNAVAILABLE = frozenset(
     (
         Cause.NO_ENDPOINT,
         Cause.FULL,
+        Cause.FROZEN,
         Cause.UNSENT,
         Cause.REJECTED,
         Cause.BUSY,

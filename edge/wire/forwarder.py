@@ -151,7 +151,7 @@ class Forwarder(UpstreamRequest):
         if upstream is None:
             return
         reader = upstream.reader
-        if not self._replying and self._holds_reply(reader):
+        if not self._replying and (self._ends_as_frozen(reader) or self._holds_reply(reader)):
             return
         if self._max_response_bytes and self._exceeds_size_limit(reader):
             self._fail(Cause.TOO_LARGE)
@@ -219,6 +219,12 @@ class Forwarder(UpstreamRequest):
         else:
             self._fail(Cause.IDLE_TIMEOUT if self._replying else Cause.FIRST_BYTE_TIMEOUT)
 
+    def on_frozen(self) -> None:
+        """End the request if its client has left, or if the client's retry could reach another server."""
+        handler = self._writer.handler
+        if not handler.write_off() and handler.has_alternative():
+            self._fail(Cause.FROZEN)
+
     def _pass_body(self, reader: ResponseParser) -> bool:
         """Pass new response body data through the handler's API key mask, observer and rewriter.
 
@@ -230,6 +236,15 @@ class Forwarder(UpstreamRequest):
         if handler.rewriter is not None:
             return rewrite_body(handler.rewriter, handler.observer, reader)
         observe_body(handler.observer, reader)
+        return True
+
+    def _ends_as_frozen(self, reader: ResponseParser) -> bool:
+        """End the request and return True if a provider gateway reports that its backend is frozen."""
+        reply, handler = reader.reply, self._writer.handler
+        if reply is None or reply.status != 503 or not handler.says_frozen(reply):
+            return False
+        if not handler.write_off():
+            self._fail(Cause.FROZEN)
         return True
 
     def _holds_reply(self, reader: ResponseParser) -> bool:

@@ -184,6 +184,21 @@ class Handler:
         """Return whether the upstream's response is to be read to its end, although the client has left."""
         return False
 
+    def on_absent_client(self, cancel: Callable[[], None]) -> None:
+        """Receive the callback that ends a request which has outlived its client. It expires at `on_end`."""
+
+    def write_off(self) -> bool:
+        """End the request if it has outlived its client, because its server hangs. Return whether it did."""
+        return False
+
+    def has_alternative(self) -> bool:
+        """Return whether another server could take this request if the client sent it again."""
+        return False
+
+    def says_frozen(self, reply: Reply) -> bool:  # noqa: ARG002
+        """Return whether *reply* is a trusted provider gateway's report that its backend is frozen."""
+        return False
+
     def early_fields(self) -> list[tuple[bytes, bytes]]:
         """Return extra headers for a 200 event stream head that is sent before the upstream responds."""
         raise NotImplementedError

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from edge.wire.dns import DnsResolver, connect_first
-from edge.wire.pool import Endpoint, UpstreamTls
+from edge.wire.pool import Cluster, Endpoint, UpstreamTls
 from edge.wire.transports import describe_error
 from edge.wire.tunnel import open_tunnel
 
@@ -40,13 +40,40 @@ async def probe_http(
     tls: UpstreamTls | None = None,
 ) -> bool:
     """Return whether GET *path* gives *expected_status* in time. Only the status line is read."""
-    request = f"GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode("ascii")
-    line = await _probe(endpoint, timeout_s, resolver, tls, request)
+    line = await _probe(endpoint, timeout_s, resolver, tls, _get(host, path))
     parts = (line or b"").split(b" ", 2)
     is_good = len(parts) > 1 and parts[0].startswith(b"HTTP/1.") and parts[1] == b"%d" % expected_status
     if line is not None and not is_good:
         endpoint.last_error = f"answered {line[:64].decode('latin-1').rstrip()}"
     return is_good
+
+
+async def probe_silence(
+    cluster: Cluster, endpoint: Endpoint, path: str, wait_s: float, resolver: DnsResolver
+) -> bool:
+    """Return whether GET *path* meets nothing but silence, while connecting or for *wait_s* afterwards.
+
+    Any reaction counts as an answer, even a refused connection: a server that is shutting down refuses new
+    connections while it finishes its requests.
+    """
+    connect_s = cluster.timeouts.connect_s
+    writer: asyncio.StreamWriter | None = None
+    try:
+        async with asyncio.timeout(connect_s):
+            reader, writer = await _connect(endpoint, connect_s, resolver, cluster.tls)
+        writer.write(_get(cluster.authority, path))
+        async with asyncio.timeout(wait_s):
+            await reader.read(_MAX_LINE_BYTES)
+    except _PROBE_ERRORS as error:
+        return isinstance(error, TimeoutError)
+    finally:
+        if writer is not None:
+            writer.transport.abort()
+    return False
+
+
+def _get(host: str, path: str) -> bytes:
+    return f"GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n".encode("ascii")
 
 
 async def _probe(

@@ -174,6 +174,7 @@ class ResponseWriter:
         self._downstream = AbsentClient(client.listener, self._give_up)
         self._left_as = end
         self._sent_to_client = self._sent
+        self.handler.on_absent_client(self._give_up)
         client.on_request_done(keep=False, reset=False)
         self.resume()
 

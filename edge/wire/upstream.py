@@ -62,6 +62,18 @@ class UpstreamRequest:
         """Handle the expiry of the connection's deadline."""
         raise NotImplementedError
 
+    def on_frozen(self) -> None:
+        """Handle a server that has answered nothing at all for a long time. By default, keep waiting."""
+
+
+class ReadCount:
+    """Counts the socket reads from one server address, over all connections. Any read is a sign of life."""
+
+    __slots__ = ("value",)
+
+    def __init__(self) -> None:
+        self.value = 0
+
 
 class UpstreamConnection(asyncio.Protocol, Timer):
     """The asyncio protocol of an upstream connection. `used` means that it has been pooled before.
@@ -73,6 +85,7 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         "_dispatcher",
         "_has_more",
         "_is_large",
+        "_reads",
         "_registry",
         "_retire_at",
         "_unread",
@@ -85,9 +98,15 @@ class UpstreamConnection(asyncio.Protocol, Timer):
     )
 
     def __init__(
-        self, dispatcher: Dispatcher, registry: set[UpstreamConnection], cluster: Cluster, endpoint: Endpoint
+        self,
+        dispatcher: Dispatcher,
+        registry: set[UpstreamConnection],
+        cluster: Cluster,
+        endpoint: Endpoint,
+        reads: ReadCount,
     ) -> None:
         Timer.__init__(self)
+        self._reads = reads
         self._dispatcher = dispatcher
         self._registry = registry
         self.endpoint = endpoint
@@ -218,6 +237,7 @@ class UpstreamConnection(asyncio.Protocol, Timer):
 
     def data_received(self, data: bytes) -> None:
         self._dispatcher.reads += 1
+        self._reads.value += 1
         while len(data) > SCRATCH_BYTES:  # the parser's limits assume reads of at most this size
             self._has_more = True
             self._feed(data[:SCRATCH_BYTES])

@@ -10,6 +10,7 @@ import re
 # People paste the URL of one endpoint as often as the base URL.
 PASTED_ENDPOINT = re.compile(r"/(chat/completions|completions|embeddings|messages|responses)$")
 TIMEOUT_S = 600  # as the OpenAI and Anthropic SDKs wait
+FROZEN_AFTER_S = 30  # of answering neither checks nor requests
 STREAM_KEEPALIVE_S = 15
 MAX_REQUEST_BYTES = 50 * 1024 * 1024
 # A gateway adds the upstream's API key to the requests that it forwards. Allowing other paths would let

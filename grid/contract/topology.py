@@ -78,6 +78,7 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
     provider_hop: True if the upstream is a provider gateway. `site` then names its site, if that is known.
     base_path: a prefix that is put in front of each request's path.
     allowed_sites: the only sites for which a provider gateway uses this backend; None allows every peer.
+    health_path: the path at which a gateway may ask a backend whether it is frozen; empty if it may not.
     """
 
     name: Name
@@ -89,6 +90,7 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
     base_path: Annotated[str, Meta(max_length=1024, pattern=r"^(?:/[A-Za-z0-9._~%:@=+-]+)*\Z")] = ""
     credential: UpstreamCredential | None = None
     allowed_sites: tuple[str, ...] | None = None
+    health_path: Annotated[str, Meta(max_length=2048, pattern=r"^(?:/[!-~]*)?\Z")] = ""
 
     def __post_init__(self) -> None:
         if int(self.address.rpartition(":")[2]) >= 2**16:

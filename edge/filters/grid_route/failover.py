@@ -11,12 +11,13 @@ from typing import Final
 from edge.chain import Exchange, Reply, Response, refuse
 from edge.exchange import ERROR_STATUSES
 from edge.filters.failure_policy import BY_CAUSE
+from edge.filters.grid_route.alternatives import has_alternative, has_alternative_now
 from edge.filters.grid_route.budget import over_budget, within_budget
 from edge.filters.grid_route.in_force import move_to_current_config
 from edge.filters.grid_route.state import RoutingState
 from edge.filters.grid_route.targets import CLIENT_DETAILS, ModelTargets, RouteTarget
 from edge.filters.grid_route.unserved import as_response, is_too_long, is_unserved
-from edge.filters.hop_headers import KEEP, NAME_BACKEND, ROUTING_PREFIX, keep_list
+from edge.filters.hop_headers import HAS_ALTERNATIVE, KEEP, NAME_BACKEND, ROUTING_PREFIX, keep_list
 from edge.filters.model_field import replace_model
 from edge.routing.attempts import AttemptBudget
 from edge.routing.avoidance import dead_ends
@@ -397,7 +398,12 @@ class RequestFailover:
         exchange.is_external = target.candidate.external is True
         exchange.take_back = None if self._is_pinned else self._take_back
         exchange.holds_streams = self._retries_when_busy() or self._moves_long_prompts()
+        # A paid API may still finish a request and bill for it, however silent it is.
+        may_end = not (self._is_pinned or exchange.is_external or exchange.mcp is not None)
+        exchange.finds_alternative = has_alternative_now if may_end else None
         self._set_headers(target)
+        if may_end and target.is_hop and has_alternative(exchange, routing, self._snapshot, self._model):
+            exchange.request.fields[HAS_ALTERNATIVE] = b"1"
         self._is_retry = True
 
     def _set_headers(self, target: RouteTarget) -> None:

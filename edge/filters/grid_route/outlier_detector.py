@@ -27,7 +27,7 @@ from edge.routing.recent_outcomes import ANY_MODEL, RecentOutcomes
 from edge.routing.refusals import wording
 from edge.routing.restrictions import Restrictions
 from edge.telemetry.model_calls import is_free, runs_model
-from edge.wire.faults import Cause, RemoteFault
+from edge.wire.faults import Cause, End, RemoteFault
 from edge.wire.own_request import Outbound
 from edge.wire.sse import first_event
 from grid.contract.names import INFERENCE_MODEL
@@ -46,6 +46,7 @@ class ProbeMemory:
 
     probers: the Prober of each probed candidate, by stable ID.
     streams: the stable ID of the candidate that serves each open stream, unless `least_request` tracks load.
+    abandoned: the requests that stay open at their servers although their clients have left.
     outcomes: the results of the latest requests, for `/status`.
     """
 
@@ -53,6 +54,13 @@ class ProbeMemory:
         self.outcomes = RecentOutcomes()
         self.probers: dict[str, Prober] = {}
         self.streams: dict[Exchange, str] = {}
+        self.abandoned: set[Exchange] = set()
+
+    def write_off(self, stable_id: str) -> None:
+        """End the abandoned requests at a candidate that hangs, so that they release their reservations."""
+        for exchange in tuple(self.abandoned):
+            if exchange.candidate == stable_id:
+                exchange.write_off()
 
 
 class OutlierDetector:
@@ -171,6 +179,7 @@ class OutlierDetector:
 
         This is called when the gateway keeps the upstream request open in order to read its token usage.
         """
+        self._memory.abandoned.add(exchange)
         if exchange.status is None:
             if exchange.active_attempt is not None:
                 exchange.active_attempt.is_abandoned = True
@@ -181,17 +190,30 @@ class OutlierDetector:
             self._memory.streams.pop(exchange, None)
         if exchange.is_unjudged:
             self._judge_end(exchange)
+        if self._memory.abandoned:
+            self._memory.abandoned.discard(exchange)
         self.registry.open_requests.pop(exchange, None)
 
     def _judge_end(self, exchange: Exchange) -> None:
-        result = final_result(exchange)
-        if result is _SUCCESS:
+        result = None if exchange.is_written_off else final_result(exchange)
+        if result is None and self._left_behind_abandoned(exchange):
+            self._record(exchange, Result.ABANDONED, "no answer")
+        elif result is _SUCCESS:
             self._note_progress(exchange, is_complete=True)
         elif exchange.fault is not None:
             self._record(exchange, result, exchange.fault.cause.value)
         else:
             error = b"" if exchange.usage is None else exchange.usage.error
             self._record(exchange, result, "error event", words=_wording_of(exchange, 200, error))
+
+    def _left_behind_abandoned(self, exchange: Exchange) -> bool:
+        """Return whether the client left before its request was sent to a server with abandoned requests.
+
+        Their reservations can fill a cap, so that too few requests reach the server to start a probe.
+        """
+        if exchange.is_forwarded or exchange.end is not End.CLIENT_GONE:
+            return False
+        return exchange.candidate in [each.candidate for each in self._memory.abandoned]
 
     def did_no_work(self, exchange: Exchange, reply: Reply) -> bool:
         """Return whether the response proves that the server did not start on the request.
@@ -408,6 +430,7 @@ class OutlierDetector:
         if prober is None:
             memory.probers = {other: each for other, each in memory.probers.items() if not each.is_idle}
             prober = Prober(target, self.registry, memory.streams.values(), self._outbound, self._now)
+            prober.on_silence = memory.write_off
             memory.probers[key] = prober
         prober.target = target
         prober.evidence = evidence

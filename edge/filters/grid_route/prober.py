@@ -39,6 +39,7 @@ class Prober:
     streams: a live view of the stable IDs of the candidates with open streams, used if `load` is None.
     evidence: the last failure of a client's request, used instead of a probe that a spending cap denies.
     was_denied: True if a spending cap had no room for the last probe, and the server has not answered since.
+    on_silence: called with the candidate's stable ID when it has failed by leaving a probe unanswered.
     """
 
     def __init__(
@@ -53,6 +54,7 @@ class Prober:
         self.load: Load | None = None
         self.evidence: AttemptReport | None = None
         self.was_denied = False
+        self.on_silence: Callable[[str], None] | None = None
         self._key = target.stable_id
         self._registry = registry
         self._streams = streams
@@ -253,8 +255,10 @@ class Prober:
         server = self._server
         if self._may_be_working(server) or server.progress_at > self._sent_at:
             self._conclude(None)
-        else:
-            self._conclude(self._failure(Result.SILENCE, "no answer"))
+            return
+        self._conclude(self._failure(Result.SILENCE, "no answer"))
+        if self.on_silence is not None:
+            self.on_silence(self._key)
 
     def _may_be_working(self, server: ServerHealth) -> bool:
         if server.state is State.FAILING:

@@ -174,8 +174,10 @@ class TokenMeter(UsageReader):
 
         A whole answer, which is the output limit or else 8,192 tokens, is charged in three cases: a
         non-streamed body has begun, the response runs in the background, or the client left an API that has
-        `read_after_hang_up`.
+        `read_after_hang_up`. None of this applies to a request that was written off at a hung server.
         """
+        if exchange.is_written_off:
+            return self._with_output(self._within_limit(self._visible_output()))
         has_ended = self.is_done or (exchange.end is End.COMPLETE and bool(self.unreported))
         is_left = exchange.fault is None and exchange.end not in (None, End.COMPLETE)
         if self._is_billed_whole and is_left and not has_ended:
@@ -313,7 +315,7 @@ def _was_given_up(exchange: Exchange) -> bool:
     fault = exchange.fault
     if fault is None:
         return exchange.status is None
-    return fault.cause is Cause.FIRST_BYTE_TIMEOUT or fault.cause is Cause.TOTAL_TIMEOUT
+    return fault.cause in (Cause.FIRST_BYTE_TIMEOUT, Cause.TOTAL_TIMEOUT, Cause.FROZEN)
 
 
 def _excess(estimate: int, reported: int) -> int:

@@ -22,6 +22,8 @@ from edge.filters.context import FilterConfigError, FilterContext, GeneratedRout
 from edge.filters.hop_headers import (
     BACKEND,
     FORMER_CANDIDATE,
+    FROZEN,
+    HAS_ALTERNATIVE,
     KEEP,
     NAME_BACKEND,
     OWN_SERVER,
@@ -33,6 +35,7 @@ from edge.filters.provider_route.tool_list import ToolListFilter
 from edge.filters.shared_load import load_of
 from edge.routing.load import ActiveAttempt, Load
 from edge.routing.response_ids import match_path
+from edge.wire.faults import Cause
 from grid.contract.names import MCP_TOOL
 from grid.contract.topology import SHARED_ROUTE
 
@@ -136,6 +139,7 @@ class ProviderRoute(_FilterMetadata):
         )
         kept_by_edge = fields.get(KEEP)
         exchange.names_backend = NAME_BACKEND in fields
+        exchange.finds_alternative = _edge_has_alternative if HAS_ALTERNATIVE in fields else None
         route_id = self._route_id(candidate.decode("latin-1"), grid, fields)
         for name in [name for name in fields if name.startswith(_STRIPPED)]:
             del fields[name]
@@ -225,9 +229,13 @@ class ProviderRoute(_FilterMetadata):
 
         The mark is the header `x-ai-provider-unsent`, and a failure to connect also becomes a 503. A
         backend's own copy of that header is removed, and errors in the request itself are not marked. This
-        also adds the headers that name the backend and this gateway, if they were asked for.
+        also marks the error for a frozen backend, and adds the headers that name the backend and this
+        gateway, if they were asked for.
         """
         reply.remove(_UNSENT)
+        reply.remove(FROZEN)
+        if exchange.fault is not None and exchange.fault.cause is Cause.FROZEN:
+            reply.set(FROZEN, b"1")
         if exchange.unsent or (reply.local and reply.status == 503 and exchange.fault is None):
             reply.status = exchange.status = 503
             reply.set(_UNSENT, b"1")
@@ -238,6 +246,11 @@ class ProviderRoute(_FilterMetadata):
             reply.set(BACKEND, quote(exchange.cluster.removeprefix("backend-")).encode())
         if self.emits_attribution:
             reply.set(b"x-ai-demo-provider-gateway", self.provider_id)
+
+
+def _edge_has_alternative(_: Exchange) -> bool:
+    """Return True: only the edge knows the other candidates, and it said so when it sent the request."""
+    return True
 
 
 def _served(routes: Routes, route_id: str, grid: bytes) -> dict[str, BackendRoute] | None:

@@ -35,7 +35,7 @@ from edge.filters.usage.options import Options, read_budgets, read_tariffs
 from edge.filters.usage.recent_prompts import prompt_blocks
 from edge.filters.usage.transcript import PlainTranscript, ask_for_json
 from edge.filters.usage.usage_requests import AttemptsRemover
-from edge.money.caps import Admission, Claim
+from edge.money.caps import Admission, Claim, reached_caps
 from edge.money.charges import Basis, Charge
 from edge.money.free_routes import is_free_by_tariff
 from edge.money.model_prices import last_prices
@@ -221,6 +221,17 @@ class Usage(_FilterMetadata):
         """
         tariff = self.tariff_of(candidate, candidate.name)
         return is_free_by_tariff(tariff, self.journal.cost_reporters, self._wall())
+
+    def is_closed_at(self, candidate: Candidate, tenant: str) -> bool:
+        """Return whether a cap or *tenant*'s budget at *candidate* was used up at the last save.
+
+        `grid_route` calls this.
+        """
+        tariff = self.tariff_of(candidate, candidate.name)
+        if tariff is None or not self._may_bill(tariff):
+            return False
+        caps = tariff.shared_caps() if self.is_free_at(candidate) else tariff.caps_for(tenant)
+        return bool(reached_caps(caps, self.journal.statement.spend))
 
     def _ask_for_usage(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff | None) -> None:
         """Change the request so that the upstream's answer reports its usage in a readable form."""

@@ -1,7 +1,7 @@
 """Model servers on loopback with the habits of vLLM, SGLang, Ollama and llama.cpp, and their ailments.
 
 A request's prompt says what it does: "poison" fails at a sound server, "endless" never gets its first token,
-and "work SECONDS" takes that long.
+and "work SECONDS" takes that long. A "hung" server still answers `GET /health`, and a "frozen" one does not.
 """
 
 # ruff: noqa: TID251 - a server's tasks end with `close`
@@ -16,7 +16,8 @@ from tests.kit.backends import Backend
 
 STREAM_HEAD = b"HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\ntransfer-encoding: chunked\r\n\r\n"
 USAGE = {"prompt_tokens": 11, "completion_tokens": 7}
-AILMENTS = ("broken", "hung", "loading", "wrong key", "lost its models", "stopped", "lost power")
+AILMENTS = ("broken", "hung", "frozen", "loading", "wrong key", "lost its models", "stopped", "lost power")
+SILENT = ("hung", "frozen", "lost power")
 
 
 @dataclass(frozen=True)
@@ -67,6 +68,8 @@ class ModelServer:
     """Runs *slots* requests at once, and queues as many again. on_request: told each request that arrives.
 
     open: the requests that it has not finished. shed: the prompts that it refused without any work.
+    checks: how many health checks it has received. They are left out of `backend.received`.
+    answers_checks: if false, it answers none while it has open requests, as if it had no thread to spare.
     """
 
     def __init__(self, name, habits=HABITS["vLLM"], slots=64, on_request=lambda *_: None):
@@ -76,6 +79,8 @@ class ModelServer:
         self.ailment = None
         self.open = 0
         self.shed = []
+        self.checks = 0
+        self.answers_checks = True
         self.backend = Backend(self._answer)
         self._on_request = on_request
         self._free = asyncio.Semaphore(slots)
@@ -99,7 +104,7 @@ class ModelServer:
 
     async def restart(self):
         """Become sound again. A server that hung or lost power forgets its connections."""
-        if self.ailment in ("hung", "lost power"):
+        if self.ailment in SILENT:
             await self._end_connections()
         self.ailment = None
         if self._listener is None:
@@ -134,6 +139,10 @@ class ModelServer:
 
     async def _answer(self, request, wire):
         """Work until the answer is complete or the client hangs up."""
+        if request.line.startswith(b"GET /health "):
+            self.backend.received.remove(request)
+            await self._answer_check(wire)
+            return
         body = json.loads(request.body)
         self._on_request(self, request, body)
         self.open += 1
@@ -147,6 +156,12 @@ class ModelServer:
             hanging_up.cancel()
             await asyncio.gather(working, hanging_up, return_exceptions=True)
 
+    async def _answer_check(self, wire):
+        self.checks += 1
+        while self.ailment in ("frozen", "lost power") or (self.open and not self.answers_checks):
+            await asyncio.sleep(0.25)
+        await wire.send(response(503 if self.ailment == "loading" else 404))
+
     async def _work(self, body, wire, place):
         prompt = body["messages"][0]["content"] if "messages" in body else "hi"
         is_stream = bool(body.get("stream"))
@@ -156,7 +171,7 @@ class ModelServer:
             await wire.send(refused)
             return
         head = STREAM_HEAD
-        if is_stream and self.habits.early_head and self.ailment != "lost power":
+        if is_stream and self.habits.early_head and self.ailment not in ("frozen", "lost power"):
             await wire.send(head)
             head = b""
         async with self._free:
@@ -173,12 +188,12 @@ class ModelServer:
 
     async def _run(self, seconds):
         await asyncio.sleep(seconds)
-        if self.ailment in ("hung", "lost power"):
+        if self.ailment in SILENT:
             await asyncio.Event().wait()
 
     def _refusal(self, prompt, is_stream, place):
         habits = self.habits
-        if self.ailment == "lost power":
+        if self.ailment in ("frozen", "lost power"):
             return None
         if self.ailment == "wrong key":
             return refusal(401, "Invalid API Key")

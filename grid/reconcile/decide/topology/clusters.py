@@ -7,8 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from string import punctuation
+from urllib.parse import quote, urlsplit
 
+from grid.contract.inference import FROZEN_AFTER_S, without_endpoint
 from grid.contract.topology import Peer, ProviderRoute, TopologyRejected, Upstream, upstream
+from grid.crd.durations import seconds
 from grid.crd.network_gateways import ClusterEndpoint, ConsumerConfig
 from grid.crd.provider import InferenceProvider
 from grid.mesh.addresses import join, split
@@ -16,9 +20,11 @@ from grid.mesh.site_trust import ca_identity
 from grid.reconcile.decide.cluster_names import cluster_claims, cluster_owner
 from grid.reconcile.decide.networks import NetworkContext
 from grid.reconcile.decide.overlays import OverlayResult
-from grid.reconcile.provider_settings import DEFAULT_CREDENTIAL_KEY
+from grid.reconcile.provider_settings import CATEGORIES, DEFAULT_CREDENTIAL_KEY
+from grid.scoring.signals import BackendKind
 
 RENDER_FAILED = "ConsumerConfigRenderFailed"
+_MAX_PATH = 2048
 
 
 @dataclass(slots=True)
@@ -50,6 +56,7 @@ class TopologyDraft:
         The cluster is rejected if that Secret is not in *namespace*, where the gateway runs.
         """
         auth = provider.spec.auth
+        fields["health_path"] = _health_path(provider)
         if auth is None or auth.manual or auth.secret_ref is None or auth.strategy == "mtls_only":
             self.add(name, **fields)
         elif auth.secret_ref.namespace != namespace:
@@ -63,6 +70,27 @@ class TopologyDraft:
                 **({"header": auth.header} if auth.header else {}),
             }
             self.add(name, credential=credential, **fields)
+
+
+def _health_path(provider: InferenceProvider) -> str:
+    """Return the path of the provider's health check, at which a gateway can tell whether it is frozen.
+
+    It is empty for a provider outside the grid, for a check at another address, and for a check whose
+    timeout says that the server may answer nothing for a long time.
+    """
+    spec, check = provider.spec, provider.spec.health_check
+    if check is None or CATEGORIES.get(spec.backend_kind) not in (BackendKind.LOCAL, BackendKind.REMOTE):
+        return ""
+    if seconds(check.timeout, 0.0) >= FROZEN_AFTER_S:
+        return ""
+    try:
+        url = urlsplit(without_endpoint(check.endpoint or spec.endpoint))
+    except ValueError:
+        return ""
+    if url.netloc != urlsplit(spec.endpoint).netloc:
+        return ""
+    path = quote(f"{url.path.rstrip('/')}/{(check.path or '/health').lstrip('/')}", safe=punctuation)
+    return path if len(path) <= _MAX_PATH else ""
 
 
 def consumer_clusters(
