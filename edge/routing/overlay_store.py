@@ -57,6 +57,7 @@ class OverlayStore:
     accepted_at: when the overlay was accepted or refreshed, in Unix seconds.
     detail: describes the last rejection, for the log.
     listed_at: for each cluster and stable ID that is up, since when the overlays have said so.
+    unchecked_at: for each model whose own server awaits its first health checks, since when.
     """
 
     scope: Scope = field(default_factory=Scope)
@@ -67,6 +68,7 @@ class OverlayStore:
     last_rejection: Rejection | None = None
     detail: str = ""
     listed_at: dict[str, float] = field(default_factory=dict)
+    unchecked_at: dict[str, float] = field(default_factory=dict)
     _prior_age_s: float = 0.0
     _offered_at: dict[str, float] = field(default_factory=dict)
     _seen: bytes = b""
@@ -142,6 +144,7 @@ class OverlayStore:
             if each.fresh and each.admission is not Admission.NONE
             for target in (each.cluster, each.stable_id)
         }
+        self.unchecked_at = {model: self.unchecked_at.get(model, now) for model in overlay.unchecked_models}
         self.overlay, self.accepted_at = overlay, now
         for view in self._views:
             view.snapshot = self._index(view.clusters, view.sites)

@@ -46,6 +46,7 @@ def read_v1alpha2(document: fields.Json) -> Overlay:
         exhausted_tenants=_names(document.get("exhausted_tenants")),
         unavailable_routes=_routes(document.get("unavailable_routes")),
         budget_resets=_times(document.get("budget_resets")),
+        unchecked_models=_names(document.get("unchecked_models")),
     )
     if valid_until <= generated_at:
         raise OverlayRejected(RejectReason.INVALID_VALIDITY, "valid_until is not after generated_at")

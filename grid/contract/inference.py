@@ -32,6 +32,8 @@ INFERENCE_PATHS = (
     "/v1/images/generations",
     "/v1/images/edits",
 )
+PATH_ALIASES = dict.fromkeys(("/rerank", "/v2/rerank", "/v1/reranking"), "/v1/rerank")
+"""Other paths at which clients ask for an inference API, with the path that servers have in common."""
 
 
 def without_endpoint(url: str) -> str:

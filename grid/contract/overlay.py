@@ -187,6 +187,8 @@ class Overlay:
         unavailable_routes: The (model, cluster, is external) of each provider that is down while other
             providers serve its model. Not in the digest.
         budget_resets: By exhausted tenant, when its budget period ends, in Unix seconds. Not in the digest.
+        unchecked_models: The models that only a paid API could serve now, because the grid's own server
+            awaits its first health checks. Their requests wait. Not in the digest.
     """
 
     format: Format
@@ -205,6 +207,7 @@ class Overlay:
     packed: PackedCandidates | None = None
     unavailable_routes: frozenset[tuple[str, str, bool]] = frozenset()
     budget_resets: Mapping[str, int] = field(default_factory=dict, hash=False)
+    unchecked_models: frozenset[str] = frozenset()
 
     @property
     def listed(self) -> tuple[Candidate, ...]:

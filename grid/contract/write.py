@@ -101,6 +101,8 @@ def write(overlay: Overlay, texts: Iterable[str] | None = None) -> bytes:
         head["unavailable_routes"] = sorted(overlay.unavailable_routes)
     if overlay.budget_resets:
         head["budget_resets"] = dict(sorted(overlay.budget_resets.items()))
+    if overlay.unchecked_models:
+        head["unchecked_models"] = sorted(overlay.unchecked_models)
     if overlay.packed:
         head["packed_candidates"] = overlay.packed.text
     lines = [f"  {_json(name)}: {_json(value)},\n" for name, value in head.items()]

@@ -33,6 +33,7 @@ from grid.contract.overlay import (
 from grid.contract.write import digest_of, routed_text
 from grid.overlay.limits import allocate_slots, pack_to_size, trim_to_size
 from grid.overlay.target import OverlayTarget, RenderedOverlay
+from grid.overlay.unchecked import unchecked_models
 from grid.scoring.constraints import Refusal
 from grid.scoring.distance import TierCache
 from grid.scoring.load_weight import STEPS
@@ -96,6 +97,7 @@ class OverlayContent:
     unavailable_routes: frozenset[tuple[str, str, bool]]
     packed: PackedCandidates | None
     unserved: tuple[tuple[str, str, str], ...]
+    unchecked_models: frozenset[str]
 
 
 @dataclass(slots=True)
@@ -146,6 +148,7 @@ def render(
         and previous.unavailable_models == content.unavailable_models
         and previous.exhausted_tenants == target.exhausted_tenants
         and previous.unavailable_routes == content.unavailable_routes
+        and previous.unchecked_models == content.unchecked_models
         and previous.budget_resets == target.budget_resets
         and not (renew and _needs_renewal(previous, target.max_age_s, now))
     ):
@@ -166,6 +169,7 @@ def render(
         packed=content.packed,
         unavailable_routes=content.unavailable_routes,
         budget_resets=target.budget_resets,
+        unchecked_models=content.unchecked_models,
     )
     return _result(overlay, content, due=True)
 
@@ -216,6 +220,7 @@ def _build_content(target: OverlayTarget, rankings: list[CachedRanking]) -> Over
         unavailable_routes=frozenset(_unavailable_routes(rankings, unavailable_models)),
         packed=packed,
         unserved=tuple([(*provider, name) for provider, name in sorted(unserved.items())]),
+        unchecked_models=unchecked_models(cached.ranking for cached in rankings),
     )
 
 

@@ -7,6 +7,7 @@ never during a request.
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import dataclass, field
 from functools import partial
 from typing import ClassVar, Final
@@ -36,6 +37,7 @@ from edge.overlay_reload import OverlayFile
 from edge.routing.affinity import InvalidSessionId, read_session
 from edge.routing.coverage import routable
 from edge.routing.decision import Reason
+from edge.routing.first_check import awaits_first_check
 from edge.routing.moved_providers import ProviderMarks
 from edge.routing.overlay_store import OverlayStore, OverlayView
 from edge.routing.placement import Session
@@ -50,6 +52,7 @@ _CHAT: Final = b"/v1/chat/completions"  # the busiest path skips the Responses A
 _MODELS: Final = b"/v1/models"
 _CACHE_SIZE: Final = 1024
 _MAX_NAME: Final = 64  # bytes
+_LOOK_AGAIN_S: Final = 0.1
 
 
 class _FilterMetadata:
@@ -176,7 +179,17 @@ class GridRoute(_FilterMetadata):
             if affordable is None:
                 return over_budget(exchange, snapshot)
             snapshot = affordable
+        if snapshot.overlay.unchecked_models and self._awaits_first_check(exchange, snapshot):
+            route_again = partial(self._route, exchange, session)
+            asyncio.get_running_loop().call_later(_LOOK_AGAIN_S, exchange.resume, route_again)
+            return WAIT
         return self._route_by(snapshot, exchange, session)
+
+    def _awaits_first_check(self, exchange: Exchange, snapshot: Snapshot) -> bool:
+        route = snapshot.routes.get((INFERENCE_MODEL, exchange.model or ""))
+        if route is None or PROBE_HEADER in exchange.request.fields:
+            return False
+        return awaits_first_check(route, self.routing.overlays.unchecked_at, self.routing.wall())
 
     def _route_by(self, snapshot: Snapshot, exchange: Exchange, session: Session | None) -> Response | None:
         """Route the request by its kind: MCP, stored response, probe, model listing or inference.

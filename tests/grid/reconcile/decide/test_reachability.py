@@ -12,6 +12,7 @@ from grid.mesh.model import Drain, Membership, MeshStatus, SiteMember
 from grid.reconcile.actions import WriteStatus
 from grid.reconcile.observed_state import SiteProbe, TlsResult
 from grid.scoring.health import HealthState, ProviderPhase
+from grid.scoring.signals import BackendKind
 from tests.grid.kit.observed_states import NOW, VERIFIED, capacity, lab, provider_site, settle, with_provider
 from tests.grid.kit.resources import gateway, network, provider, site
 
@@ -157,3 +158,19 @@ def test_a_provider_that_does_not_fit_in_gossip_says_so():
     big, small = (next(c for c in p.status.conditions if c.type == "SpecHonoured") for p in world.providers)
     assert (big.status, small.status) == ("False", "True")
     assert "1 MiB" in big.message
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "is_listed"),
+    [
+        pytest.param({}, BackendKind.API_PROVIDER, True, id="only a paid API is open"),
+        pytest.param({}, BackendKind.LOCAL, False, id="another server is open"),
+        pytest.param({"phase": ProviderPhase.AVAILABLE}, BackendKind.API_PROVIDER, False, id="it has passed"),
+        pytest.param({"phase": ProviderPhase.DEGRADED}, BackendKind.API_PROVIDER, False, id="it has failed"),
+        pytest.param({"drain": Drain.EXISTING_ONLY}, BackendKind.API_PROVIDER, False, id="it is drained"),
+    ],
+)
+def test_a_model_is_listed_while_its_server_awaits_the_first_checks(own, other, is_listed):
+    pending = capacity(EAST, models=("m",), **{"phase": ProviderPhase.PENDING, **own})
+    world, _ = settle(lab(pending, capacity(WEST, models=("m",), category=other)))
+    assert overlay(world).unchecked_models == ({"m"} if is_listed else set())
