@@ -26,7 +26,7 @@ from edge.config.short_upstreams import (
     find_upstreams,
     forwarding_filters,
 )
-from grid.contract.inference import INFERENCE_PATHS
+from grid.contract.inference import INFERENCE_PATHS, PATH_ALIASES
 
 _MIN_ATTEMPTS_S = 120
 _ATTEMPT_S = 8  # every server may use up the connect timeout of 5 s before the fallback's turn
@@ -112,7 +112,7 @@ def _admission(short: ShortForm) -> Iterator[Plain | Sourced]:
         yield Sourced(("jwt",), _jwt_auth(short.jwt, allow_api_keys=bool(short.keys_file)))
     if short.keys_file:
         yield {"filter": "api_key_auth", "file": Sourced(("keys_file",), short.keys_file)}
-    served = [{"path": path, "methods": ["POST"]} for path in INFERENCE_PATHS]
+    served = [{"path": path, "methods": ["POST"]} for path in (*INFERENCE_PATHS, *PATH_ALIASES)]
     served.append({"path_prefix": "/v1/models", "methods": ["GET", "HEAD"]})
     if _has_usage_file(short):
         served.append({"path": _SPEND_PATH, "methods": ["GET"]})

@@ -156,6 +156,7 @@ def forwarding_filters(upstreams: list[Upstream]) -> Iterator[Plain]:
         "filter": "upstream_rewrite",
         "clusters": [_rewrite(each) for each in upstreams],
         "allow_background": False,
+        "replace_aliases": True,
     }
     keyed = [each for each in upstreams if each.has_key]
     if keyed:

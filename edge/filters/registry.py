@@ -33,6 +33,7 @@ from edge.filters.mcp.filter import Mcp
 from edge.filters.model_authorization.filter import ModelAuthorization
 from edge.filters.order import PlaceholderFilter, check_order
 from edge.filters.origin_guard import OriginGuard
+from edge.filters.path_aliases import USUAL_PATHS
 from edge.filters.peer_identity_trust.filter import PeerIdentityTrust
 from edge.filters.provider_boundary import CLIENT_HEADERS, ProviderResponseSanitizer
 from edge.filters.provider_route.filter import ProviderRoute
@@ -141,7 +142,7 @@ def _step(
     if reply_test is not None and not may_process_responses:
         at = (*path, "response_conditions")
         problems.append(document.problem(at, f"{entry.filter} does not process responses"))
-    applies = _applies(entry)
+    applies = _applies(entry, serves_aliases=_serves_aliases(loaded))
     if not loaded.is_intact((*path, "conditions")):
         applies = applies or (lambda _: True)  # the condition is invalid, but the step is conditional
     return Step(entry.filter, filter_, applies, entry.failure_mode == "open", reply_test)
@@ -174,11 +175,26 @@ def _filter(
     return PlaceholderFilter(kind) if read.dropped and "traits" not in vars(kind) else filter_
 
 
-def _applies(entry: FilterEntry) -> Callable[[Exchange], bool] | None:
+def _serves_aliases(loaded: LoadedConfig) -> bool:
+    """Return whether the gateway routes by model, so that a path's alias may reach the same API."""
+    entries = [entry for chain in loaded.gateway.filter_chains for entry in chain.filters]
+    return any(FILTERS.get(entry.filter) in (GridRoute, ProviderRoute) for entry in entries)
+
+
+def _applies(entry: FilterEntry, *, serves_aliases: bool) -> Callable[[Exchange], bool] | None:
     test = compile_request(entry.conditions)
     if test is None:
         return None
-    return lambda exchange: test(exchange.request.method, exchange.request.path, exchange.request.fields)
+
+    def applies(exchange: Exchange) -> bool:
+        request = exchange.request
+        if test(request.method, request.path, request.fields):
+            return True
+        # An alias must not get past a key or a limit whose condition names the usual path.
+        usual = USUAL_PATHS.get(request.path) if serves_aliases else None
+        return usual is not None and test(request.method, usual, request.fields)
+
+    return applies
 
 
 class ConditionalReplyFilter:

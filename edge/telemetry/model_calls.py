@@ -22,6 +22,7 @@ MODEL_APIS: Final = (b"/completions", b"/embeddings", b"/responses", b"/response
 NO_TEXT_OUTPUT: Final = (
     b"/embeddings",
     b"/rerank",
+    b"/reranking",
     b"/score",
     b"/moderations",
     b"/audio/speech",

@@ -28,6 +28,7 @@ _BODIES: Final[dict[bytes, dict[str, object]]] = {
     b"/responses": {"input": "hi", "max_output_tokens": 16, "store": False},
     b"/embeddings": {"input": "hi"},
     b"/rerank": {"query": "hi", "documents": ["hi"]},
+    b"/reranking": {"query": "hi", "documents": ["hi"]},
 }
 _FORWARDING_FILTERS: Final = ("headers", "credential_inject", "upstream_rewrite", "load_balancer")
 

@@ -29,6 +29,7 @@ from edge.filters.hop_headers import (
     OWN_SERVER,
     drop_client_headers,
 )
+from edge.filters.path_aliases import replace_alias
 from edge.filters.provider_route.access import AllowedCallers, restricted_backends
 from edge.filters.provider_route.options import CredentialRef, Options
 from edge.filters.provider_route.tool_list import ToolListFilter
@@ -159,7 +160,7 @@ class ProviderRoute(_FilterMetadata):
                 return refuse(exchange, 400, "model_required", "'model' is required.", param="model")
         else:
             route = served.get(wanted)
-            if route is None or exchange.request.path not in route.paths:
+            if route is None or not _fits_path(exchange.request, route):
                 return refuse(exchange, 404, "no_route")
         callers = self.restricted.get(route.cluster)
         if callers is not None and not callers.admits(exchange.identity, exchange.peer.certificate):
@@ -246,6 +247,13 @@ class ProviderRoute(_FilterMetadata):
             reply.set(BACKEND, quote(exchange.cluster.removeprefix("backend-")).encode())
         if self.emits_attribution:
             reply.set(b"x-ai-demo-provider-gateway", self.provider_id)
+
+
+def _fits_path(request: Request, route: BackendRoute) -> bool:
+    """Return whether *route* allows the request's path. An alias that it does not list is replaced first."""
+    if request.path not in route.paths:
+        replace_alias(request)
+    return request.path in route.paths
 
 
 def _edge_has_alternative(_: Exchange) -> bool:

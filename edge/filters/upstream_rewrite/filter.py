@@ -12,6 +12,7 @@ from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.hop_headers import ROUTING_PREFIX
 from edge.filters.model_field import replace_model_or_refuse
 from edge.filters.multipart import is_multipart
+from edge.filters.path_aliases import replace_alias
 from edge.filters.upstream_rewrite.options import ClusterRewrite, Options
 from edge.filters.upstream_rewrite.params import with_params
 
@@ -22,6 +23,7 @@ class UpstreamRewrite:
     def __init__(self, options: Options) -> None:
         self._rules = {rule.name: rule for rule in options.clusters}
         self._allows_background = options.allow_background
+        self._replaces_aliases = options.replace_aliases
         self._kept_headers: dict[str, frozenset[bytes]] = {}
         for rule in options.clusters:
             if rule.keep_headers is not None:
@@ -56,6 +58,8 @@ class UpstreamRewrite:
         rule, request = self._rule_for(exchange), exchange.request
         if rule is None:
             return None
+        if self._replaces_aliases:
+            replace_alias(request)
         if rule.strip_prefix or rule.add_prefix:
             prefix = rule.strip_prefix.encode()
             # Dot segments would let a client leave the base path with the provider's credential.

@@ -56,7 +56,9 @@ class Options(StrictModel):
 
     clusters: the rewrites for each cluster; requests to others are unchanged.
     allow_background: false refuses a response with `background: true`, for a gateway that cannot retrieve it.
+    replace_aliases: send `/rerank`, `/v2/rerank` and `/v1/reranking` on as `/v1/rerank`.
     """
 
     clusters: Annotated[list[ClusterRewrite], Field(min_length=1)]
     allow_background: bool = True
+    replace_aliases: bool = False
