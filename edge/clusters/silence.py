@@ -10,7 +10,7 @@ from typing import Final
 
 from grid.contract.inference import FROZEN_AFTER_S
 
-DOWN_AFTER_S: Final = 10.0
+DOWN_AFTER_S: Final = 9.0
 _LONGEST_STEP_S: Final = 1.0
 
 

@@ -128,7 +128,7 @@ class HealthCheck(StrictModel):
 class FreezeCheck(StrictModel):
     """A GET every 2 s that notices a frozen server. Any status, or output on any request, is an answer.
 
-    After 10 s without an answer the cluster is `down`. After 30 s its requests end, if `grid_route` has
+    After 9 s without an answer the cluster is `down`. After 30 s its requests end, if `grid_route` has
     another candidate for them.
 
     path: the path of the GET.

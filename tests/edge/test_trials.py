@@ -176,5 +176,5 @@ async def test_a_trial_moves_on_only_after_the_same_server_error(tmp_path, first
         server.answer = lambda _, wire: wire.send(then)
         await asyncio.sleep(90)
         assert (await office.ask("trial")).status == status
-    assert b"trial" in server.received[-1].body
+    assert any(b"trial" in each.body for each in server.received)
     assert ("trial" in prompts(paid)) == (status == 200)

@@ -264,7 +264,11 @@ def test_an_edge_takes_usage_options_after_routing_and_can_expose_its_readiness(
     objects = rendered("edge", {"site": "a", "filters": [given], "service": {"readiness": True}})
     filters = gateway(objects, "10.1.2.3").filter_chains[0].filters
     assert [each.filter for each in filters].index("usage") == len(filters) - 3
-    assert filters[-3].options == {"request_usage": [], "request_external_usage": False}
+    assert filters[-3].options == {
+        "request_usage": [],
+        "request_external_usage": False,
+        "allow_background": False,
+    }
     assert [port["port"] for port in objects["Service", "one"]["spec"]["ports"]] == [8443, 9903]
     assert "readiness" not in objects["Service", "one"]["spec"]
 

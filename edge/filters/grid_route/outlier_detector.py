@@ -192,13 +192,13 @@ class OutlierDetector:
             self._judge_end(exchange)
         if self._memory.abandoned:
             self._memory.abandoned.discard(exchange)
+            if exchange.end is End.CLIENT_GONE and not exchange.is_forwarded:
+                self._blame_abandoned(exchange)
         self.registry.open_requests.pop(exchange, None)
 
     def _judge_end(self, exchange: Exchange) -> None:
         result = None if exchange.is_written_off else final_result(exchange)
-        if result is None and self._left_behind_abandoned(exchange):
-            self._record(exchange, Result.ABANDONED, "no answer")
-        elif result is _SUCCESS:
+        if result is _SUCCESS:
             self._note_progress(exchange, is_complete=True)
         elif exchange.fault is not None:
             self._record(exchange, result, exchange.fault.cause.value)
@@ -206,14 +206,19 @@ class OutlierDetector:
             error = b"" if exchange.usage is None else exchange.usage.error
             self._record(exchange, result, "error event", words=_wording_of(exchange, 200, error))
 
-    def _left_behind_abandoned(self, exchange: Exchange) -> bool:
-        """Return whether the client left before its request was sent to a server with abandoned requests.
+    def _blame_abandoned(self, unsent: Exchange) -> None:
+        """Count a client that left before its request was sent against the servers that kept it waiting.
 
-        Their reservations can fill a cap, so that too few requests reach the server to start a probe.
+        Abandoned requests can fill a server's slots or a cap, so that too few reach it to start a probe.
         """
-        if exchange.is_forwarded or exchange.end is not End.CLIENT_GONE:
-            return False
-        return exchange.candidate in [each.candidate for each in self._memory.abandoned]
+        by_candidate = {}
+        for each in self._memory.abandoned:
+            is_in_the_way = each.model == unsent.model and unsent.candidate in (None, each.candidate)
+            if is_in_the_way and each.status is None:
+                by_candidate[each.candidate] = each
+        for each in by_candidate.values():
+            each.is_unjudged = True
+            self._record(each, Result.ABANDONED, "no answer")
 
     def did_no_work(self, exchange: Exchange, reply: Reply) -> bool:
         """Return whether the response proves that the server did not start on the request.
@@ -321,6 +326,8 @@ class OutlierDetector:
             return
         if result is Result.REFUSED and not runs_model(exchange.request, exchange.model):
             return
+        if cause == Cause.FROZEN.value and self.registry.was_unable(cluster, self._now()):
+            return  # the cluster's own checks have noticed, and will notice the thaw too
         stable_id = key
         model, path = exchange.model or "", self._probe_path(exchange)
         if result is Result.UNREACHABLE:

@@ -182,3 +182,20 @@ def test_an_idle_open_circuit_takes_a_burst_and_reopens_at_one_failure() -> None
     assert [begin(bench, made)[1] for _ in range(3)] == [None] * 3
     ask(bench, made, 500)
     assert ask(bench, made, 200) == 503
+
+
+def test_at_a_provider_gateway_each_model_of_a_backend_has_its_own_circuit() -> None:
+    bench = FilterHarness()
+    made = breaker(bench)
+
+    def status_for(model: str) -> int | None:
+        exchange = bench.exchange(made)
+        exchange.cluster = "east"
+        exchange.candidate = f"id of {model}"
+        exchange.model = model
+        status = status_of(on_body(exchange))
+        exchange.fault = RemoteFault(Cause.RESET, unsent=False)
+        run_end(exchange)
+        return status
+
+    assert [status_for(model) for model in ("embed", "embed", "embed", "chat")] == [None, None, 503, None]

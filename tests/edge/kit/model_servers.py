@@ -4,7 +4,7 @@ A request's prompt says what it does: "poison" fails at a sound server, "endless
 and "work SECONDS" takes that long. A "hung" server still answers `GET /health`, and a "frozen" one does not.
 """
 
-# ruff: noqa: TID251 - a server's tasks end with `close`
+# ruff: noqa: TID251, ASYNC110 - a server's tasks end with `close`, and waiting is free in virtual time
 import asyncio
 import json
 import socket
@@ -112,6 +112,10 @@ class ModelServer:
                 self._connected, "127.0.0.1", self.port, reuse_port=True, backlog=1024
             )
 
+    async def thaw(self):
+        """Become sound again, and go on with the requests that are still open."""
+        self.ailment = None
+
     async def fall_ill(self, ailment):
         self.ailment = ailment
         if ailment in ("stopped", "lost power"):
@@ -188,8 +192,8 @@ class ModelServer:
 
     async def _run(self, seconds):
         await asyncio.sleep(seconds)
-        if self.ailment in SILENT:
-            await asyncio.Event().wait()
+        while self.ailment in SILENT:
+            await asyncio.sleep(0.25)
 
     def _refusal(self, prompt, is_stream, place):
         habits = self.habits

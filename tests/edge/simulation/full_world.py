@@ -25,6 +25,7 @@ class FullWorld(World):
         self.routes_by_load = seed % 4 < 2
         self.breaker_failures = self.chance.choice((2, 10))
         self.revision = 0
+        self.rules.checks_freezes = False
         if not self.routes_by_load:  # such a gateway has no queue, and takes a full server for a failing one
             self.slots = 64
             self.ceiling = None

@@ -17,6 +17,10 @@ IDLE_S = 1.5
 # Five errors in a row, and those that arrive before the probe is answered.
 TOLERATED_ERRORS = 8
 LINES = 8  # tenants times models
+LIMITED = "kim"  # the tenant with a budget
+AVOIDED_S = 15
+FROZEN_S = 30
+NOTICE_S = 4  # the pause before a check, and the steps in which silence is measured
 
 
 @dataclass
@@ -29,24 +33,28 @@ class Ask:
     model: str
     at: float
     sent_to: list = field(default_factory=list)
+    sent_at: float = math.inf
     is_over: bool = False
     overtaken: int = 0
 
     @property
     def is_waiting(self):
-        return not self.is_over and not self.sent_to
+        """Whether it waits for a server. A tenant with a budget may be waiting for that instead."""
+        return not self.is_over and not self.sent_to and self.tenant != LIMITED
 
 
 class Rules(logging.Handler):
     """broken: the first breach of each rule. seen: how often each situation arose.
 
     keeps_rank: the gateway uses the first server that works.
+    checks_freezes: the servers get `GET /health`.
     """
 
     def __init__(self, *, may_spill):
         super().__init__()
         self.may_spill = may_spill
         self.keeps_rank = False
+        self.checks_freezes = True
         self.broken = {}
         self.seen = Counter()
         self.asks = {}
@@ -54,7 +62,9 @@ class Rules(logging.Handler):
         self.retried = set()
         self.stopped_at = math.inf
         self._ill_at = defaultdict(lambda: -math.inf)
+        self._frozen_since = {}
         self._idle_since = {}
+        self._first_limited_at = math.inf
         self._errors = Counter()
         self._first_error_at = {}
         self._circuits = {}
@@ -91,9 +101,11 @@ class Rules(logging.Handler):
             self._check_money(ask)
         else:
             self._check_avoidance(ask, server)
+            self._check_not_frozen(ask, server)
             self._check_turns(ask, server)
             self._check_rank(ask, server)
         ask.sent_to.append(server)
+        ask.sent_at = now()
 
     def _check_what_holds_now(self, ask, server):
         is_configured = server is self.fallback or server in self.servers[ask.model]
@@ -134,6 +146,36 @@ class Rules(logging.Handler):
             is_few = self._errors[server, ask.model] <= TOLERATED_ERRORS
             self.check(is_few, "a failing server is avoided", f"{server.name}: {server.ailment}")
 
+    def _frozen_s(self, server):
+        """For how long the gateway has been checking a frozen server."""
+        since = max(self._frozen_since.get(server, math.inf), self._configured_at)
+        return now() - since if self.checks_freezes else 0
+
+    def _check_not_frozen(self, ask, server):
+        is_early = self._frozen_s(server) < AVOIDED_S
+        self.check(is_early, "a frozen server loses new requests", f"{ask.prompt} at {server.name}")
+
+    def _check_nobody_waits_at_frozen(self):
+        for ask in self.asks.values():
+            if ask.sent_to and not ask.is_over:
+                waited_s = min(self._frozen_s(ask.sent_to[-1]), now() - ask.sent_at)
+                self.check(waited_s < FROZEN_S + NOTICE_S, "requests at a frozen server end", ask.prompt)
+
+    def _check_ending(self, ask, answer):
+        self.seen["ended at a frozen server"] += 1
+        frozen_s = now() - self._frozen_since.get(ask.sent_to[-1], math.inf)
+        self.check(frozen_s > FROZEN_S - 1, "only a long freeze ends requests", ask.prompt)
+        is_retryable = answer.startswith(b"HTTP/1.1 503") or b"event: error" in answer
+        self.check(is_retryable, "an ended request gets a 503 or an error event", ask.prompt)
+
+    def _check_budget_is_free(self, ask):
+        """The hung server's abandoned requests are released once a probe or a check has gone unanswered."""
+        is_noticed = ask.at - min(self._first_limited_at, ask.at) > FROZEN_S + NOTICE_S
+        self._first_limited_at = math.inf if is_noticed else min(self._first_limited_at, ask.at)
+        if is_noticed:
+            self.seen["budget released"] += 1
+            self.check(self.fallback in ask.sent_to, "abandoned requests release their budget", ask.prompt)
+
     def _check_rank(self, ask, server):
         first = self.servers[ask.model][0]
         is_fresh = now() - self._configured_at < MOMENT_S
@@ -153,7 +195,12 @@ class Rules(logging.Handler):
                 self.check(other.overtaken <= LINES, "nothing starves", other.prompt)
 
     def on_tick(self):
+        self._check_nobody_waits_at_frozen()
         for server in self._by_cluster.values():
+            if server.ailment == "frozen":
+                self._frozen_since.setdefault(server, now())
+            else:
+                self._frozen_since.pop(server, None)
             if server.ailment is not None:
                 self._ill_at[server] = now()
                 continue
@@ -174,6 +221,10 @@ class Rules(logging.Handler):
     def on_answer(self, ask, answer):
         """answer: None if the client gave up."""
         ask.is_over = True
+        if ask.tenant == LIMITED:
+            self._check_budget_is_free(ask)
+        if answer and b"upstream_frozen" in answer:
+            self._check_ending(ask, answer)
         if answer is None or ask.sent_to:
             return
         self.check(answer, "an unsent request gets an answer", ask.prompt)
@@ -188,7 +239,7 @@ class Rules(logging.Handler):
 
     def _is_cut_off(self, server, ask):
         """The operator's breaker stops the tenant that opened it, and all others after a failed trial."""
-        before, state = self._circuits.get(server, ("", "closed"))
+        before, state = self._circuits.get((server, ask.model), ("", "closed"))
         if state == "open_for_tenant":
             return ask.tenant == "eve"
         return (before, state) == ("half_open", "open")
@@ -211,7 +262,10 @@ class Rules(logging.Handler):
     def emit(self, record):
         self.check(record.levelno < logging.ERROR, "nothing goes wrong inside", record.msg)
         if record.msg == "circuit breaker":
-            self._circuits[self._by_cluster.get(record.cluster)] = (record.previous_state, record.state)
+            self._circuits[self._by_cluster.get(record.cluster), record.model] = (
+                record.previous_state,
+                record.state,
+            )
         if record.msg != "server state":
             return
         self.seen[record.state] += 1

@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from tests.edge.simulation.freezing_world import FreezingWorld
 from tests.edge.simulation.full_world import FullWorld
 from tests.edge.simulation.world import World, play
 from tests.kit.repeats import some_of
@@ -25,6 +26,15 @@ def test_the_promises_hold_in_every_situation(tmp_path_factory):
     assert set(seen) >= SITUATIONS
 
 
+def test_the_promises_hold_while_servers_freeze(tmp_path_factory):
+    seen = Counter()
+    for seed in range(4):
+        rules = play(seed, tmp_path_factory.mktemp("world"), FreezingWorld)
+        assert rules.broken == {}, f"seed {seed}"
+        seen += rules.seen
+    assert set(seen) >= {"down", "paid", "ended at a frozen server", "checks ignored", "budget released"}
+
+
 @pytest.mark.long
 def test_the_promises_hold_in_the_full_form(tmp_path_factory):
     seen = Counter()
@@ -36,7 +46,7 @@ def test_the_promises_hold_in_the_full_form(tmp_path_factory):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("kind", [World, FullWorld])
+@pytest.mark.parametrize("kind", [World, FullWorld, FreezingWorld])
 @pytest.mark.parametrize("seed", some_of(range(12, 300)))
 def test_the_promises_hold_for_many_seeds(seed, kind, tmp_path):
     assert play(seed, tmp_path, kind).broken == {}

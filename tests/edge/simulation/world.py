@@ -23,6 +23,7 @@ class World:
     """A gateway that is configured in the short form."""
 
     slots = SLOTS
+    timeout_s = TIMEOUT_S
 
     def __init__(self, seed, folder):
         self.chance = random.Random(seed)
@@ -48,16 +49,7 @@ class World:
             self.edge = await stack.enter_async_context(edge(self.folder, self._configure(), now=now))
             self.port = self.edge.port()
             background = [asyncio.create_task(self._steady_traffic()), asyncio.create_task(self._watch())]
-            acts = (
-                self._ail,
-                self._ail,
-                self._poison,
-                self._stall,
-                self._stall_the_fallback,
-                self._hang_up,
-                self._burst,
-                self._reconfigure,
-            )
+            acts = self._acts()
             for _ in range(ACTS):
                 await self.chance.choice(acts)()
                 await asyncio.sleep(self.chance.uniform(0, 5))
@@ -66,6 +58,18 @@ class World:
             await asyncio.wait(background)
             await self._shut_down()
             await asyncio.gather(*self.clients)
+
+    def _acts(self):
+        return (
+            self._ail,
+            self._ail,
+            self._poison,
+            self._stall,
+            self._stall_the_fallback,
+            self._hang_up,
+            self._burst,
+            self._reconfigure,
+        )
 
     def _configure(self):
         """Choose each model's servers, of which both have one in common, and return the file's text."""
@@ -81,7 +85,7 @@ class World:
             models.append(
                 {"name": name, "servers": [self._entry(each) for each in listed], "fallback": fallback.url}
             )
-        settings = {"listen": "127.0.0.1:0", "keys_file": "keys.json", "timeout_secs": TIMEOUT_S}
+        settings = {"listen": "127.0.0.1:0", "keys_file": "keys.json", "timeout_secs": self.timeout_s}
         return json.dumps(settings | {"fallback_when_busy": self.rules.may_spill, "models": models})
 
     def _entry(self, server):
@@ -119,7 +123,7 @@ class World:
     async def _stall(self):
         self.is_quiet = self.chance.random() < 0.5
         self._send("eve", self.chance.choice(MODELS), "endless")
-        await asyncio.sleep(TIMEOUT_S + 1)
+        await asyncio.sleep(self.timeout_s + 1)
         self.is_quiet = False
 
     async def _stall_the_fallback(self):
@@ -168,11 +172,11 @@ class World:
         self.rules.stopped_at = now()
         await self.edge.server.stop(SHUTDOWN_S)
 
-    def _send(self, tenant, model, work, patience_s=None):
+    def _send(self, tenant, model, work, patience_s=None, may_stream=True):
         prompt = f"{work} #{len(self.clients)}"
         ask = Ask(prompt, tenant, self.keys[tenant], model, now())
         self.rules.asks[prompt] = ask
-        task = asyncio.create_task(self._ask(ask, self.chance.random() < 0.6, patience_s))
+        task = asyncio.create_task(self._ask(ask, self.chance.random() < 0.6 and may_stream, patience_s))
         self.clients.append(task)
         return task
 

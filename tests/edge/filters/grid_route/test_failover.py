@@ -164,7 +164,7 @@ def test_a_provider_that_grid_saw_recover_takes_all_requests_at_once(lab, cause,
     route.on_reply(failed, Reply(504, [], local=True))
     breaker.on_end(failed)
     assert lab.ask(route)[0].cluster == "gateway-far"
-    assert breaker.rules["gateway-near-a"].circuit.state() != "closed"
+    assert breaker.rules["gateway-near-a"].for_attempt(failed).circuit.state() != "closed"
 
 
 def test_a_refused_request_may_go_elsewhere_unless_it_is_pinned(lab):

@@ -207,3 +207,19 @@ def test_another_programs_file_is_refused(gateway, tmp_path):
     (tmp_path / "notes").write_text("no database")
     with pytest.raises(FilterConfigError, match="notes"):
         gateway.load(file=str(tmp_path / "notes"))
+
+
+@pytest.mark.parametrize(
+    ("options", "where", "outcome"),
+    [
+        pytest.param({}, {}, "400 invalid_body", id="a priced server"),
+        pytest.param({}, {"cluster": "west", "is_external": True}, "400 invalid_body", id="an unpriced API"),
+        pytest.param({}, {"cluster": "west"}, SENT, id="an own server"),
+        pytest.param({"spending": FREE}, {"is_external": True}, SENT, id="a free API"),
+        pytest.param({"allow_background": True}, {}, SENT, id="it is allowed"),
+    ],
+)
+def test_a_background_response_is_refused_where_it_costs_money(gateway, options, where, outcome):
+    gateway.load(**{"allow_background": False, **options})
+    assert gateway.ask({"input": "hi", "background": True}, path="responses", **where).outcome == outcome
+    assert gateway.ask({"input": "hi", "background": False}, path="responses", **where).outcome == SENT

@@ -277,3 +277,21 @@ def test_older_operators_hear_of_a_paid_api_under_the_sites_cluster():
 @pytest.mark.parametrize(("others", "name"), [(["us", "usa"], "us-east-api"), (["us-east"], "us_east-api")])
 def test_a_paid_api_takes_no_name_that_another_site_may_need(others, name):
     assert api_cluster("us", "east-api", others) == f"gateway-{name}"
+
+
+@pytest.mark.parametrize(
+    ("spec", "path"),
+    [
+        pytest.param({"healthCheck": {}}, "/health", id="the default path"),
+        pytest.param(
+            {"healthCheck": {"path": "models"}, "endpoint": "http://a/v1"}, "/v1/models", id="a path"
+        ),
+        pytest.param({"healthCheck": None}, None, id="no check"),
+        pytest.param({"healthCheck": {"timeout": "60s"}}, None, id="it may be silent for long"),
+        pytest.param({"healthCheck": {"endpoint": "http://other:1"}}, None, id="a check elsewhere"),
+        pytest.param({"healthCheck": {}, "backendKind": "api_provider"}, None, id="a paid API"),
+    ],
+)
+def test_a_gateway_may_check_only_the_own_servers_that_the_operator_checks(spec, path):
+    world, _ = settle(provider_cluster(provider(**spec)))
+    assert [each.get("health_path") for each in stored(world, ROUTES)["clusters"]] == [path]

@@ -1,0 +1,77 @@
+"""In the short form, a stored response has an owner, and follows its server through edits of the file."""
+
+import json
+
+import pytest
+
+from edge.keys.key_store import create_key
+from tests.edge.kit.short_form_gateway import Office, in_virtual_time
+from tests.edge.kit.two_hops import response
+from tests.kit.backends import backend
+
+pytestmark = pytest.mark.slow
+
+
+async def add_store(office):
+    """Start a server that says which URL and previous response it was asked for, and return its URL."""
+
+    async def answer(request, wire):
+        previous = json.loads(request.body or b"{}").get("previous_response_id")
+        url = f"http://{request.fields[b'host'].decode()}{request.line.split()[1].decode()}"
+        body = {"id": "resp_own", "url": url.removesuffix("/v1/responses"), "continued": previous}
+        await wire.send(response(200, b"content-type: application/json", body=json.dumps(body).encode()))
+
+    server = await office.enter_async_context(backend(answer))
+    return f"http://127.0.0.1:{server.port}"
+
+
+async def respond(office, previous=None, **options):
+    reply = await office.ask(path=b"/v1/responses", previous_response_id=previous, **options)
+    return reply.status, json.loads(reply.body)
+
+
+@in_virtual_time
+async def test_with_one_server_only_the_owner_continues_a_response(tmp_path):
+    async with Office(tmp_path) as office:
+        bob = create_key(tmp_path / "keys.json", "bob")
+        office.model["servers"] = [await add_store(office)]
+        await office.start()
+        _, first = await respond(office)
+        assert (await respond(office, first["id"], key=bob))[0] == 404
+        assert (await respond(office, first["id"]))[1]["continued"] == "resp_own"
+        assert (await respond(office, "resp_earlier"))[1]["continued"] == "resp_earlier"
+        retrieved = await office.get(b"/v1/responses/" + first["id"].encode())
+        assert (retrieved.status, b"does not retrieve" in retrieved.body) == (404, True)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "reached"),
+    [
+        pytest.param("A", "B", "B", id="the only server has moved"),
+        pytest.param("A", "B A", "A", id="a server is added"),
+        pytest.param("A B", "A", "A", id="the other server is removed"),
+        pytest.param("A B", "C", "C", id="the other is removed, and then the holder moves"),
+        pytest.param("A B", "B", None, id="the holder is removed"),
+        pytest.param("A", "B C", None, id="either of two servers may be the holder"),
+        pytest.param("A/1 A/2 A/3", "A/3 A/1", "A/1", id="the clusters at one port are renamed"),
+    ],
+)
+@in_virtual_time
+async def test_a_conversation_follows_its_server(tmp_path, before, after, reached):
+    async with Office(tmp_path) as office:
+        urls = {name: await add_store(office) for name in "ABC"}
+
+        def servers(names):
+            return [urls[name[0]] + name[1:] for name in names.split()]
+
+        office.model["servers"] = servers(before)
+        paid = await office.add_fallback()
+        await office.start()
+        first = {}
+        while first.get("url") != servers(before)[0]:
+            _, first = await respond(office)
+        office.model["servers"] = servers(after)
+        await office.reload()
+        status, second = await respond(office, first["id"])
+    assert (status, second.get("url")) == ((200, *servers(reached)) if reached else (503, None))
+    assert not paid.backend.received
