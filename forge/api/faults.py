@@ -133,8 +133,8 @@ class Faults:
         if found.acts_on_traffic:
             self._timeline.watch_connections(injection.faults)
         if duration_s is not None:
-            must_hit = any(fault.must_hit for fault in injection.faults)
-            self._timeline.inspect_before(time.time() + duration_s, is_needed=must_hit)
+            is_counted = any(fault.must_hit or fault.is_only_for_host for fault in injection.faults)
+            self._timeline.inspect_before(time.time() + duration_s, is_needed=is_counted)
         if any(fault.volumes for fault in injection.faults):
             self._timeline.find_crashes()  # notes that their services may exit from now on
         return injection
@@ -413,8 +413,20 @@ class Faults:
             if not has_expired and not identities([fault]) <= accounted_for:
                 why = "another command, a timer or the restore of another fault ended it"
                 raise AssertionError(f"{fault} did not last until its block ended: {why}")
-            if fault.must_hit and fault.name in idle:
-                raise NothingDropped(f"undecided: {fault} had nothing to act on: {idle[fault.name]}")
+            if fault.name in idle and (fault.must_hit or fault.is_only_for_host):
+                self._give_no_verdict(fault, idle[fault.name], began)
+
+    def _give_no_verdict(self, fault: Fault, why: str, began: float) -> None:
+        """Raise NothingDropped for a fault that had nothing to act on.
+
+        If traffic ran during a fault between this machine and a service, this only warns. The traffic's
+        assertions are then undecided, and can say more about the requests.
+        """
+        __tracebackhide__ = True
+        text = f"{fault} had nothing to act on: {why}"
+        if fault.must_hit or not self._timeline.requests_since(began):
+            raise NothingDropped(f"undecided: {text}")
+        self._note(f"warning: {text}")
 
     def _end(self, own: Collection[str], replaced: list[Fault]) -> None:
         """Restore a block's own faults, and reinstate the outer block's faults that they replaced.

@@ -39,8 +39,8 @@ from forge.threads import in_background
 
 _KEPT_FILES = 100
 _LAST_LOOK_S = 0.2
-_LAST_LOOK_AT_NODES_S = 1.0
-"""How many seconds before a fault that must hit something expires it is inspected for the last time.
+_LOOK_AT_COUNTERS_S = 1.0
+"""How many seconds before a fault that must hit something expires it is inspected.
 
 Reading its counters takes longer than other checks, and must end before the restore begins.
 """
@@ -164,7 +164,7 @@ class Timeline:
         Once a fault has ended, Forge cannot check whether it lasted or dropped any packets.
 
         Args:
-            is_needed: If True, inspect even if no traffic is running, as `Fault.must_hit` requires.
+            is_needed: If True, inspect even if no traffic is running, to read a fault's counters.
         """
 
         def look() -> None:
@@ -176,10 +176,11 @@ class Timeline:
                     ]
                     self.warn_of_unaffected_client(ending)
 
-        lead_s = _LAST_LOOK_AT_NODES_S if is_needed else _LAST_LOOK_S
-        timer = threading.Timer(max(0.0, until - lead_s - time.time()), look)
-        timer.daemon = True
-        timer.start()
+        # The later look sees more, but it may be too slow to end before the restore.
+        for lead_s in (_LOOK_AT_COUNTERS_S, _LAST_LOOK_S) if is_needed else (_LAST_LOOK_S,):
+            timer = threading.Timer(max(0.0, until - lead_s - time.time()), look)
+            timer.daemon = True
+            timer.start()
 
     def warn_of_unaffected_client(self, faults: Collection[Fault]) -> None:
         """Warn if a network fault that is ending did not affect the test's own connection to its target.
@@ -208,17 +209,17 @@ class Timeline:
                 return True
         return False
 
-    def _why_idle(self, span: FaultSpan, options: RunOptions) -> str:
-        """Return why a fault had nothing to act on, or an empty string.
-
-        For some kinds of fault, failed requests are evidence of an effect. Such a fault is examined only if
-        requests were sent since it took effect, and all of them succeeded.
-        """
-        met: list[Request] = []
+    def requests_since(self, since: float) -> list[Request]:
+        """Return the finished requests of all traffic that began at this Unix time or later."""
+        found: list[Request] = []
         for traffic in self.traffic:
-            met += [request for request in traffic.requests if request.at >= span.in_effect_at]
-        have_all_succeeded = bool(met) and all(request.ok for request in met)
-        if not have_all_succeeded and checks.failures_are_evidence(self.runner.lab, span.name):
+            found += [request for request in traffic.requests if request.at >= since]
+        return found
+
+    def _why_idle(self, span: FaultSpan, options: RunOptions) -> str:
+        """Return why a fault had nothing to act on, or an empty string."""
+        outcomes = [request.ok for request in self.requests_since(span.in_effect_at)]
+        if not checks.needs_evidence(self.runner.lab, span.name, outcomes):
             return ""
         endpoints = endpoints_since(self._sockets_before.get(span.name), read_socket_table())
         connections = OwnConnections(endpoints, dict(self.forwards))

@@ -79,6 +79,8 @@ def _ports_of_process(
         if _matching(ports, target) or may_open_later or not is_new:
             break
         time.sleep(_POLL_S)
+    if unpublished := [(port.bind, port.host) for port in ports if port not in published]:
+        host.export_addresses(key, unpublished)
     in_use = {port.target for port in ports}
     kept = [port for port in published if port in ports or port.target not in in_use]
     return kept + [port for port in ports if port not in kept]

@@ -234,6 +234,11 @@ class Fault:
         return self.name.count(":") == 2
 
     @property
+    def is_only_for_host(self) -> bool:
+        """Whether this is a network fault whose only peer is this machine."""
+        return self.traffic is not None and self.traffic.peers == (HOST,)
+
+    @property
     def must_hit(self) -> bool:
         """Whether a test gets a verdict only if this fault has dropped, reset or refused something."""
         return self.pod_traffic is not None or self.mode is FaultMode.REFUSE

@@ -54,7 +54,11 @@ def await_listening(lab: LocatedLab, note: Callable[[str], None], cancel: Cancel
 def process_ports(lab: LocatedLab) -> Iterator[tuple[Service, list[PortBinding]]]:
     """Yield each service without an image, and where this machine reaches the ports that it has opened."""
     for service, host in _processes(lab):
-        yield service, unpublished((), host.last_listeners(Key("service", service.name)) or ())
+        key = Key("service", service.name)
+        ports = unpublished((), host.last_listeners(key) or ())
+        if ports and not service.ports:
+            host.export_addresses(key, [(port.bind, port.host) for port in ports])
+        yield service, ports
 
 
 def _processes(lab: LocatedLab) -> Iterator[tuple[Service, Host]]:

@@ -12,7 +12,7 @@ from tests.kit.eventually import eventually
 
 pytestmark = pytest.mark.slow
 
-RUNTIMES = [pytest.param("docker", marks=pytest.mark.docker)]
+RUNTIMES = ["embedded", pytest.param("docker", marks=pytest.mark.docker)]
 WEB_TO_DB = Call("web", "db", 7000)
 
 
@@ -32,14 +32,14 @@ def test_idle_and_short_connections_are_calls_but_health_checks_and_earlier_ones
             assert lab.exec("other", *ECHO, "127.0.0.1").stdout == "hello"
             assert lab.exec("other", *ECHO, "other").stdout == "hello"
             assert lab.exec("other", *ECHO, "web").stdout == "hello"
-            call(ways_to(lab, "db")[2])
+            call(ways_to(lab, "db")[0])
             eventually(lambda: sum(len(one.open) for one in watch.read().calls.values()) == 2)
             seen = watch.read()
     assert {call: len(activity.open) for call, activity in seen.calls.items()} == {
         WEB_TO_DB: 1,
         Call(HOST, "web", 7000): 1,
         Call("other", "web", 7000): 0,
-        Call(HOST, "db", 7001): 0,
+        Call(HOST, "db", 7000): 0,
     }
     assert seen.listening == dict.fromkeys(("db", "web", "other"), frozenset({7000, 7001, 7002}))
     assert seen.unobserved == {}
@@ -65,7 +65,7 @@ def test_watching_resumes_after_a_restart_and_counts_add_up(lab, request):
         assert watch.read().calls[WEB_TO_DB].packets == (3 if is_counted else None)
         with lab.fault.kill("db"):
             seen = watch.read()
-            assert seen.unobserved == {"db": "it is not running"}
+            assert seen.unobserved.keys() == {"db"}
             assert not seen.calls[WEB_TO_DB].open
         eventually(lambda: not watch.read().unobserved)
         hold(stack, lab, "web", "db")

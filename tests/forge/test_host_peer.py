@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from forge.api.faults import NothingDropped
 from forge.errors import UsageError
 from tests.forge.kit.desktop import block_host_to_bridge
 from tests.forge.kit.runtime_labs import running_lab, write_lab
@@ -127,6 +128,36 @@ def test_a_partition_also_stops_what_the_service_sends_by_itself(lab):
         assert connection.recv(1) == b"."
 
 
+def test_a_fault_that_meets_only_health_checks_and_an_idle_connection_gives_no_verdict(lab):
+    with ExitStack() as stack:
+        for way in ways_to(lab, "db")[:2]:
+            stack.enter_context(connect(way))
+        with pytest.raises(NothingDropped, match="met no traffic"), lab.fault.partition("db", peers="host"):
+            assert (lab.status().ok, lab.exec("web", *ECHO, "db").stdout) == (True, "hello")
+
+
+@pytest.mark.parametrize("way", [0, 1], ids=["published port", "own address"])
+@pytest.mark.parametrize("is_open", [True, False], ids=["open", "new"])
+@pytest.mark.parametrize("lab", ["embedded"], indirect=True)
+def test_one_stalled_connection_is_evidence(lab, way, is_open):
+    address = ways_to(lab, "db")[way]
+    with connect(address) as connection:
+        round_trip_s(connection)
+        with lab.fault.partition("db", peers="host"):
+            if is_open:
+                connection.sendall(b"x")
+            else:
+                assert is_silent(address)
+    assert not lab.fault.spans()[-1].idle
+
+
+def test_traffic_that_never_meets_the_fault_is_undecided(lab):
+    with lab.traffic(lambda: True, rate=20) as requests, lab.fault.partition("db", peers="host"):
+        requests.wait(3)
+    with pytest.raises(AssertionError, match=r"(?s)undecided.*met no traffic"):
+        requests.assert_no_failures()
+
+
 def test_a_partition_outlasts_a_restart_whose_health_check_passes_it(lab):
     with lab.fault.partition("db", peers="host"):
         lab.fault.kill("db").restore()
@@ -193,14 +224,15 @@ def test_a_delay_that_would_miss_an_open_connection_is_refused(lab):
 def test_a_fault_that_misses_the_tests_own_client_shows_the_line_with_host(lab, caplog, peers, is_warned):
     lab.address("db")
     with caplog.at_level(logging.WARNING, "forge"), lab.fault.partition("db", peers=peers):
-        pass
+        assert is_silent(lab.address("db")) != is_warned
     assert ('lab.fault.partition("db", peers="host")' in caplog.text) == is_warned
 
 
 @pytest.mark.parametrize("lab", ["embedded"], indirect=True)
 def test_a_fault_with_host_that_has_run_out_does_not_ask_for_host(lab, caplog):
     lab.address("db")
-    with caplog.at_level(logging.WARNING, "forge"), lab.fault.partition("db", peers="host", duration="1s"):
+    with caplog.at_level(logging.WARNING, "forge"), lab.fault.partition("db", peers="host", duration="2s"):
+        is_silent(lab.address("db"))
         lab.wait_until(lambda: not lab.fault.active(), within=PATIENCE_S)
     assert "not affected" not in caplog.text
 
@@ -218,6 +250,31 @@ def test_a_server_on_localhost_is_not_taken_for_another_program_during_the_fault
             assert "outside the lab" not in str(lab.status())
         connect(address).close()
         lab.assert_no_crashes()
+
+
+@pytest.mark.needs("redis-server")
+def test_a_delay_slows_an_open_connection_to_the_exported_address_of_a_server_on_localhost(request, tmp_path):
+    command = ["redis-server", "--bind", "127.0.0.1", "--port", str(free_port()), "--save", ""]
+    write_lab(tmp_path, services=[{"name": "db", "command": command}])
+
+    def ping_s(connection):
+        began = time.monotonic()
+        connection.sendall(b"PING\r\n")
+        assert connection.recv(7) == b"+PONG\r\n"
+        return time.monotonic() - began
+
+    with running_lab(request, "embedded", tmp_path, None) as lab:
+        address = tuple(lab.address("db"))
+        with connect(address) as connection:
+            for _ in range(2):
+                ping_s(connection)
+                with lab.fault.delay("db", peers="host", by="100ms"):
+                    assert ping_s(connection) >= 0.2
+        with lab.fault.kill("db"), pytest.raises(ConnectionRefusedError):
+            connect(address)
+        with connect(tuple(lab.address("db"))) as connection, lab.fault.delay("db", peers="host", by="100ms"):
+            assert ping_s(connection) >= 0.2
+        assert "outside the lab" not in str(lab.status())
 
 
 def test_a_service_called_host_keeps_its_name(request, tmp_path, caplog):

@@ -1,17 +1,22 @@
 """`fault refuse` resets and refuses its peers' connections to a service, and affects nothing else."""
 
+import sys
 from contextlib import ExitStack
 
 import pytest
 
+from forge.api.call_watch import watch_calls
 from forge.api.faults import NothingDropped
-from forge.errors import UsageError
+from forge.errors import ToolMissing, UsageError
+from forge.plan.calls import Call
+from tests.forge.kit.runtime_labs import running_lab, write_lab
 from tests.forge.test_host_peer import ECHO, call, connect, echo_lab, round_trip_s, ways_to
 from tests.kit.eventually import eventually
+from tests.kit.ports import free_port
 
 pytestmark = pytest.mark.slow
 
-RUNTIMES = [pytest.param("docker", marks=pytest.mark.docker)]
+RUNTIMES = ["embedded", pytest.param("docker", marks=pytest.mark.docker)]
 
 
 @pytest.fixture(scope="module", params=RUNTIMES)
@@ -121,3 +126,58 @@ def test_it_is_rejected_while_a_partition_would_drop_its_resets(lab):
             lab.fault.refuse("db")
         with lab.fault.refuse("db", peers="other"):
             assert dial(lab, "other", "db") == "ConnectionRefusedError"
+
+
+# A server that writes its port to a file, or a client that keeps one connection and names a file after each error.
+PROCESS = """
+import pathlib, socket, sys, time
+if sys.argv[1] == "serve":
+    listener = socket.create_server((sys.argv[2], int(sys.argv[3])))
+    pathlib.Path("port").write_text(str(listener.getsockname()[1]))
+    clients = [listener.accept() for _ in range(10**6)]
+while True:
+    try:
+        with socket.create_connection(("127.0.0.1", int(pathlib.Path(sys.argv[2]).read_text()))) as server:
+            server.recv(1)
+    except (OSError, ValueError) as error:
+        pathlib.Path(type(error).__name__).touch()
+    time.sleep(0.05)
+"""
+
+
+@pytest.mark.parametrize(
+    ("bind", "way", "obstacle"),
+    [
+        pytest.param("127.0.0.1", "fixed", "", id="a server on localhost"),
+        pytest.param("", "fixed", "", id="a server on all addresses", marks=pytest.mark.long),
+        pytest.param("", "published", "only the peer `host`", id="a published port"),
+        pytest.param("127.0.0.1", "free", "a port that the kernel chose", id="a free port"),
+    ],
+)
+def test_a_process_that_calls_another_at_localhost_is_refused_or_the_fault_fails(
+    request, tmp_path, bind, way, obstacle
+):
+    port = 0 if way == "free" else free_port()
+    published = free_port()
+    (tmp_path / "published").write_text(str(published))
+    db = {"name": "db", "command": [sys.executable, "-c", PROCESS, "serve", bind, str(port)]}
+    if way == "published":
+        db["ports"] = [f"127.0.0.1:{published}:{port}"]
+    web = {
+        "name": "web",
+        "command": [sys.executable, "-c", PROCESS, "call", "published" if way == "published" else "port"],
+    }
+    write_lab(tmp_path, services=[db, web])
+    with running_lab(request, "embedded", tmp_path, None) as lab, watch_calls(lab) as watch:
+        eventually(lambda: any(one.open for one in watch.read().calls.values()))
+        assert list(watch.read().calls) == [Call("web", "db", int((tmp_path / "port").read_text()))]
+        if obstacle:
+            with pytest.raises(ToolMissing) as failure:
+                lab.fault.refuse("db", peers="web")
+            assert obstacle in failure.value.why
+        if way != "free":
+            (tmp_path / "ConnectionResetError").unlink(missing_ok=True)
+            with lab.fault.refuse("db", peers=["web", "host"] if obstacle else "web"):
+                eventually((tmp_path / "ConnectionResetError").exists)
+                assert not any(one.open for one in watch.read().calls.values())
+            eventually(lambda: any(one.open for one in watch.read().calls.values()))

@@ -80,16 +80,21 @@ def unaffected_client(
     return unaffected_client_warning(fault, state.resources)
 
 
-def failures_are_evidence(lab: LocatedLab, name: str) -> bool:
-    """Return True if a failed request is enough to show that the named fault had something to act on.
+def needs_evidence(lab: LocatedLab, name: str, outcomes: Collection[bool]) -> bool:
+    """Return True if the named fault must show that it had something to act on.
 
-    It is not enough for a power loss, which also kills the service, or for a fault that counts its hits.
+    *outcomes* says of each request during the fault whether it succeeded. Usually a failed request is
+    evidence enough, and a test without requests is not judged.
     """
     state = lab.store.read()
     faults = state.faults if state is not None else ()
-    named = [fault for fault in faults if fault.name == name]
-    # A count of dropped packets or refused connections is better evidence than a failure.
-    return all(KINDS[fault.mode].failures_are_evidence and not fault.must_hit for fault in named)
+    for fault in faults:
+        # A power loss also kills the service, and a count of hits is better evidence than a failure.
+        if fault.name == name and (fault.must_hit or not KINDS[fault.mode].failures_are_evidence):
+            return True
+        if fault.name == name and fault.is_only_for_host:
+            return all(outcomes)
+    return bool(outcomes) and all(outcomes)
 
 
 def _view(lab: LocatedLab, request: RunOptions, connections: OwnConnections | None = None) -> LabView | None:

@@ -14,6 +14,7 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -40,7 +41,7 @@ class SupervisorClient:
 
     def __init__(self, folder: Path) -> None:
         self._files = wire.SupervisorPaths(folder)
-        self._knows_bindings = True
+        self._unknown_requests: set[str] = set()
 
     def statuses(self) -> list[ProcessStatus]:
         """List all processes, reading the on-disk records if no daemon is running."""
@@ -149,6 +150,29 @@ class SupervisorClient:
         raw = self._request({"op": "host_survey", "name": name, "is_cut": is_cut})
         return None if raw is None else dict(raw["ok"])
 
+    def calls(self) -> dict[str, Any] | None:
+        """Return `Switch.calls`, with the daemon's `pid` and each service's bound `ports` added.
+
+        Returns None if no daemon runs, or the daemon is too old.
+        """
+        raw = self._request_if_known({"op": "calls"})
+        return None if raw is None else dict(raw["ok"])
+
+    def export(self, name: str, addresses: Sequence[tuple[str, int]]) -> None:
+        """Have the daemon relay this machine's connections to a service's addresses, unless it is too old."""
+        self._request_if_known({"op": "export", "name": name, "addresses": addresses})
+
+    def _request_if_known(self, request: dict[str, Any]) -> Mapping[str, Any] | None:
+        """Send a request that the daemon of an older Forge does not know. That daemon gives None."""
+        try:
+            return None if request["op"] in self._unknown_requests else self._request(request)
+        except OperationFailed as error:
+            if error.code != "FG0506":
+                raise
+            # The daemon would log an error for every further one.
+            self._unknown_requests.add(request["op"])
+            return None
+
     def bindings(self, name: str, *, offers_ports: bool = False) -> dict[str, Any] | None:
         """Return the daemon's data on which TCP ports a service has bound, to tell where it listens.
 
@@ -158,16 +182,7 @@ class SupervisorClient:
         With *offers_ports*, the daemon first makes the service's ports reachable on the machine's localhost,
         where those port numbers have become free.
         """
-        request = {"op": "bindings", "name": name, "offers_ports": offers_ports}
-        try:
-            raw = self._request(request) if self._knows_bindings else None
-        except OperationFailed as error:
-            if error.code != "FG0506":
-                raise
-            # The daemon of an older Forge does not know this request, and would log an error for every
-            # further one.
-            self._knows_bindings = False
-            return None
+        raw = self._request_if_known({"op": "bindings", "name": name, "offers_ports": offers_ports})
         return dict(raw["ok"]) if raw and raw["ok"] else None
 
     def halt(self) -> None:

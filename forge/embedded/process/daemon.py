@@ -142,14 +142,8 @@ class SupervisorDaemon:
                 return ended.code
             case "exec":
                 return await self._exec(request, client)
-            case "host_survey":
-                return self._switch.host_survey(request["name"], is_cut=request["is_cut"])
-            case "links":
-                return self._links(reload=request["reload"])
-            case "bindings":
-                if request.get("offers_ports"):
-                    self._network.offer_ports(request["name"])
-                return self._network.bindings(request["name"])
+            case "host_survey" | "links" | "calls" | "export" | "bindings":
+                return self._dispatch_network(request)
             case "adopt":
                 return self._adopt(request["name"], request["pid"], request["fd"])
             case "end":
@@ -167,10 +161,33 @@ class SupervisorDaemon:
                     raise ConnectionError("the client has left")
             return await self._change(request)
 
+    def _dispatch_network(self, request: Mapping[str, Any]) -> object:
+        match request["op"]:
+            case "host_survey":
+                return self._switch.host_survey(request["name"], is_cut=request["is_cut"])
+            case "links":
+                return self._links(reload=request["reload"])
+            case "calls":
+                return self._calls()
+            case "export":
+                addresses = [(address, port) for address, port in request["addresses"]]
+                self._switch.host_link(request["name"]).export(addresses)
+                return None
+            case _:
+                if request.get("offers_ports"):
+                    self._network.offer_ports(request["name"])
+                return self._network.bindings(request["name"])
+
     def _links(self, *, reload: bool) -> dict[str, object]:
         if reload:
             self._switch.reload()
         return self._switch.report() | {"resolves_names": True}
+
+    def _calls(self) -> dict[str, Any]:
+        report = self._switch.calls()
+        for name, service in report["services"].items():
+            service["ports"] = (self._network.bindings(name) or {}).get("ports", ())
+        return report | {"pid": os.getpid()}
 
     async def _exec(self, request: Mapping[str, Any], client: asyncio.StreamReader) -> int:
         status = self._supervisor.status(request["name"])

@@ -1,6 +1,7 @@
 """A relay that shares a service's listening address, to impair connections from this machine.
 
-It exists during a fault between the service and `host`. A test connects to a service without asking the
+It exists during a fault between the service and `host`, and at an address that Forge has given to a test. A
+test connects to a service without asking the
 supervisor, so its connection normally has no relay. This relay, the front, shares the listener's address
 (SO_REUSEPORT), and the kernel gives it the connections that lack the lab's mark, which is a special TTL. Its
 own connections to that address have the mark, and so reach the service.
@@ -16,7 +17,7 @@ from collections.abc import Callable
 
 from forge.embedded.process import sockaddr
 from forge.embedded.process.peer_connection import PeerConnection
-from forge.embedded.process.relay import family_of
+from forge.embedded.process.relay import admit, family_of
 from forge.embedded.process.service_sockets import steer
 from forge.embedded.process.shapers import DIRECT, Route
 from forge.probes.exemption import LAB_TTL, mark_as_lab
@@ -34,6 +35,7 @@ class HostFront:
         inodes: The inodes of all of the service's listeners at that address.
         connections: The set to which each relayed connection is added. The connections outlive this relay.
         on_listener_gone: Called when the service turns out to have closed its listener.
+        on_call: Called with the socket of each new client, and the service's address.
     """
 
     def __init__(
@@ -42,7 +44,9 @@ class HostFront:
         inodes: frozenset[int],
         connections: set[PeerConnection],
         on_listener_gone: Callable[[], None],
+        on_call: Callable[[socket.socket, sockaddr.Address], None],
     ) -> None:
+        self._on_call = on_call
         self.inodes = inodes
         self._loop = asyncio.get_running_loop()
         self._connections = connections
@@ -58,6 +62,10 @@ class HostFront:
             raise
         self.own_inode = os.fstat(self._socket.fileno()).st_ino
         self._loop.add_reader(self._socket, self._accept)
+
+    @property
+    def listener(self) -> socket.socket:
+        return self._socket
 
     def _listen_beside(self, listener: socket.socket) -> None:
         front = self._socket
@@ -129,6 +137,9 @@ class HostFront:
         if _has_lab_mark(client):
             client.close()
             self._on_listener_gone()
+            return
+        self._on_call(client, self._endpoint)
+        if not admit(client, self._route):
             return
         server = socket.socket(family_of(self._endpoint[0]))
         mark_as_lab(server)

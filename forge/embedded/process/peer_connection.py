@@ -49,10 +49,7 @@ class PeerConnection(Connection):
     _is_back = False
     _discards = (False, False)
 
-    def follow(self, route: Route) -> None:
-        self._route = route
-        if self._closed:
-            return
+    def _shape(self, route: Route) -> None:
         shapers = route if self._gone is None else BLOCKED
         discards = (_is_cut(shapers.inbound), _is_cut(shapers.outbound))
         if discards != self._discards:
@@ -102,8 +99,13 @@ class PeerConnection(Connection):
         connection.
         """
         end = self._server if self._gone is Side.CLIENT else self._client
-        count: int = _DROPS.unpack(end.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _DROPS.size))[0]
-        return count
+        return discarded_packets(end)
+
+
+def discarded_packets(own: socket.socket) -> int:
+    """Return how many packets the kernel has discarded on their way to a socket."""
+    count: int = _DROPS.unpack(own.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _DROPS.size))[0]
+    return count
 
 
 def _is_cut(shaper: Shaper | None) -> bool:

@@ -10,7 +10,7 @@ import select
 import socket
 
 from forge.embedded.process.peer_connection import PeerConnection, Side
-from forge.embedded.process.relay import Address, family_of, open_listener
+from forge.embedded.process.relay import Address, admit, family_of, open_listener
 from forge.embedded.process.shapers import DIRECT, Route
 from forge.embedded.process.socket_inodes import has_listener
 from forge.probes.exemption import mark_as_lab
@@ -56,14 +56,17 @@ class PeerRelay:
         loop.add_reader(self._listener, self._accept)
 
     @property
-    def has_connections(self) -> bool:
-        return bool(self._connections)
+    def connections(self) -> tuple[PeerConnection, ...]:
+        return tuple(self._connections)
 
     def connect(self, client: socket.socket) -> int:
         """Begin to connect a service's socket to this relay, and return the error number for its `connect`.
 
-        The result is ECONNREFUSED if the server is reachable but does not listen.
+        The result is ECONNREFUSED if the server is reachable but does not listen, or the route refuses.
         """
+        if self._route.refuses:
+            self._route.count_refusal()
+            return errno.ECONNREFUSED
         if self._listener_poll is not None and not self._route.stalls_streams:
             if not has_listener(self._endpoint):
                 return errno.ECONNREFUSED
@@ -83,7 +86,7 @@ class PeerRelay:
         return code
 
     def follow(self, route: Route) -> None:
-        """Apply the delay, packet loss or cut in *route* to open and new connections. Raises OSError."""
+        """Apply the delay, loss, cut or refusal in *route* to open and new connections. Raises OSError."""
         is_unreachable = route.stalls_streams or self._is_server_down
         if is_unreachable and self._plug is None:
             self._accept()
@@ -197,6 +200,8 @@ class PeerRelay:
             return False
         if self._plug is not None and peer == self._plug.getsockname():
             client.close()
+            return True
+        if not admit(client, self._route):
             return True
         try:
             server = self._dialed.pop(peer[1], None) or self._new_socket()

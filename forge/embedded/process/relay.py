@@ -42,7 +42,7 @@ class TcpRelay:
 
     Every address must be bindable, except *optional* ones that this machine lacks. *route* returns the
     shapers that delay a client's data. While a shaper has a loss of 100%, its connections stay open and carry
-    nothing.
+    nothing. *on_call* is told the socket of each new client, and its endpoint.
     """
 
     def __init__(
@@ -51,8 +51,10 @@ class TcpRelay:
         listen: Sequence[Address],
         optional: Sequence[str] = (),
         route: Callable[[Address], Route] = lambda _: DIRECT,
+        on_call: Callable[[socket.socket, Address], None] = lambda *_: None,
     ) -> None:
         self._route = route
+        self._on_call = on_call
         self._loop = loop
         self._listen = tuple(listen)
         self._optional = frozenset(optional)
@@ -65,6 +67,10 @@ class TcpRelay:
     def listening(self) -> tuple[Address, ...]:
         """The addresses that are currently bound."""
         return tuple(s.getsockname()[:2] for s in self._listeners)
+
+    @property
+    def connections(self) -> tuple[Connection, ...]:
+        return tuple(self._links)
 
     def set_endpoints(self, endpoints: Sequence[Address]) -> None:
         """Set the endpoints over which new connections are spread in turn. Open connections are not affected.
@@ -116,6 +122,10 @@ class TcpRelay:
         """Connect a client to the next endpoint. Without a free descriptor, reset it and return False."""
         self._turn += 1
         endpoint = self._endpoints[self._turn % len(self._endpoints)]
+        route = self._route(peer)
+        self._on_call(client, endpoint)
+        if not admit(client, route):
+            return True
         try:
             server = socket.socket(family_of(endpoint[0]))
         except OSError:
@@ -124,7 +134,7 @@ class TcpRelay:
             return False
         mark_as_lab(server)
         link = Connection(self._loop, client, peer, server, endpoint, self._forget)
-        link.follow(self._route(peer))
+        link.follow(route)
         self._links.add(link)
         return True
 
@@ -143,6 +153,16 @@ class TcpRelay:
     def _resume(self, listener: socket.socket) -> None:
         if listener in self._listeners:
             self._loop.add_reader(listener, self._accept, listener)
+
+
+def admit(client: socket.socket, route: Route) -> bool:
+    """Count a newly accepted client. If its route refuses it, reset it and return False."""
+    route.count_use()
+    if route.refuses:
+        route.count_refusal()
+        _reset(client)
+        client.close()
+    return not route.refuses
 
 
 def open_listener(address: str, port: int) -> socket.socket:
@@ -195,6 +215,7 @@ class Connection:
     ) -> None:
         self._loop = loop
         self.peer = peer
+        self.endpoint = endpoint
         self._route = DIRECT
         self._pumps: list[_Pump] = []
         self._client = client
@@ -216,12 +237,24 @@ class Connection:
         else:
             loop.call_soon(self.reset)
 
-    def follow(self, route: Route) -> None:
-        """Apply the delay, loss and rate limit of *route* to this connection.
+    @property
+    def sockets(self) -> tuple[socket.socket, socket.socket]:
+        """The relay's sockets toward the client and toward the server."""
+        return self._client, self._server
 
-        Packet loss only delays the data, and a cut holds it back. No data is discarded.
-        """
+    def follow(self, route: Route) -> None:
+        """Apply the delay, loss, rate limit or refusal of *route* to this connection."""
         self._route = route
+        if self._closed:
+            return
+        if route.refuses:
+            route.count_refusal()
+            self.reset()
+        else:
+            self._shape(route)
+
+    def _shape(self, route: Route) -> None:
+        """Packet loss only delays the data, and a cut holds it back. No data is discarded."""
         for pump, shaper in zip(self._pumps, route, strict=False):
             pump.follow(shaper, route.round_trip_s, is_held=route.stalls_streams)
 

@@ -11,6 +11,7 @@ from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from forge.embedded.process import members, procfs, sockaddr
+from forge.embedded.process.peer_relay import WILDCARDS
 from forge.embedded.process.sessions import OwnedSockets
 from forge.embedded.process.sockaddr import Address
 from forge.embedded.process.socket_calls import take_descriptor
@@ -40,7 +41,7 @@ class ServiceSockets:
         self._pids = [] if ticks is None else members.find(leader, ticks)
         self._holders: dict[int, tuple[int, int]] = {}  # by inode, a process and its descriptor
         for pid in self._pids:
-            for number, inode in _socket_descriptors(pid):
+            for number, inode in socket_descriptors(pid):
                 self._holders.setdefault(inode, (pid, number))
 
     def __contains__(self, inode: int) -> bool:
@@ -65,7 +66,7 @@ class ServiceSockets:
 
     def _is_still_open(self, inode: int) -> bool:
         pid, number = self._holders[inode]
-        return (number, inode) in _socket_descriptors(pid)
+        return (number, inode) in socket_descriptors(pid)
 
     def listeners(self) -> dict[Address, frozenset[int]]:
         """Return the inodes of the service's listening TCP sockets, by address.
@@ -101,8 +102,44 @@ class ServiceSockets:
                 found[server, client] = inode
         return found
 
+    def inbound_connections(self) -> dict[Ends, int]:
+        """Return the inode of the service's socket for each connection to one of its listeners.
 
-def _socket_descriptors(pid: int) -> Iterator[tuple[int, int]]:
+        It is 0 for a connection that waits to be accepted, or that the service has closed.
+        """
+        listeners = self.listeners()
+        inodes = {(row.local, row.remote): row.inode for row in socket_table("tcp")}
+        found = {}
+        for (server, client), inode in inodes.items():
+            is_waiting = not inode and inodes.get((client, server))
+            if client[1] and is_inbound(server, listeners) and (inode in self or is_waiting):
+                found[server, client] = inode
+        return found
+
+
+def is_inbound(local: Address, listeners: Collection[Address]) -> bool:
+    """Whether a connection with this local end was accepted by one of the *listeners*."""
+    return any((host, local[1]) in listeners for host in (local[0], *WILDCARDS))
+
+
+def is_from_lab(accepted: socket.socket) -> bool:
+    """Whether the lab itself opened an accepted connection, as for a health check or through a relay.
+
+    Linux keeps the time to live of a connection's first packet in the socket's multicast option.
+    """
+    if ":" in sockaddr.plain(accepted.getsockname())[0]:
+        return accepted.getsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS) == LAB_TTL
+    return accepted.getsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL) == LAB_TTL
+
+
+def disconnect(own: socket.socket) -> None:
+    """Reset a TCP connection at both ends, although another process also holds the socket. Raises OSError."""
+    unspecified = bytes(16)  # an address of the family AF_UNSPEC, which Python's `connect` cannot express
+    if ctypes.CDLL(None, use_errno=True).connect(own.fileno(), unspecified, len(unspecified)):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+
+def socket_descriptors(pid: int) -> Iterator[tuple[int, int]]:
     """Yield the number and the inode of each socket of a process, which may exit meanwhile."""
     try:
         paths = list(Path(f"/proc/{pid}/fd").iterdir())

@@ -27,6 +27,9 @@ class Shaper:
     Attributes:
         loss: The share of packets that are lost, from 0 to 1. At 1 the link is cut.
         rate: The bandwidth in bits per second, shared by all connections, or 0 for no limit.
+        refuses: If True, the connections that the sender opens are reset and refused.
+        uses, refusals: How many pieces of traffic it has met, and how many connections it has reset or
+            refused. Whoever reads a count sets it back to 0.
     """
 
     delay_s: float = 0.0
@@ -34,6 +37,9 @@ class Shaper:
     loss: float = 0.0
     rate: float = 0
     random: Random = field(default_factory=Random, compare=False, repr=False)
+    refuses: bool = False
+    uses: int = field(default=0, compare=False)
+    refusals: int = field(default=0, compare=False)
     _busy_until: float = field(default=0.0, compare=False)
     _last_datagram: float = field(default=0.0, compare=False)
 
@@ -56,6 +62,7 @@ class Shaper:
 
         Jitter never reorders datagrams: each arrives after the one before it.
         """
+        self.uses += 1
         if self.random.random() < self.loss or self._busy_until > now + _BACKLOG_S:
             return None
         self._last_datagram = max(self._arrival(size, now), self._last_datagram + 1e-6)
@@ -66,6 +73,7 @@ class Shaper:
 
         This must not be used on a shaper that is cut, with a loss of 1.
         """
+        self.uses += 1
         stall_s, timeout_s, left = 0.0, _MIN_RTO_S + round_trip_s, max(1, -(-size // SEGMENT))
         while stall_s < _MAX_RTO_S and (left := sum(self.random.random() < self.loss for _ in range(left))):
             stall_s, timeout_s = stall_s + timeout_s, 2 * timeout_s
@@ -90,6 +98,19 @@ class Route(NamedTuple):
     def stalls_streams(self) -> bool:
         """Whether either direction is cut, which stops TCP."""
         return any(shaper is not None and shaper.loss == 1 for shaper in self)
+
+    @property
+    def refuses(self) -> bool:
+        """Whether connections are reset and refused. While the route is cut, no reset would get through."""
+        return self.inbound is not None and self.inbound.refuses and not self.stalls_streams
+
+    def count_refusal(self) -> None:
+        if self.inbound is not None:
+            self.inbound.refusals += 1
+
+    def count_use(self) -> None:
+        for shaper in filter(None, self):
+            shaper.uses += 1
 
     @property
     def round_trip_s(self) -> float:

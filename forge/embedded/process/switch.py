@@ -1,4 +1,4 @@
-"""Apply network delays, packet loss and partitions between the services of one supervisor.
+"""Apply network delays, packet loss, partitions and refusals between the services of one supervisor.
 
 All processes share the loopback interface, so the kernel cannot tell which service sent a packet. Instead,
 the supervisor intercepts a service's `connect` and send calls (network.py). A TCP connection to another
@@ -15,9 +15,10 @@ import json
 import logging
 import socket
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from forge.embedded.process import procfs
 from forge.embedded.process.datagrams import Datagrams
@@ -25,8 +26,10 @@ from forge.embedded.process.host_link import HOST, HostLink
 from forge.embedded.process.listeners import Target
 from forge.embedded.process.peer_connection import Side
 from forge.embedded.process.peer_relay import WILDCARDS, PeerRelay, begin_connect, bind_source
+from forge.embedded.process.relay import Connection
 from forge.embedded.process.sessions import OwnedSockets
 from forge.embedded.process.shapers import DIRECT, Route, Shaper
+from forge.embedded.process.sockaddr import plain
 from forge.embedded.process.socket_calls import Address, Message, SocketCall
 from forge.embedded.process.socket_inodes import localhost_listeners
 from forge.embedded.process.spec import ProcessSpec
@@ -47,8 +50,8 @@ class _Member:
 
     pid: int
     unseen: str = ""
-    localhost_ports: set[int] = field(default_factory=set)  # that it has connected to
-    published_ports: Collection[int] = ()
+    localhost_ports: dict[int, float] = field(default_factory=dict)  # when it last connected to each
+    published_ports: Mapping[int, int] = field(default_factory=dict)  # its own port behind each
 
 
 class Switch:
@@ -69,6 +72,10 @@ class Switch:
         self._escapes: dict[str, str] = {}
         self._relays: dict[tuple[str, str, str, Address], PeerRelay] = {}
         self._used: dict[tuple[str, str], float] = {}  # when a connection or a datagram last took a route
+        self._refused: dict[tuple[str, str], float] = {}  # when a connection was last found refused
+        self._called: dict[
+            tuple[str, str, Address], float
+        ] = {}  # when a service last connected to an endpoint
         self._datagrams = Datagrams(self._use_route, self._receiver_at)
         self._owners: dict[Address, str | None] = {}
         self._host_links: dict[str, HostLink] = {}
@@ -111,7 +118,7 @@ class Switch:
         self._addresses[spec.name] = str(spec.address)
         for relay, side in self._relays_of(spec.name):
             relay.on_start(side)
-        published = [forward.port for forward in spec.publish]
+        published = {forward.port: forward.container for forward in spec.publish}
         self._members[spec.name] = _Member(pid, unseen, published_ports=published)
         self.host_link(spec.name).on_start(pid)
 
@@ -129,7 +136,7 @@ class Switch:
     def note_bypass(self, name: str, port: int) -> None:
         """Record that a service has connected to the machine's localhost, which bypasses all links."""
         if name in self._members:
-            self._members[name].localhost_ports.add(port)
+            self._members[name].localhost_ports[port] = time.time()
 
     def detach(self, name: str) -> None:
         """Note that a service has exited. Its address and its impairments are kept for its next run."""
@@ -172,12 +179,13 @@ class Switch:
         except (ValueError, TypeError, AttributeError):
             log.exception("links not loaded")
             return
+        self._collect_counts()
         if paths != self._paths:
             self._escapes.clear()
         self._paths = paths
         self._shapers = shapers
         for (sender, receiver, _, _), relay in self._relays.items():
-            if relay.has_connections:
+            if relay.connections:
                 self._use_route(sender, receiver)
             relay.follow(self._route(sender, receiver))
         self._datagrams.recheck()
@@ -188,18 +196,60 @@ class Switch:
         """Return the delays, loss and cuts in effect between services, and the traffic that escapes them.
 
         `paths` has their settings. `used` has the time at which each pair of services last connected, sent a
-        datagram, or had a connection open while the settings were reread.
+        datagram, or had a connection open while the settings were reread. For a service and this machine, it
+        is when their traffic was last found to have met a fault. `refused` is the same for reset and refused
+        connections, by caller and callee. `published` has each service's ports on this machine.
         `unseen` says, by service, why some traffic is not intercepted. `localhost` lists the connections
         between services that went through the machine's localhost. `host` says, by service, why traffic from
         this machine escapes a fault.
         """
+        self._collect_counts()
         unseen = {name: member.unseen for name, member in self._members.items() if member.unseen}
         return {
             "paths": self._paths,
             "used": [(*pair, at) for pair, at in self._used.items()],
+            "refused": [(*pair, at) for pair, at in self._refused.items()],
+            "published": {name: list(member.published_ports) for name, member in self._members.items()},
             "unseen": self._escapes | unseen,
             "localhost": self._localhost_connections(),
             "host": {name: link.problem() for name, link in self._host_links.items()},
+        }
+
+    def _collect_counts(self) -> None:
+        """Turn the shapers' counts into times, which tell one fault's traffic from an earlier one's."""
+        for link in self._host_links.values():
+            link.note_stalled_traffic()
+        for pair, shaper in self._shapers.items():
+            if shaper.refusals:
+                self._refused[pair] = time.time()
+            if shaper.uses and HOST in pair:
+                self._used[pair] = time.time()
+            shaper.refusals = 0
+            shaper.uses = 0
+
+    def calls(self) -> dict[str, Any]:
+        """Return the running services, and the TCP connections to them that the supervisor has seen.
+
+        `open` has (caller, callee, endpoint, client's address, relay's address) for each relayed connection.
+        `past` has (caller, callee, endpoint, time) for the last connection of each caller to an endpoint.
+        """
+        past = [(*call, at) for call, at in self._called.items()]
+        relayed: list[tuple[str, str, Connection]] = []
+        for (sender, receiver, _, _), relay in self._relays.items():
+            relayed += [(sender, receiver, one) for one in relay.connections]
+        for name, link in self._host_links.items():
+            relayed += [(HOST, name, one) for one in link.connections()]
+            past += [(HOST, name, endpoint, at) for endpoint, at in link.called_at.items()]
+        for sender, receiver, port in self._localhost_connections():
+            endpoint = (self._addresses[receiver], self._members[receiver].published_ports.get(port, port))
+            past.append((sender, receiver, endpoint, self._members[sender].localhost_ports[port]))
+        return {
+            "services": {name: {"pid": one.pid, "unseen": one.unseen} for name, one in self._members.items()},
+            "open": [
+                (caller, callee, one.endpoint, plain(one.peer), plain(one.sockets[0].getsockname()))
+                for caller, callee, one in relayed
+            ],
+            "past": past,
         }
 
     def _route(self, sender: str, receiver: str) -> Route:
@@ -243,6 +293,7 @@ class Switch:
                 return None
             return begin_connect(client, self._datagrams.relay(sender, source, receiver, endpoint).address)
         self._use_route(sender, receiver)
+        self._called[sender, receiver, endpoint] = time.time()
         return self._relay(sender, receiver, source, endpoint).connect(client)
 
     def _relay(self, sender: str, receiver: str, source: str, endpoint: Address) -> PeerRelay:
@@ -267,7 +318,7 @@ class Switch:
         sockets = {name: OwnedSockets([member.pid]) for name, member in self._members.items()}
         found = []
         for sender, receiver in itertools.permutations(self._members, 2):
-            for port in self._members[sender].localhost_ports & listeners.keys():
+            for port in self._members[sender].localhost_ports.keys() & listeners.keys():
                 if port in self._members[receiver].published_ports or sockets[receiver].has_any(
                     listeners[port]
                 ):

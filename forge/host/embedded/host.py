@@ -322,6 +322,9 @@ class EmbeddedHost:
         current = self.inspect_service(observed.key, observed.key.name)
         return None if current is not None and current.phase is Phase.RUNNING else set()
 
+    def export_addresses(self, service: Key, addresses: Sequence[tuple[str, int]]) -> None:
+        self._client.export(service.name, addresses)
+
     def offer_ports(self, service: Key) -> None:
         self._client.bindings(service.name, offers_ports=True)
 

@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import Any
 
 from forge import atomic
 from forge.embedded.lb import encounters, impairments, partition
@@ -20,10 +21,12 @@ from forge.embedded.process.spec import OPT_OUT
 from forge.embedded.process.wire import SupervisorPaths
 from forge.errors import OperationFailed, ToolMissing
 from forge.host.clusters import embedded_faults
-from forge.host.embedded import host_peer
+from forge.host.embedded import host_peer, refusals
+from forge.host.embedded.call_watch import EmbeddedCallWatch
 from forge.plan.faults import HOST
 from forge.plan.impairment import CLEAR
-from forge.plan.links import Paths, Refusal, Topology
+from forge.plan.interfaces.calls import CallWatch
+from forge.plan.links import END_KINDS, Paths, Refusal, Topology
 from forge.plan.values import Key
 from forge.spec.model import Environment
 
@@ -90,22 +93,35 @@ class EmbeddedLinks:
                 folder = embedded_faults.data_folder(self._state_dir, own.name)
                 if encounters.has_happened(folder, str(peer), since):
                     return True
-        pairs = {frozenset((sender.name, receiver.name)) for sender, receiver in _between_services(paths)}
-        used = self._report().get("used", ()) if pairs else ()
-        return any(frozenset(names) in pairs and at >= since for *names, at in used)
+        pairs = {frozenset(map(_name, pair)) for pair in _in_supervisor(paths)}
+        report = self._report() if pairs else {}
+        # The supervisor of an older Forge does not notice this machine's traffic.
+        if "refused" not in report and any(HOST in pair for pair in paths):
+            return True
+        return any(frozenset(names) in pairs and at >= since for *names, at in report.get("used", ()))
 
-    def prepare_refusal(self, wanted: Topology, refusal: Refusal) -> list[str]:  # noqa: ARG002
+    def prepare_refusal(self, wanted: Topology, refusal: Refusal) -> list[str]:  # noqa: ARG002 - the supervisor uses service names
         what = f"cannot refuse the connections to {refusal.target}"
-        raise ToolMissing("FG0795", what, why="that needs --runtime docker", changed=False)
+        clusters = ", ".join(peer.name for peer in refusal.peers if peer.kind == "cluster")
+        of_pods = f"the embedded runtime cannot refuse the connections of the pods in {clusters}"
+        why = refusals.why_escaped(refusal, self._report())
+        if why or (clusters and not refusal.is_for_all):
+            raise ToolMissing("FG0795", what, why=why or of_pods, hint=_hint(), changed=False)
+        if HOST in refusal.peers:
+            host_peer.prepare(SupervisorClient(self._supervisor.folder), refusal.target, is_cut=True)
+        return [of_pods] if clusters else []
 
-    def refusal_lapse(self, wanted: Topology, refusal: Refusal) -> str:  # noqa: ARG002
-        return "the embedded runtime does not apply it"
+    def refusal_lapse(self, wanted: Topology, refusal: Refusal) -> str:  # noqa: ARG002 - the supervisor knows
+        report = self._report()
+        return refusals.why_escaped(refusal, report) or refusals.why_not_applied(refusal, report)
 
-    def has_refused(self, wanted: Topology, refusal: Refusal, since: float) -> bool:  # noqa: ARG002
-        return False
+    def has_refused(self, wanted: Topology, refusal: Refusal, since: float) -> bool:  # noqa: ARG002 - the supervisor knows
+        pairs = {(caller, refusal.target.name) for caller in refusals.callers(refusal)}
+        return any(tuple(pair) in pairs and at >= since for *pair, at in self._report().get("refused", ()))
 
-    def watch_calls(self, wanted: Topology) -> NoReturn:  # noqa: ARG002
-        raise ToolMissing("FG0795", "cannot observe calls", why="that needs --runtime docker", changed=False)
+    def watch_calls(self, wanted: Topology) -> AbstractContextManager[CallWatch]:
+        ends = [key for key in wanted.names if key.kind in END_KINDS]
+        return nullcontext(EmbeddedCallWatch(SupervisorClient(self._supervisor.folder), ends))
 
     def _service_drift(self, wanted: Topology) -> dict[frozenset[Key], str]:
         paths = _in_supervisor(wanted.paths)
@@ -113,9 +129,13 @@ class EmbeddedLinks:
         if "paths" not in report:
             return {}
         found = _bypasses(report, paths)
-        for (sender, receiver), how in paths.items():
+        settings = _service_paths(wanted)
+        for sender, receiver in paths:
             pair = frozenset((sender, receiver))
-            if report["paths"].get(_name(sender), {}).get(_name(receiver)) != asdict(how):
+            if (
+                report["paths"].get(_name(sender), {}).get(_name(receiver))
+                != settings[_name(sender)][_name(receiver)]
+            ):
                 found[pair] = "the supervisor does not apply it"
             for end in pair:
                 if end == HOST:
@@ -210,6 +230,9 @@ def _service_paths(wanted: Topology) -> dict[str, dict[str, dict[str, float]]]:
     paths: dict[str, dict[str, dict[str, float]]] = {}
     for (sender, receiver), how in _in_supervisor(wanted.paths).items():
         paths.setdefault(_name(sender), {})[_name(receiver)] = asdict(how)
+    for refusal in wanted.refusals:
+        for caller in refusals.callers(refusal):
+            paths.setdefault(caller, {}).setdefault(refusal.target.name, {})["refuses"] = True
     return paths
 
 

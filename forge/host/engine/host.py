@@ -262,6 +262,9 @@ class ContainerHost:
             return set()
         return listening_ports(self._engine, observed)
 
+    def export_addresses(self, service: Key, addresses: Sequence[tuple[str, int]]) -> None:
+        """Do nothing, because `tc` delays any connection to a container."""
+
     def offer_ports(self, service: Key) -> None:
         """Do nothing, because only a container's published ports can be reached on localhost."""
 

@@ -15,7 +15,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from forge.errors import OperationFailed, UsageError
+from forge.errors import OperationFailed
 from forge.host.clusters.kind import nodes
 from forge.host.engine import Engine, EngineError, kernel
 from forge.host.engine.models import ContainerInfo
@@ -68,10 +68,13 @@ class ContainerLinks:
             self._image()
 
     def prepare_host(self, wanted: Topology, service: Key, *, is_cut: bool) -> Sequence[str]:  # noqa: ARG002 - tc does both
-        container = next((one for end, one in self._containers(wanted) if end == service and one.is_up), None)
-        host_peer.require_local_bridge(self._engine, service, container)
+        self._require_local_bridge(wanted, service)
         self._image()
         return ()
+
+    def _require_local_bridge(self, wanted: Topology, service: Key) -> None:
+        running = (one for end, one in self._containers(wanted) if end == service and one.is_up)
+        host_peer.require_local_bridge(self._engine, service, next(running, None))
 
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:
         containers = self._containers(wanted)
@@ -120,13 +123,8 @@ class ContainerLinks:
         return False
 
     def prepare_refusal(self, wanted: Topology, refusal: Refusal) -> Sequence[str]:
-        containers = self._containers(wanted)
-        target = next((one for end, one in containers if end == refusal.target and one.is_up), None)
-        if target is None:
-            what = f"cannot inject a fault into {refusal.target}"
-            raise UsageError("FG0781", what, why="it is not running", hint="start it first", changed=False)
         if HOST in refusal.peers:
-            host_peer.require_local_bridge(self._engine, refusal.target, target)
+            self._require_local_bridge(wanted, refusal.target)
         nft_image.ensure(self._engine)
         return ()
 

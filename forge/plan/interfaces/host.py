@@ -280,6 +280,10 @@ class Host(Protocol):
         """Return the TCP ports on which a running service listens, or None if that cannot be seen."""
         ...
 
+    def export_addresses(self, service: Key, addresses: Sequence[tuple[str, int]]) -> None:
+        """Prepare a service's addresses for clients on this machine, so that a later delay can reach them."""
+        ...
+
     def offer_ports(self, service: Key) -> None:
         """Make an embedded service's unpublished ports reachable on localhost, where those ports are free.
 

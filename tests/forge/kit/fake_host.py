@@ -260,6 +260,9 @@ class FakeHost:
     def listening_ports(self, observed):
         return self.machine.listening.get(observed.key.name, set())
 
+    def export_addresses(self, service, addresses):
+        pass
+
     def offer_ports(self, service):
         pass
 

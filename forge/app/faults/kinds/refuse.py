@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable
 from typing import final
 
 from forge.app.faults import host_peer
 from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
 from forge.app.faults.network import ends_on_lab_network, network_fault, refused
-from forge.app.faults.targets import FaultContext, recorded_key
+from forge.app.faults.targets import FaultContext, not_running, recorded_key
 from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.app.reconcile.link_sync import LinkSync
@@ -16,7 +17,11 @@ from forge.errors import OperationFailed
 from forge.plan.faults import HOST, Direction, Fault, FaultMode, TargetType, Traffic
 from forge.plan.impairment import CLEAR
 from forge.plan.links import refusal_of, topology
-from forge.plan.values import Key
+from forge.plan.values import PAUSED, Key, Phase
+
+_ACCEPT_S = 3.0
+"""How long a server gets to accept its waiting connections, which cannot be reset until then."""
+_POLL_S = 0.1
 
 
 @final
@@ -40,6 +45,7 @@ class Refuse(FaultKind):
             links = LinkSync(context.journal, context.adapters)
             try:
                 links.apply((refusal_of(fault).target,))
+                _require_effect(context, fault)
             except OperationFailed:
                 # With connections left open, the fault would let a test pass that should fail.
                 links.end(fault)
@@ -59,6 +65,9 @@ class Refuse(FaultKind):
             if service.network == "environment" and Key("service", service.name) in peers:
                 ends.add(Key("service", service.name))
         fault = network_fault(self.mode, traffic, sorted(ends), now())
+        live = context.host.inspect_service(target, context.state.resources[target].name)
+        if live is None or (live.phase is not Phase.RUNNING and live.detail != PAUSED):
+            raise not_running(str(target), "it is not running")
         _require_no_dropping_fault(fault, context.state.faults)
         wanted = topology(context.state.resources, context.state.faults)
         for warning in context.adapters.links.prepare_refusal(wanted, refusal_of(fault)):
@@ -77,6 +86,16 @@ class Refuse(FaultKind):
         if fault.has_named_peers:
             return "it reset and refused no connection"
         return "it reset and refused no connection; this machine's are spared unless the peer `host` is named"
+
+
+def _require_effect(context: FaultContext, fault: Fault) -> None:
+    """Raise OperationFailed FG0829 unless a new fault holds against all of its peers within a few seconds."""
+    wanted = topology(context.state.resources, context.state.faults)
+    deadline = time.monotonic() + _ACCEPT_S
+    while why := context.adapters.links.refusal_lapse(wanted, refusal_of(fault)):
+        if time.monotonic() > deadline or context.cancel.wait(_POLL_S):
+            what = f"cannot reset and refuse the connections to {fault.target}"
+            raise OperationFailed("FG0829", what, why=why, hint="see `praxis-forge explain FG0829`")
 
 
 def _require_no_dropping_fault(new: Fault, active: Iterable[Fault]) -> None:

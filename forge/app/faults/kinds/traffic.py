@@ -92,11 +92,16 @@ class TrafficFault(FaultKind):
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:
         """Return a reason if the test's requests bypassed this network fault, and otherwise "".
 
-        A reason is returned if this machine sends requests directly to the target, and no traffic has passed
-        between the target and its peers since the fault began. For any other target, or with named peers, a
-        lack of traffic may simply mean that the requests do not need that link.
+        A reason needs a fault that has met no traffic, and either has this machine as its only peer, or has
+        no named peers and a target to which this machine sends requests directly. Otherwise a lack of traffic
+        may simply mean that the requests do not need that link.
         """
         target = Key(fault.target.type.value, fault.target.name)
+        if fault.is_only_for_host and not self.has_met_traffic(fault, lab):
+            return (
+                f"it met no traffic between this machine and {target}; it affects neither Unix sockets nor "
+                "the calls of other services"
+            )
         if fault.has_named_peers or not lab.gets_requests(target) or self.has_met_traffic(fault, lab):
             return ""
         return (
