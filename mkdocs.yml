@@ -53,6 +53,7 @@ nav:
           - guides/forge/ci.md
           - guides/forge/faults.md
           - guides/forge/pod-faults.md
+          - guides/forge/drill.md
           - guides/forge/sweep.md
           - guides/forge/failover-tests.md
           - guides/forge/runtimes.md

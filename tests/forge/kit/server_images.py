@@ -8,11 +8,13 @@ from __future__ import annotations
 import json
 import shutil
 from dataclasses import dataclass
+from importlib import metadata
 from pathlib import Path
 
 import pytest
 
 from forge.host.engine import Engine
+from tests.kit import praxis_image, wheelhouse
 from tests.kit.images import import_tree, library_files, tar
 
 _USERS = """\
@@ -124,3 +126,14 @@ def _programs(*names: str) -> dict[str, Path]:
 
 def _tree(files: dict[str, Path | bytes]) -> bytes:
     return tar(files | {"/etc/passwd": _USERS.encode(), "/etc/group": _GROUPS.encode()})
+
+
+def shop_images(docker) -> None:
+    """Make stand-ins for the images of the compose-shop template."""
+    nginx_image(docker, "nginx:1.28")
+    postgres_image(docker, "postgres:17")
+    redis_image(docker, "redis:7")
+    packages = {}
+    for name in {"psycopg-binary"} | wheelhouse.needed("psycopg") | wheelhouse.needed("redis"):
+        packages.update(wheelhouse.installed_files(metadata.distribution(name)))
+    praxis_image.base(docker, "python:3.12-slim", packages)

@@ -6,17 +6,16 @@ import shlex
 import subprocess
 from contextlib import contextmanager
 from functools import cache, partial
-from importlib import metadata
 
 import httpx
 import pytest
 
 from tests.forge.kit.compose import compose_environ
+from tests.forge.kit.drilled import culprits, drill
 from tests.forge.kit.golden import assert_status
 from tests.forge.kit.praxis_forge import Forge
-from tests.forge.kit.server_images import nginx_image, postgres_image, redis_image
+from tests.forge.kit.server_images import shop_images
 from tests.forge.kit.sweeps import outcome_by_hand
-from tests.kit import praxis_image, wheelhouse
 from tests.kit.eventually import eventually
 from tests.kit.guides import blocks
 from tests.kit.repeats import some_of
@@ -38,13 +37,7 @@ SERVICES = ("balancer", "app-1", "app-2", "cache", "db")
 
 @pytest.fixture(scope="module")
 def environ(docker, tmp_path_factory):
-    nginx_image(docker, "nginx:1.28")
-    postgres_image(docker, "postgres:17")
-    redis_image(docker, "redis:7")
-    packages = {}
-    for name in {"psycopg-binary"} | wheelhouse.needed("psycopg") | wheelhouse.needed("redis"):
-        packages.update(wheelhouse.installed_files(metadata.distribution(name)))
-    praxis_image.base(docker, "python:3.12-slim", packages)
+    shop_images(docker)
     yield docker.environ() | compose_environ(tmp_path_factory.mktemp("client"))
     docker.run("image", "rm", "--force", "nginx:1.28", "postgres:17", "redis:7", "python:3.12-slim")
 
@@ -83,6 +76,24 @@ def test_the_application_never_reconnects_and_a_tmpfs_is_spared(forge):
     assert "status 500" in output
 
 
+def test_a_drill_finds_that_without_a_kill(forge):
+    (forge.folder / "compose.override.yaml").write_text(
+        "services: {balancer: {ports: !override ['127.0.0.1::80']}}"
+    )
+    output, rows = drill(forge, "--url=http://balancer/", "--recovery=8s", "db", check=6)
+    assert culprits(rows["db"]) == ["app"]
+    assert re.search(r"app-1 \| .*connection", output)
+
+
+@pytest.mark.long
+def test_the_guides_fix_passes_the_drill(forge):
+    (fix,) = blocks("docs/guides/forge/drill.md", "python")
+    (program,) = forge.folder.glob("app/*.py")
+    program.write_text(program.read_text().replace("def front_page() -> str:", fix.rstrip()))
+    _, rows = drill(forge, "--url=http://balancer/", check=0)
+    assert list(rows) == ["cache", "db", "app"]
+
+
 @pytest.fixture(scope="module")
 def readmes_sweep(docker, environ, tmp_path_factory):
     """A function that returns the output and outcomes of a numbered run, and makes each run only once."""
@@ -101,7 +112,7 @@ def test_the_readmes_sweep(readmes_sweep, run):
     output, outcomes = readmes_sweep(run)
     assert len(outcomes) == 15
     assert {name: outcome for name, outcome in outcomes.items() if outcome not in SURVIVED} == OUTAGES
-    assert re.search("(?m)^Single points.*\n.*", output)[0] in blocks("README.md", "text")[0]
+    assert re.search("(?m)^The lab never.*\n.*", output)[0] in blocks("README.md", "text")[0]
 
 
 @pytest.mark.long
@@ -118,7 +129,7 @@ def test_the_readmes_sweep_of_the_project_that_compose_runs(forge):
         compose(["docker", "compose", "down", "-v", "-t0"])
     assert len(outcomes) == 15
     assert {name: outcome for name, outcome in outcomes.items() if outcome not in SURVIVED} == OUTAGES
-    assert re.search("(?m)^Single points.*\n.*", output)[0] in blocks("README.md", "text")[0]
+    assert re.search("(?m)^The lab never.*\n.*", output)[0] in blocks("README.md", "text")[0]
 
 
 @pytest.mark.long

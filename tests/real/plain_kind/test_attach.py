@@ -1,9 +1,11 @@
 """Faults in a cluster that plain kind has made: as an attachment, and as a lab's `driver: existing`."""
 
 import json
+import re
 
 import pytest
 
+from tests.forge.kit import drilled
 from tests.forge.kit.compose import HEAD
 from tests.kit.eventually import eventually
 from tests.real.plain_kind.cluster import pod_spec, service, workload
@@ -113,3 +115,49 @@ def test_a_lab_on_the_cluster_keeps_its_rows_and_pauses_on_request(cluster, url,
     finally:
         forge("down")
     assert not is_stopped(cluster)
+
+
+@pytest.mark.parametrize(("mode", "code"), [("keeps", 6), ("fixed", 0)])
+def test_a_drill_replaces_the_pods_of_the_workload_that_does_not_recover(cluster, tmp_path, mode, code):
+    web = pod_spec(drilled.WEB, port=8000, env=[{"name": "MODE", "value": mode}])
+    store = service("store", "store", [{"port": 7000}])
+    exposed = service("web", "web", [{"port": 8000, "nodePort": 30081}], type="NodePort")
+    cluster.apply(mode, workload("Deployment", "store", pod_spec(drilled.STORE, port=7000)), store)
+    web["containers"][0]["env"].append(
+        {"name": "STORE", "value": cluster.get("svc/store", "-n", mode)["spec"]["clusterIP"]}
+    )
+    cluster.apply(mode, workload("Deployment", "web", web), exposed)
+    node = cluster.get("node", cluster.nodes[1])["status"]["addresses"][0]["address"]
+    forge = cluster.forge(tmp_path / "project")
+    try:
+        forge("attach", "--kind", cluster.name)
+        recovery = "--recovery=15s" if code else "--recovery=60s"
+        _, found = drilled.drill(forge, f"--url=http://{node}:30081/", "--restart", recovery, check=code)
+        row = found[f"{cluster.name}/{mode}/deployment/store"]
+        assert drilled.culprits(row) == ([f"{cluster.name}/{mode}/deployment/web"] if code else [])
+    finally:
+        forge("detach")
+        cluster.kubectl("delete", "-n", mode, "deploy,svc", "--all", "--cascade=foreground")
+
+
+@pytest.mark.long
+def test_a_sweep_waits_for_a_readiness_probe_and_names_a_lone_pod(cluster, tmp_path):
+    probe = {"httpGet": {"port": 8080}, "periodSeconds": 3}
+    spec = pod_spec(
+        "import http.server; http.server.test(http.server.SimpleHTTPRequestHandler, port=8080)",
+        readinessProbe=probe,
+    )
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "lone"}, "spec": spec}
+    exposed = service("pair", "pair", [{"port": 8080, "nodePort": 30082}], type="NodePort")
+    cluster.apply("probed", workload("Deployment", "pair", spec, replicas=2), exposed, pod)
+    url = f"--url=http://{cluster.get('node', cluster.nodes[1])['status']['addresses'][0]['address']}:30082/"
+    forge = cluster.forge(tmp_path / "project")
+    try:
+        forge("attach", "--kind", cluster.name)
+        output = forge("fault", "sweep", url, "*/probed/*").stdout
+        assert re.search("pause:.*/pair +recovered", output)
+        assert f"left out: {cluster.name}/probed/pod/lone. To sweep them, add: '*/pod/*'" in output
+        assert re.search("pause:.*/lone +unaffected", forge("fault", "sweep", url, "*/pod/*").stdout)
+    finally:
+        forge("detach")
+        cluster.kubectl("delete", "namespace", "probed")
