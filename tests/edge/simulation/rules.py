@@ -152,8 +152,8 @@ class Rules(logging.Handler):
         return now() - since if self.checks_freezes else 0
 
     def _check_not_frozen(self, ask, server):
-        is_early = self._frozen_s(server) < AVOIDED_S
-        self.check(is_early, "a frozen server loses new requests", f"{ask.prompt} at {server.name}")
+        is_allowed = server.ailment != "frozen" or self._frozen_s(server) < AVOIDED_S
+        self.check(is_allowed, "a frozen server loses new requests", f"{ask.prompt} at {server.name}")
 
     def _check_nobody_waits_at_frozen(self):
         for ask in self.asks.values():
