@@ -132,6 +132,9 @@ class Faults:
         )
         if found.acts_on_traffic:
             self._timeline.watch_connections(injection.faults)
+        for fault in injection.faults:
+            if fault.mode is FaultMode.REFUSE and fault.target.cluster in self._timeline.forwards.values():
+                self._note(f"warning: the connections of `lab.forward` bypass {fault}")
         if duration_s is not None:
             is_counted = any(fault.must_hit or fault.is_only_for_host for fault in injection.faults)
             self._timeline.inspect_before(time.time() + duration_s, is_needed=is_counted)
@@ -226,14 +229,20 @@ class Faults:
         )
 
     def refuse(
-        self, *targets: str, peers: str | Sequence[str] = (), duration: Duration | None = None
+        self,
+        *targets: str,
+        peers: str | Sequence[str] = (),
+        duration: Duration | None = None,
+        pod: str | None = None,
     ) -> Injection:
         """Reset the TCP connections that all others, or only *peers*, have to targets, and refuse new ones.
 
-        The targets keep running, and keep the connections that they have opened themselves. This machine is
-        refused only if `host` is in *peers*. The `with` block fails if nothing was reset or refused.
+        The targets keep running, and keep the connections that they have opened themselves. A service
+        refuses this machine only if `host` is in *peers*.
+
+        The `with` block fails if nothing was reset or refused.
         """
-        return self.inject("refuse", *targets, duration=duration, peers=peers)
+        return self.inject("refuse", *targets, duration=duration, peers=peers, pod=pod)
 
     def random(
         self,

@@ -53,6 +53,18 @@ class CallSnapshot:
     unobserved: Mapping[str, str] = field(default_factory=dict)
 
 
+def combined(parts: Iterable[CallSnapshot]) -> CallSnapshot:
+    """Join the snapshots of several parts of a lab, such as its services and each of its clusters."""
+    whole = CallSnapshot()
+    for part in parts:
+        whole = CallSnapshot(
+            {**whole.calls, **part.calls},
+            {**whole.listening, **part.listening},
+            {**whole.unobserved, **part.unobserved},
+        )
+    return whole
+
+
 @dataclass(frozen=True, slots=True)
 class Sighting:
     """A sign of one call in one look: an open connection, a closed one, or counted packets.

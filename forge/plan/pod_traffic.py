@@ -5,6 +5,7 @@ in both directions, also on their way through a Service. Rules in the pod's own 
 only the ClusterIP, and let those calls pass.
 
 Each fault has two chains of its own, so several faults overlap, and each ends without touching the others.
+pod_refusal.py has the rules of `fault refuse`.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import product
 from typing import Final
 
 API_SERVER: Final = "api"
@@ -41,13 +43,18 @@ class PodTraffic:
 
     Attributes:
         target: The workload or pod, as `fault list` writes it.
-        peers: The workloads and pods on the other side, or `CLUSTER/api`. Empty for all traffic.
+        peers: The workloads and pods on the other side, `CLUSTER/api`, or for a refusal `host`. Empty for
+            all traffic.
         direction: `both`, or `out` or `in` as seen from the target.
         loss: The share of packets to drop, up to 1.
         chain: The name prefix of the fault's iptables chains.
         api_endpoints: The addresses and ports of the API server, if that is a peer.
         node_runs: The container id and start time of each target pod's node. A node's restart deletes the
             rules.
+        api_nodes: Each address of a node that runs an API server, with the node's name first, if that is a
+            peer. These nodes get rules too, against its calls to webhooks.
+        refuses: True if the fault resets and refuses connections instead of dropping packets.
+        pod_subnets: The cluster's subnets for pods, if `host` is a peer. It stands for all other callers.
     """
 
     target: str
@@ -59,10 +66,21 @@ class PodTraffic:
     peer_pods: tuple[PodPlace, ...] = ()
     api_endpoints: tuple[tuple[str, int], ...] = ()
     node_runs: tuple[tuple[str, str], ...] = ()
+    api_nodes: tuple[tuple[str, str], ...] = ()
+    refuses: bool = False
+    pod_subnets: tuple[str, ...] = ()
+
+    @property
+    def peer_workloads(self) -> list[str]:
+        return [peer for peer in self.peers if peer.count("/") > 1]
+
+    @property
+    def table(self) -> str:
+        return "filter" if self.refuses else "mangle"
 
     @property
     def nodes(self) -> list[str]:
-        return sorted({pod.node for pod in self.pods})
+        return sorted({pod.node for pod in self.pods} | {node for node, _ in self.api_nodes})
 
     @property
     def sent_chain(self) -> str:
@@ -78,6 +96,8 @@ class PodTraffic:
 
         INPUT is included for a pod's calls to an API server on its own node.
         """
+        if self.refuses:
+            return [("FORWARD", self.received_chain), ("OUTPUT", self.received_chain)]
         return [
             ("FORWARD", self.sent_chain),
             ("INPUT", self.sent_chain),
@@ -91,6 +111,13 @@ class PodRoute:
 
     device: str
     node_address: str
+
+    def probes_of(self, address: str) -> str:
+        """Return the iptables match for the kubelet's probes of the pod with this address.
+
+        They go from the node straight to the pod. A call through a Service began elsewhere.
+        """
+        return f"-m conntrack --ctorigsrc {self.node_address} --ctorigdst {address}"
 
 
 def chain_name(environment_id: str, fault_name: str) -> str:
@@ -134,17 +161,37 @@ def _rules_of_pod(
     Args:
         peer_side: `d` if the peer is a packet's destination, and `s` if it is the source.
     """
-    drop = "-j DROP"
-    if traffic.loss < 1:
-        drop = f"-m statistic --mode random --probability {traffic.loss:.9f} {drop}"
+    drop = _drop(traffic)
     lines = []
     if is_ipv6(address):
         lines += [f"{start} -p ipv6-icmp --icmpv6-type {kind} -j RETURN" for kind in _NEIGHBOUR_DISCOVERY]
     if traffic.peers:
         return lines + [f"{start} {match} {drop}" for match in _peer_matches(traffic, address, peer_side)]
-    # The kubelet's probes go from the node straight to the pod. A call through a Service began elsewhere.
-    is_probe = f"-m conntrack --ctorigsrc {route.node_address} --ctorigdst {address}"
-    return [*lines, f"{start} {is_probe} -j RETURN", f"{start} {drop}"]
+    return [*lines, f"{start} {route.probes_of(address)} -j RETURN", f"{start} {drop}"]
+
+
+def webhook_rules(traffic: PodTraffic, node: str, *, for_ipv6: bool) -> list[str]:
+    """Return the rules that drop the calls of the API server on *node* to the target pods, as to webhooks.
+
+    Only that node can tell them from the calls that it forwards from a node port. The kubelet's probes have
+    another source address, and pass.
+    """
+    sources = [one for name, one in traffic.api_nodes if name == node and is_ipv6(one) == for_ipv6]
+    lines = []
+    for source, pod in product(sources, traffic.pods):
+        drop = f"-p tcp -m conntrack --ctorigsrc {source} {_drop(traffic)}"
+        for address in (one for one in pod.addresses if is_ipv6(one) == for_ipv6):
+            if traffic.direction != "in":
+                lines.append(f"-A {traffic.sent_chain} -s {address} {drop}")
+            if traffic.direction != "out":
+                lines.append(f"-A {traffic.received_chain} -d {address} {drop}")
+    return lines
+
+
+def _drop(traffic: PodTraffic) -> str:
+    if traffic.loss < 1:
+        return f"-m statistic --mode random --probability {traffic.loss:.9f} -j DROP"
+    return "-j DROP"
 
 
 def _peer_matches(traffic: PodTraffic, own_address: str, side: str) -> Iterator[str]:

@@ -41,7 +41,7 @@ def _details(fault: Fault, now: float) -> str:
     parts = [f"began {duration(max(0.0, now - fault.at))} ago"]
     if fault.pod_traffic:
         parts.append(f"on {', '.join(pod.name for pod in fault.pod_traffic.pods)}")
-        if fault.mode is not FaultMode.PARTITION:
+        if fault.mode is FaultMode.LOSS:
             parts.append(f"{fault.pod_traffic.loss * 100:g}% loss")
     elif fault.pod:
         parts.append(f"only the pod {fault.pod}")

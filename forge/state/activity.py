@@ -123,7 +123,7 @@ class ActivityLog:
 
 
 def describe(fault: Fault) -> str:
-    if fault.pod_traffic and fault.pod_traffic.loss < 1:
+    if fault.pod_traffic and 0 < fault.pod_traffic.loss < 1:
         return f"{fault} ({fault.pod_traffic.loss * 100:g}% loss)"
     return f"{fault} ({fault.traffic.impairment})" if fault.traffic and fault.traffic.paths else str(fault)
 

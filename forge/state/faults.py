@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import astuple
-from ipaddress import ip_address
+from ipaddress import ip_address, ip_network
 from typing import Any
 
 from forge.plan import links
@@ -50,7 +50,7 @@ def _traffic(value: Mapping[str, Any]) -> Traffic:
 def parse_fault(value: Mapping[str, Any]) -> Fault:
     name, how, at = str(value["name"]), FaultMode(value["how"]), float(value["at"])
     traffic = _traffic(value["traffic"]) if "traffic" in value else None
-    pod_traffic = _pod_traffic(value["podTraffic"]) if "podTraffic" in value else None
+    pod_traffic = _pod_traffic(value["podTraffic"], how) if "podTraffic" in value else None
     between = traffic or pod_traffic
     _ = parse(str(between.target) if between else name)  # raises ValueError for an invalid name
     until = float(value["until"]) if "until" in value else None
@@ -88,10 +88,12 @@ def _pod_traffic_json(traffic: PodTraffic) -> dict[str, Any]:
         "peerPods": [astuple(pod) for pod in traffic.peer_pods],
         "apiEndpoints": list(traffic.api_endpoints),
         "nodeRuns": dict(traffic.node_runs),
+        **({"apiNodes": list(traffic.api_nodes)} if traffic.api_nodes else {}),
+        **({"podSubnets": list(traffic.pod_subnets)} if traffic.pod_subnets else {}),
     }
 
 
-def _pod_traffic(value: Mapping[str, Any]) -> PodTraffic:
+def _pod_traffic(value: Mapping[str, Any], how: FaultMode) -> PodTraffic:
     """Decode a fault between pods. Its chain and addresses become part of commands, so they are checked."""
     chain = str(value["chain"])
     if not re.fullmatch("FORGE-POD-[0-9a-f]+", chain):
@@ -106,6 +108,9 @@ def _pod_traffic(value: Mapping[str, Any]) -> PodTraffic:
         tuple(map(_pod_place, value["peerPods"])),
         tuple((str(ip_address(address)), int(port)) for address, port in value["apiEndpoints"]),
         tuple((str(node), str(run)) for node, run in value["nodeRuns"].items()),
+        tuple((str(node), str(ip_address(address))) for node, address in value.get("apiNodes", ())),
+        how is FaultMode.REFUSE,
+        tuple(str(ip_network(subnet)) for subnet in value.get("podSubnets", ())),
     )
 
 

@@ -1,4 +1,4 @@
-"""Inject, check and end `partition` and `loss` between the pods of one kind cluster."""
+"""Inject, check and end `partition`, `loss` and `refuse` between the pods of one kind cluster."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ from forge.app.faults.targets import FaultContext, find_workload, not_running, p
 from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.errors import ForgeError
-from forge.plan.faults import Direction, Fault, FaultMode, FaultTarget, TargetType, parse
+from forge.plan.faults import HOST, Direction, Fault, FaultMode, FaultTarget, TargetType, parse
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.pod_network import NodeRoutes, PodNetwork
+from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object
 from forge.plan.pod_traffic import (
     API_SERVER,
@@ -41,26 +42,30 @@ def injection(
     """
     target, workload = _located(context, parse_target(name))
     kube = context.adapters.kube(target.cluster)
-    network = _network_of(context, target, how)
+    network = network_of(context.adapters, target.cluster, f"cannot inject `fault {how}` into {target}")
     only_pod = ""
     if request.pod:
         only_pod = workloads.choose_pod(str(target), workloads.running_pods(workload, kube), request.pod)
-    pods = _places(how, str(target), _running(workloads.pods_of(workload, kube), only_pod))
+    pods = _places(how, str(target), with_addresses(workloads.pods_of(workload, kube), only_pod))
 
+    refuses = how is FaultMode.REFUSE
     peers = []
     peer_pods: list[PodPlace] = []
     for text in request.traffic.peers:
-        if text == _api_server(target):
+        if text == _api_server(target) and not refuses:
             peers.append(text)
+            continue
+        if text in (HOST.name, str(HOST)) and refuses:
+            peers.append(HOST.name)
             continue
         peer, peer_workload = _located(context, _peer_in_cluster(how, text, target))
         peers.append(str(peer))
-        peer_pods += _places(how, str(peer), _running(workloads.pods_of(peer_workload, kube)))
-    if peers and _api_server(target) not in peers and len({*pods, *peer_pods}) == 1:
+        peer_pods += _places(how, str(peer), with_addresses(workloads.pods_of(peer_workload, kube)))
+    if peers and {_api_server(target), HOST.name}.isdisjoint(peers) and len({*pods, *peer_pods}) == 1:
         raise refused(how, f"the pod {pods[0].name} is on both sides, and no other pod is")
 
     fault_name = _fault_name(how, request.traffic.direction, target, only_pod, sorted(set(peers)))
-    runs = network.node_runs()
+    api_endpoints = tuple(_api_endpoints(kube)) if _api_server(target) in peers else ()
     traffic = PodTraffic(
         str(target),
         tuple(sorted(set(peers))),
@@ -69,9 +74,13 @@ def injection(
         chain_name(context.state.owner.environment_id, fault_name),
         tuple(pods),
         tuple(dict.fromkeys(peer_pods)),
-        tuple(_api_endpoints(kube)) if _api_server(target) in peers else (),
-        tuple(sorted({(pod.node, runs.get(pod.node, "")) for pod in pods})),
+        api_endpoints,
+        api_nodes=tuple(_api_nodes(kube, api_endpoints)) if api_endpoints else (),
+        refuses=refuses,
+        pod_subnets=tuple(_pod_subnets(kube)) if HOST.name in peers else (),
     )
+    runs = network.node_runs()
+    traffic = replace(traffic, node_runs=tuple((node, runs.get(node, "")) for node in traffic.nodes))
     nodes = network.inspect(traffic)
     for node in nodes.values():
         if node.problem:
@@ -114,37 +123,37 @@ def _api_server(target: FaultTarget) -> str:
 def _peer_in_cluster(how: FaultMode, text: str, target: FaultTarget) -> FaultTarget:
     is_workload = text.count("/") >= 2 and parse_target(text).type is TargetType.WORKLOAD
     if not is_workload or parse_target(text).cluster != target.cluster:
-        hint = f"name {target.cluster}/KIND/NAME or {_api_server(target)}, or leave --peer out to cut off all"
+        other = HOST.name if how is FaultMode.REFUSE else _api_server(target)
+        hint = f"name {target.cluster}/KIND/NAME or {other}, or leave --peer out to cut off all"
         raise refused(how, f"the peer {text} is not a workload or pod of the cluster {target.cluster}", hint)
     return parse_target(text)
 
 
-def _network_of(context: FaultContext, target: FaultTarget, how: FaultMode) -> PodNetwork:
-    """Return the pod network of the target's cluster.
+def network_of(adapters: LabAdapters, cluster: str, what: str) -> PodNetwork:
+    """Return the pod network of a cluster.
 
-    Raises UsageError FG0783 if the cluster does not support faults between pods.
+    Raises UsageError FG0783, with the summary *what*, if the cluster does not support faults between pods.
     """
     with IMPORT_LOCK:
         import yaml
 
-    what = f"cannot inject `fault {how}` into {target}"
-    clusters = context.adapters.clusters
-    if clusters.driver(target.cluster) is Driver.EMBEDDED:
-        why = f"{target.cluster} is an embedded cluster, whose pods have no network of their own"
-        raise refusal(what, why, f"use --runtime docker, or name the whole cluster {target.cluster}")
+    clusters = adapters.clusters
+    if clusters.driver(cluster) is Driver.EMBEDDED:
+        why = f"{cluster} is an embedded cluster, whose pods have no network of their own"
+        raise refusal(what, why, f"use --runtime docker, or name the whole cluster {cluster}")
     try:
-        network = clusters.pod_network(target.cluster)
+        network = clusters.pod_network(cluster)
     except ForgeError as error:
-        why = f"Forge cannot reach the nodes of the cluster {target.cluster}: {error.why or error.what}"
+        why = f"Forge cannot reach the nodes of the cluster {cluster}: {error.why or error.what}"
         raise refusal(what, why) from None
-    stored = context.adapters.kube(target.cluster).get("v1", "ConfigMap", "kube-system", "kube-proxy")
+    stored = adapters.kube(cluster).get("v1", "ConfigMap", "kube-system", "kube-proxy")
     text = ((stored or {}).get("data") or {}).get("config.conf")
     if reason := why_unsupported_proxy(yaml.safe_load(text) if text else None):
-        raise refusal(what, f"in the cluster {target.cluster}, {reason}")
+        raise refusal(what, f"in the cluster {cluster}, {reason}")
     return network
 
 
-def _running(pods: Sequence[Object], only_pod: str = "") -> list[Object]:
+def with_addresses(pods: Sequence[Object], only_pod: str = "") -> list[Object]:
     """Return the pods that can send packets: those with an IP address, even if starting or terminating.
 
     With *only_pod*, only the pod of that name is considered.
@@ -165,10 +174,10 @@ def _places(how: FaultMode, name: str, pods: Sequence[Object]) -> list[PodPlace]
         if pod["spec"].get("hostNetwork"):
             why = f"the pod {pod['metadata']['name']} has `hostNetwork`, so its packets look like its node's"
             raise refused(how, why)
-    return [_place(pod) for pod in pods]
+    return [place_of(pod) for pod in pods]
 
 
-def _place(pod: Object) -> PodPlace:
+def place_of(pod: Object) -> PodPlace:
     meta, status = pod["metadata"], pod["status"]
     addresses = [one["ip"] for one in status.get("podIPs") or ()] or [status["podIP"]]
     return PodPlace(meta["namespace"], meta["name"], meta["uid"], pod["spec"]["nodeName"], tuple(addresses))
@@ -185,6 +194,19 @@ def _api_endpoints(kube: Kube) -> Iterator[tuple[str, int]]:
             yield from product(endpoint["addresses"], (port["port"] for port in group["ports"]))
 
 
+def _api_nodes(kube: Kube, endpoints: Sequence[tuple[str, int]]) -> Iterator[tuple[str, str]]:
+    """Yield the name and each address of the nodes on which these endpoints of the API server lie."""
+    for node in kube.find("nodes", None):
+        addresses = [one["address"] for one in node["status"]["addresses"] if one["type"] == "InternalIP"]
+        if any(address in addresses for address, _ in endpoints):
+            yield from product([node["metadata"]["name"]], addresses)
+
+
+def _pod_subnets(kube: Kube) -> Iterator[str]:
+    for node in kube.find("nodes", None):
+        yield from node["spec"].get("podCIDRs") or ()
+
+
 def _fault_name(how: FaultMode, way: Direction, target: FaultTarget, pod: str, peers: Sequence[str]) -> str:
     mode = how.value if way is Direction.BOTH else f"{how}-{way}"
     subject = f"{target}/{pod}" if pod else str(target)
@@ -194,16 +216,17 @@ def _fault_name(how: FaultMode, way: Direction, target: FaultTarget, pod: str, p
 def restore(fault: Fault, context: RestoreContext) -> None:
     """Remove the fault's firewall rules, and remove the fault from the state.
 
-    Unless other faults remain, then wait until the workloads on both sides are available again.
+    Unless other faults remain, then wait until the workloads on both sides are available again. A refusal
+    does not wait, because whether its callers recover is what it tests.
     """
     traffic = _traffic_of(fault)
     context.applying.clusters.pod_network(fault.target.cluster).remove(traffic)
     context.journal.remove_fault(fault)
-    if context.faults_remain:  # a replica may stay unready until the last fault has ended
+    # A replica may stay unready until the last fault has ended.
+    if context.faults_remain or traffic.refuses:
         return
-    for name in dict.fromkeys((traffic.target, *traffic.peers)):
-        if name != _api_server(fault.target):
-            workloads.await_available(parse(name), context.applying)
+    for name in dict.fromkeys((traffic.target, *traffic.peer_workloads)):
+        workloads.await_available(parse(name), context.applying)
 
 
 def lapse(fault: Fault, lab: LabView) -> str:
@@ -222,9 +245,8 @@ def lapse(fault: Fault, lab: LabView) -> str:
             if network.node_runs().get(node) != run:
                 return f"the node {node} has restarted or stopped"
         kube = lab.adapters.kube(cluster)
-        peers = [peer for peer in traffic.peers if peer != _api_server(fault.target)]
         change = pod_change(traffic.pods, _present_pods(kube, [traffic.target], fault.pod))
-        change = change or pod_change(traffic.peer_pods, _present_pods(kube, peers))
+        change = change or pod_change(traffic.peer_pods, _present_pods(kube, traffic.peer_workloads))
         if not change and network.dropped_packets(traffic) is None:
             return "its iptables rules were removed"
     # `status` calls this function, and must still print its report when the cluster does not answer.
@@ -238,7 +260,7 @@ def _present_pods(kube: Kube, names: Sequence[str], only_pod: str = "") -> list[
     for target in map(parse, names):
         workload = kube.get(target.api_version, target.kind, target.namespace or "", target.name)
         if workload is not None:
-            places += map(_place, _running(workloads.pods_of(workload, kube), only_pod))
+            places += map(place_of, with_addresses(workloads.pods_of(workload, kube), only_pod))
     return places
 
 
@@ -246,4 +268,5 @@ def missing_evidence(fault: Fault, lab: LabView) -> str:
     """Return an explanation if a fault between pods has dropped no packet, and otherwise ""."""
     if lab.adapters.clusters.pod_network(fault.target.cluster).dropped_packets(_traffic_of(fault)) != 0:
         return ""
-    return "it dropped no packet; probes, `kubectl exec` and port forwards bypass a fault between pods"
+    effect = "reset and refused no connection" if fault.mode is FaultMode.REFUSE else "dropped no packet"
+    return f"it {effect}; probes, `kubectl exec` and port forwards bypass a fault between pods"

@@ -286,20 +286,23 @@ def refuse(
     *,
     names: Targets,
     peers: Peers = None,
+    pod: Pod = None,
     duration: Duration = None,
     timeout: Timeout = TIMEOUT_S,
 ) -> None:
     """Reset and refuse TCP connections until `fault restore`.
 
     To its callers, the target seems to restart. It keeps running, with its data, its health checks and the
-    connections that it has opened itself. This machine is refused only with `--peer host`.
+    connections that it has opened itself. A service refuses this machine only with `--peer host`.
+    Workloads and pods need a kind cluster.
 
     \b
     Examples:
       praxis-forge fault refuse db --for 5s
       praxis-forge fault refuse db --peer web --peer host
+      praxis-forge fault refuse dev/statefulset/db --peer dev/deployment/web
     """
-    _inject(flags, names, "refuse", timeout, duration, traffic=_traffic(peers, "both"))
+    _inject(flags, names, "refuse", timeout, duration, traffic=_traffic(peers, "both"), pod=pod)
 
 
 @app.command("power-loss")

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 from forge.errors import OperationFailed
@@ -18,6 +17,7 @@ from forge.host.links import host_peer, nft, nft_image
 from forge.host.links.addresses import addresses_on, may_move, network_addresses, run_of
 from forge.host.links.applied import AppliedRefusal, refusals_file
 from forge.host.links.resets import SOCKET_TABLES, Resets, reset_connections
+from forge.plan import sockets
 from forge.plan.faults import HOST
 from forge.plan.links import Refusal
 from forge.plan.values import Key
@@ -176,9 +176,10 @@ def _running(target: Key, containers: Containers) -> ContainerInfo | None:
 
 
 def _reset(shell: Shell, callers: nft.Callers) -> Resets:
-    read_tables = partial(shell.run, SOCKET_TABLES)
     return reset_connections(
-        read_tables, shell.run, lambda one: callers.includes(one.remote_address, one.remote_port)
+        lambda: sockets.parse_tables(shell.run(SOCKET_TABLES)),
+        shell.run,
+        lambda one: callers.includes(one.remote_address, one.remote_port),
     )
 
 

@@ -61,21 +61,21 @@ class Resets:
 
 
 def reset_connections(
-    read_tables: Callable[[], str], run: Run, is_refused: Callable[[TcpSocket], bool]
+    read_sockets: Callable[[], Collection[TcpSocket]], run: Run, is_refused: Callable[[TcpSocket], bool]
 ) -> Resets:
     """Reset the inbound connections that *is_refused* selects, and check that none is left.
 
     New connections must already be refused.
 
     Args:
-        read_tables: Returns the output of SOCKET_TABLES in the server's network namespace.
+        read_sockets: Returns the sockets in the server's network namespace.
         run: Runs a script in a place that sees the server's processes.
     """
     lines: list[str] = []
     tried: set[int] = set()
     deadline = time.monotonic() + _ACCEPT_S
     while True:
-        inbound = sockets.inbound(sockets.parse_tables(read_tables()))
+        inbound = sockets.inbound(read_sockets())
         left = [one for one in inbound if one.is_open and is_refused(one)]
         untried = sorted({one.inode for one in left if one.inode} - tried)
         if untried:

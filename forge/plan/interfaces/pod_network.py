@@ -1,4 +1,4 @@
-"""Interface for dropping the packets of pods on a kind cluster's nodes."""
+"""Interface for dropping, refusing and observing the traffic of pods on a kind cluster's nodes."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from forge.plan.pod_traffic import PodRoute, PodTraffic
+from forge.plan.pod_traffic import PodPlace, PodRoute, PodTraffic
+from forge.plan.sockets import TcpSocket
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,6 +21,16 @@ class NodeRoutes:
 
     routes: Mapping[str, PodRoute]
     problem: str = ""
+
+
+class PodSockets(Protocol):
+    """Reads the TCP sockets of a cluster's pods. Not thread-safe."""
+
+    def read(self, pods: Collection[PodPlace]) -> Mapping[PodPlace, Collection[TcpSocket]]:
+        """Return the sockets of each pod that can be read, without those of the kubelet's probes."""
+        ...
+
+    def close(self) -> None: ...
 
 
 class PodNetwork(Protocol):
@@ -39,7 +50,7 @@ class PodNetwork(Protocol):
     def apply(self, traffic: PodTraffic, nodes: Mapping[str, NodeRoutes]) -> None:
         """Install a pod network fault's firewall rules, atomically on each node.
 
-        They replace earlier rules of the same fault.
+        They replace earlier rules of the same fault. A refusal then resets the open connections.
         """
         ...
 
@@ -48,5 +59,9 @@ class PodNetwork(Protocol):
         ...
 
     def dropped_packets(self, traffic: PodTraffic) -> int | None:
-        """Count the packets that a fault has dropped. Return None if a node has lost the rules."""
+        """Count what a fault has dropped, reset or refused. Return None if a node has lost the rules."""
+        ...
+
+    def sockets(self) -> PodSockets:
+        """Return a reader of the pods' sockets, which the caller must close."""
         ...

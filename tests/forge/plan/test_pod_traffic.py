@@ -6,6 +6,8 @@ from dataclasses import replace
 import pytest
 
 from forge.plan.faults import Fault, FaultMode
+from forge.plan.pod_calls import target_of
+from forge.plan.pod_refusal import would_drop_resets
 from forge.plan.pod_traffic import (
     PodPlace,
     PodRoute,
@@ -113,3 +115,53 @@ def test_a_sweep_cuts_off_members_only_if_an_argument_selects_nothing_else(argum
     ]
     assert list(map(str, select(possible, arguments, (), ()))) == rows
     assert requests_for_more(possible, arguments, ()) == more
+
+
+WEB = PodPlace("shop", "web", "u2", "worker", ("10.244.1.7",))
+REFUSAL = replace(
+    TRAFFIC, peers=("dev/shop/deployment/web",), peer_pods=(WEB,), loss=0.0, api_endpoints=(), refuses=True
+)
+WITH_HOST = replace(REFUSAL, peers=(*REFUSAL.peers, "host"), pod_subnets=("10.244.1.0/24",))
+
+
+@pytest.mark.parametrize(
+    ("mode", "traffic"),
+    [
+        (FaultMode.REFUSE, WITH_HOST),
+        (FaultMode.PARTITION, replace(TRAFFIC, api_nodes=(("cp", "172.18.0.2"),))),
+    ],
+)
+def test_a_refusal_and_the_api_servers_nodes_are_stored(mode, traffic):
+    fault = Fault(f"{mode}:dev/shop/statefulset/db", mode, 1.0, pod_traffic=traffic)
+    assert parse_fault(json.loads(json.dumps(fault_json(fault)))) == fault
+
+
+@pytest.mark.parametrize(
+    ("pods", "peer_pods", "drops"),
+    [
+        pytest.param((DB,), (), True, id="the target is cut off from all"),
+        pytest.param((WEB,), (), True, id="the peer is cut off from all"),
+        pytest.param((DB,), (WEB,), True, id="the target is cut off from the peer"),
+        pytest.param((WEB,), (DB,), True, id="the peer is cut off from the target"),
+        pytest.param((DB,), (SIBLING,), False, id="the target is cut off from another"),
+        pytest.param((SIBLING,), (), False, id="another is cut off from all"),
+    ],
+)
+def test_which_partitions_would_drop_a_refusals_resets(pods, peer_pods, drops):
+    other = replace(TRAFFIC, pods=pods, peer_pods=peer_pods, peers=("peer",) if peer_pods else ())
+    assert would_drop_resets(other, REFUSAL) == drops
+
+
+@pytest.mark.parametrize(
+    ("kind", "owner", "labels", "target"),
+    [
+        ("ReplicaSet", "web-5d8", {"pod-template-hash": "5d8"}, "deployment/web"),
+        ("ReplicaSet", "web-5d8", {}, "replicaset/web-5d8"),
+        ("StatefulSet", "db", {}, "statefulset/db"),
+        ("DaemonSet", "agent", {}, "pod/one"),
+    ],
+)
+def test_a_pod_is_named_by_the_workload_that_a_fault_can_take(kind, owner, labels, target):
+    owners = [{"apiVersion": "apps/v1", "kind": kind, "name": owner, "controller": True}]
+    pod = {"metadata": {"namespace": "shop", "name": "one", "labels": labels, "ownerReferences": owners}}
+    assert target_of("dev", pod) == f"dev/shop/{target}"

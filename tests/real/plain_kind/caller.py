@@ -81,6 +81,21 @@ def api_server(address, timeout_s):
     return True
 
 
+def outcome(name, *arguments):
+    """Return the result of a call, or the name of its error."""
+    try:
+        return globals()[name](*arguments)
+    except ConnectionError as error:
+        return type(error).__name__
+
+
+def await_end(address, timeout_s):
+    """Wait, without sending, until the open connection to an address ends."""
+    with opened.pop(address) as connection:
+        connection.settimeout(timeout_s)
+        return connection.recv(1).decode()
+
+
 def has_heard(text):
     return text in heard
 

@@ -1,14 +1,20 @@
 """Network faults between real pods on two nodes: who can still call whom, and what is left afterwards."""
 
 import json
+import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 from itertools import permutations
 from pathlib import Path
 
 import pytest
 
+from forge.api import open_lab
+from forge.api.call_watch import watch_calls
+from forge.api.faults import NothingDropped
+from forge.plan.calls import HOST, Call
 from tests.kind.image import TOOLBOX
 from tests.kit.eventually import eventually
 from tests.kit.guides import blocks
@@ -19,6 +25,7 @@ pytestmark = pytest.mark.kind
 PROGRAM = Path(__file__).with_name("caller.py").read_text()
 PODS = ("target", "near", "far", "third")
 PORTS = [{"name": name.lower(), "port": 7000, "protocol": name} for name in ("TCP", "UDP")]
+NODE_PORT = 30700
 CUT_S, PATIENCE_S = 2, 60
 GUIDE = "docs/guides/forge/pod-faults.md#find-a-stale-read-in-etcd"
 
@@ -75,7 +82,8 @@ class Pods:
 
 
 def firewall(cluster):
-    return [cluster.run("docker", "exec", node, "iptables", "-t", "mangle", "-S") for node in cluster.nodes]
+    script = "iptables -t mangle -S; iptables -S | grep FORGE-POD || true"
+    return [cluster.run("docker", "exec", node, "sh", "-c", script) for node in cluster.nodes]
 
 
 @pytest.fixture(scope="module")
@@ -91,6 +99,7 @@ def pods(cluster):
         workload("Deployment", "on-host", on_host),
         {"apiVersion": "v1", "kind": "Pod", "metadata": third, "spec": pod_spec(PROGRAM, worker, 7000)},
         *(service(name, name, PORTS) for name in PODS),
+        service("outer", "target", [{"port": 7000, "nodePort": NODE_PORT}], type="NodePort"),
     )
     found = Pods(cluster)
     for app in PODS:  # kube-proxy rejects a call until it has seen the Service's endpoint
@@ -170,6 +179,107 @@ def test_loss_drops_its_share(pods, forge):
     forge("fault loss dev/deploy/target --percent 30")
     answers = pods.order("far", *[("datagrams", pods.service_addresses["target"], 100)] * 4)
     assert 130 < sum(answers) < 260  # 70% survive each way, so 196 are expected, give or take 10
+
+
+def node_ports(cluster):
+    """Return the address of `target`'s node port on each node."""
+    nodes = cluster.get("nodes")["items"]
+    return [(node["status"]["addresses"][0]["address"], NODE_PORT) for node in nodes]
+
+
+@contextmanager
+def echoing(address):
+    with socket.create_connection(address, PATIENCE_S) as connection:
+        connection.sendall(b"\n")
+        assert connection.recv(1) == b"\n"
+        yield connection
+
+
+@pytest.fixture
+def lab(forge, monkeypatch):
+    for name, value in forge.attached.env.items():
+        monkeypatch.setenv(name, value)
+    with open_lab(forge.attached.folder) as lab:
+        yield lab
+
+
+@pytest.mark.parametrize(
+    ("peers", "refused"),
+    [
+        pytest.param((), ("near", "far", "third", "host"), id="all", marks=pytest.mark.long),
+        pytest.param(("dev/sts/far", "host"), ("far", "host"), id="a workload and this machine"),
+        pytest.param(("dev/deploy/near",), ("near",), id="one workload", marks=pytest.mark.long),
+    ],
+)
+def test_a_refusal_resets_and_refuses_its_peers_on_every_path(pods, lab, cluster, peers, refused):
+    to_target = pods.service_addresses["target"]
+    ways = (to_target, pods.pods["target"]["status"]["podIP"])
+    peers = [peer.replace("dev/", f"{cluster.name}/") for peer in peers]
+    pods.assert_only_cut()
+    with ExitStack() as stack:
+        outer = {address: stack.enter_context(echoing(address)) for address in node_ports(cluster)}
+        stack.enter_context(lab.fault.refuse(f"{cluster.name}/deploy/target", peers=peers))
+        for caller in ("near", "far", "third"):
+            is_refused = caller in refused
+            calls = [("outcome", "tcp", way, PATIENCE_S) for way in ways]
+            calls.append(("outcome", "await_end" if is_refused else "open_connection", to_target, PATIENCE_S))
+            errors = ["ConnectionRefusedError", "ConnectionRefusedError", "ConnectionResetError"]
+            assert pods.order(caller, *calls) == (errors if is_refused else [True] * 3)
+        assert pods.order("target", ("open_connection", pods.service_addresses["far"], PATIENCE_S)) == [True]
+        for address, connection in outer.items():
+            if "host" in refused:
+                with pytest.raises(ConnectionResetError):
+                    connection.recv(1)
+                with pytest.raises(ConnectionRefusedError):
+                    socket.create_connection(address, PATIENCE_S)
+            else:
+                connection.sendall(b"\n")
+                assert connection.recv(1) == b"\n"
+        assert cluster.get("deploy/target", "-n", "net")["status"]["readyReplicas"] == 1
+    pods.assert_only_cut()
+
+
+@pytest.mark.usefixtures("pods")
+def test_a_reset_is_evidence_and_a_probe_is_not(lab, cluster):
+    target = f"{cluster.name}/deploy/target"
+    with echoing(node_ports(cluster)[0]), lab.fault.refuse(target, peers="host"):
+        pass
+    with pytest.raises(NothingDropped), lab.fault.refuse(target, peers="host"):
+        pass
+
+
+def test_a_watch_sees_open_and_short_calls_between_workloads_and_no_probes(pods, lab, cluster):
+    target, near = (f"{cluster.name}/net/deployment/{name}" for name in ("target", "near"))
+    far, third = f"{cluster.name}/net/statefulset/far", f"{cluster.name}/net/pod/third"
+    pods.assert_only_cut()
+    with lab.fault.refuse(target):
+        for caller in ("near", "far", "third"):
+            pods.order(caller, ("outcome", "await_end", pods.service_addresses["target"], PATIENCE_S))
+    with watch_calls(lab) as watch, echoing(node_ports(cluster)[1]):
+        pods.order("far", ("open_connection", pods.service_addresses["target"], PATIENCE_S))
+        pods.order("third", ("tcp", pods.service_addresses["target"], PATIENCE_S))
+        seen = eventually(watch.read, lambda seen: Call(third, target, 7000) in seen.calls)
+    callers = {call.caller: len(one.open) for call, one in seen.calls.items() if call.callee == target}
+    assert callers == {far: 1, third: 0, HOST: 1}
+    assert Call(HOST, near, 7000) not in seen.calls
+    assert seen.listening[near] == {7000, 7001}
+    assert list(seen.unobserved) == [f"{cluster.name}/net/deployment/on-host"]
+
+
+def test_a_cut_from_the_api_server_stops_its_calls_to_a_service_but_not_the_node_ports(pods, forge, cluster):
+    def control_plane_reaches(app):
+        call = f"echo hi | timeout {CUT_S} busybox nc {pods.service_addresses[app]} 7000"
+        return cluster.run("docker", "exec", cluster.nodes[0], "sh", "-c", call, check=False) == "hi\n"
+
+    forge("fault partition dev/deploy/target dev/sts/far --peer dev/api")
+    assert not any(map(control_plane_reaches, ("target", "far")))
+    eventually(lambda: control_plane_reaches("near"))
+    for address in node_ports(cluster):
+        with echoing(address):
+            pass
+    assert cluster.get("sts/far", "-n", "net")["status"]["readyReplicas"] == 1
+    forge("fault restore --all")
+    eventually(lambda: all(map(control_plane_reaches, ("target", "far"))))
 
 
 def test_refusals(pods, forge):

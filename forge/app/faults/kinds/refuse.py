@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import final
 
-from forge.app.faults import host_peer
+from forge.app.faults import host_peer, pod_network
 from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
 from forge.app.faults.network import ends_on_lab_network, network_fault, refused
-from forge.app.faults.targets import FaultContext, not_running, recorded_key
+from forge.app.faults.targets import FaultContext, not_running, parse_target, recorded_key
 from forge.app.faults.view import LabView
 from forge.app.lab import now
+from forge.app.reconcile.executor import retry_transient
 from forge.app.reconcile.link_sync import LinkSync
 from forge.errors import OperationFailed
 from forge.plan.faults import HOST, Direction, Fault, FaultMode, TargetType, Traffic
 from forge.plan.impairment import CLEAR
 from forge.plan.links import refusal_of, topology
+from forge.plan.pod_refusal import would_drop_resets
 from forge.plan.values import PAUSED, Key, Phase
 
 _ACCEPT_S = 3.0
@@ -33,25 +36,32 @@ class Refuse(FaultKind):
     """
 
     mode = FaultMode.REFUSE
-    targets = (TargetType.SERVICE,)
-    swept = (TargetType.SERVICE,)
-    settings = ("peers",)
+    targets = (TargetType.SERVICE, TargetType.WORKLOAD)
+    swept = targets
+    settings = ("peers", "pod")
     acts_on_traffic = True
 
     def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
-        faults = [self._of_service(context, request, name) for name in request.names]
+        injections = {}
+        for name in request.names:
+            if parse_target(name).type is TargetType.WORKLOAD:
+                fault, act = pod_network.injection(context, request, name, self.mode, loss=0.0)
+            elif request.pod:
+                raise refused(self.mode, f"{name} has no pods", "name a workload, as CLUSTER/KIND/NAME")
+            else:
+                fault, act = self._of_service(context, request, name), partial(_refuse_service, context)
+            _require_no_dropping_fault(fault, context.state.faults)
+            injections[fault.name] = (fault, partial(self._wholly_or_not, context, act))
+        return list(injections.values())
 
-        def act(fault: Fault) -> None:
+    def _wholly_or_not(self, context: FaultContext, act: Callable[[Fault], None], fault: Fault) -> None:
+        """Inject a fault, and undo it if that fails. With connections left open, a broken test could pass."""
+        try:
+            act(fault)
+        except OperationFailed:
             links = LinkSync(context.journal, context.adapters)
-            try:
-                links.apply((refusal_of(fault).target,))
-                _require_effect(context, fault)
-            except OperationFailed:
-                # With connections left open, the fault would let a test pass that should fail.
-                links.end(fault)
-                raise
-
-        return [(fault, act) for fault in {one.name: one for one in faults}.values()]
+            self.restore(fault, RestoreContext(context.journal, links, context.apply_context(fault.name)))
+            raise
 
     def _of_service(self, context: FaultContext, request: FaultRequest, name: str) -> Fault:
         target = recorded_key(context, name)
@@ -68,19 +78,25 @@ class Refuse(FaultKind):
         live = context.host.inspect_service(target, context.state.resources[target].name)
         if live is None or (live.phase is not Phase.RUNNING and live.detail != PAUSED):
             raise not_running(str(target), "it is not running")
-        _require_no_dropping_fault(fault, context.state.faults)
         wanted = topology(context.state.resources, context.state.faults)
         for warning in context.adapters.links.prepare_refusal(wanted, refusal_of(fault)):
             context.note(f"warning: {warning}")
         return fault
 
     def restore(self, fault: Fault, context: RestoreContext) -> None:
-        context.links.end(fault)
+        if fault.pod_traffic:
+            retry_transient(partial(pod_network.restore, fault, context), context.applying)
+        else:
+            context.links.end(fault)
 
     def lapse(self, fault: Fault, lab: LabView) -> str:
+        if fault.pod_traffic:
+            return pod_network.lapse(fault, lab)
         return lab.adapters.links.refusal_lapse(lab.topology, refusal_of(fault))
 
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:
+        if fault.pod_traffic:
+            return pod_network.missing_evidence(fault, lab)
         if lab.adapters.links.has_refused(lab.topology, refusal_of(fault), fault.at):
             return ""
         if fault.has_named_peers:
@@ -88,8 +104,9 @@ class Refuse(FaultKind):
         return "it reset and refused no connection; this machine's are spared unless the peer `host` is named"
 
 
-def _require_effect(context: FaultContext, fault: Fault) -> None:
-    """Raise OperationFailed FG0829 unless a new fault holds against all of its peers within a few seconds."""
+def _refuse_service(context: FaultContext, fault: Fault) -> None:
+    """Apply a recorded fault. Raises OperationFailed FG0829 unless it soon holds against all of its peers."""
+    LinkSync(context.journal, context.adapters).apply((refusal_of(fault).target,))
     wanted = topology(context.state.resources, context.state.faults)
     deadline = time.monotonic() + _ACCEPT_S
     while why := context.adapters.links.refusal_lapse(wanted, refusal_of(fault)):
@@ -100,15 +117,17 @@ def _require_effect(context: FaultContext, fault: Fault) -> None:
 
 def _require_no_dropping_fault(new: Fault, active: Iterable[Fault]) -> None:
     """Raise UsageError FG0783 if another fault could drop the resets, so that idle callers notice nothing."""
-    refusal = refusal_of(new)
-    pairs = {frozenset((refusal.target, peer)) for peer in refusal.peers}
     for fault in active:
-        if fault.traffic is None:
-            drops = fault.mode is FaultMode.PARTITION and fault.name in map(str, refusal.peers)
-        else:
-            drops = fault.traffic.impairment.loss > 0 and not pairs.isdisjoint(
-                map(frozenset, fault.traffic.paths)
-            )
-        if drops:
+        if _drops_resets(fault, new):
             hint = f"run `praxis-forge fault restore {fault.name}` first"
             raise refused(new.mode, f"{fault} would drop the resets", hint)
+
+
+def _drops_resets(other: Fault, new: Fault) -> bool:
+    if new.pod_traffic:
+        return other.pod_traffic is not None and would_drop_resets(other.pod_traffic, new.pod_traffic)
+    refusal = refusal_of(new)
+    if other.traffic is None:
+        return other.mode is FaultMode.PARTITION and other.name in map(str, refusal.peers)
+    pairs = {frozenset((refusal.target, peer)) for peer in refusal.peers}
+    return other.traffic.impairment.loss > 0 and not pairs.isdisjoint(map(frozenset, other.traffic.paths))

@@ -7,12 +7,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
+from contextlib import closing
 
 from forge.errors import OperationFailed
 from forge.host.clusters.kind import nodes
+from forge.host.clusters.kind.pod_sockets import ClusterSockets, NodeSockets
 from forge.host.engine import Engine, EngineError
+from forge.host.links.resets import Resets
+from forge.plan import pod_refusal
 from forge.plan.interfaces.pod_network import NodeRoutes
-from forge.plan.pod_traffic import PodRoute, PodTraffic, is_ipv6, rules
+from forge.plan.pod_traffic import PodRoute, PodTraffic, is_ipv6, rules, webhook_rules
+from forge.plan.sockets import TcpSocket
 from forge.threads import parallel_map
 
 _WORKERS = 8
@@ -28,7 +33,7 @@ for address in "$@"; do ip -o route get "$address" || :; done
 _PLUGIN_TYPE = re.compile(r'"type"\s*:\s*"([^"]+)"')
 _HARMLESS_PLUGINS = {"host-local", "portmap", "bandwidth", "tuning", "loopback"}
 _ROUTE = re.compile(r"(?P<address>\S+) (?:from \S+ )?dev (?P<device>veth\w+) .*\bsrc (?P<source>[0-9a-f.:]+)")
-_DROPPED = re.compile(r"^\s*(\d+)\s+\d+\s+DROP\b", re.MULTILINE)
+_DROPPED = re.compile(r"^\s*(\d+)\s+\d+\s+(?:DROP|REJECT)\b", re.MULTILINE)
 _RULES_LOST = "rules lost"
 
 
@@ -73,11 +78,40 @@ class KindPodNetwork:
         def apply_on(node: str) -> None:
             script = ""
             for tables in _programs(node, traffic):
-                lines = rules(traffic, nodes[node].routes, for_ipv6=tables == "ip6tables")
+                lines = _rules(traffic, node, nodes[node].routes, for_ipv6=tables == "ip6tables")
                 script += _apply_script(tables, traffic, lines)
             self._run(node, script)
+            if traffic.refuses:
+                self._reset_on(node, traffic, nodes[node].routes)
 
         parallel_map(apply_on, list(nodes), _WORKERS)
+
+    def _reset_on(self, node: str, traffic: PodTraffic, routes: Mapping[str, PodRoute]) -> None:
+        """Reset the refused connections to the target pods on a node. Raises OperationFailed FG0829."""
+
+        def is_refused(one: TcpSocket) -> bool:
+            return one.address in routes and pod_refusal.is_refused(
+                traffic, routes[one.address], one.remote_address
+            )
+
+        count = 0
+        with closing(NodeSockets(self._engine, self._nodes[node].id)) as sockets:
+            for pod in (one for one in traffic.pods if one.node == node):
+                try:
+                    resets = sockets.reset(pod, is_refused)
+                except EngineError as error:
+                    resets = Resets(0, error.reason)
+                if resets.problem:
+                    what = f"cannot reset the connections to the pod {pod.name}"
+                    raise OperationFailed(
+                        "FG0829", what, why=resets.problem, hint="see `praxis-forge explain FG0829`"
+                    )
+                count += resets.count
+        if count:
+            self._run(node, f"{_programs(node, traffic)[0]} -w {pod_refusal.tally_rule(traffic, count)}\n")
+
+    def sockets(self) -> ClusterSockets:
+        return ClusterSockets(self._engine, {name: node.id for name, node in self._nodes.items()})
 
     def remove(self, traffic: PodTraffic, *, keep_on: Collection[str] = ()) -> None:
         # An interrupted repeat of the fault may have left rules where its pods used to run, so try all nodes.
@@ -107,9 +141,15 @@ class KindPodNetwork:
         try:
             return self._engine.run(*argv, stdin=script.encode())
         except EngineError as error:
-            hint = f"inspect it with: {self._engine.runtime} exec {node} iptables -t mangle -S"
+            hint = f"inspect it with: {self._engine.runtime} exec {node} iptables-save"
             what = f"cannot manage the firewall of node {node}"
             raise OperationFailed("FG0789", what, why=error.reason, hint=hint) from None
+
+
+def _rules(traffic: PodTraffic, node: str, routes: Mapping[str, PodRoute], *, for_ipv6: bool) -> list[str]:
+    if traffic.refuses:
+        return pod_refusal.rules(traffic, routes, for_ipv6=for_ipv6)
+    return rules(traffic, routes, for_ipv6=for_ipv6) + webhook_rules(traffic, node, for_ipv6=for_ipv6)
 
 
 def _addresses_on(node: str, traffic: PodTraffic) -> list[str]:
@@ -121,10 +161,10 @@ def _addresses_on(node: str, traffic: PodTraffic) -> list[str]:
 
 
 def _programs(node: str, traffic: PodTraffic) -> list[str]:
-    """Return the firewall programs (iptables, ip6tables) for the IP families of a fault's pods on a node."""
-    return sorted(
-        {"ip6tables" if is_ipv6(address) else "iptables" for address in _addresses_on(node, traffic)}
-    )
+    """Return the firewall programs (iptables, ip6tables) that a fault needs on a node."""
+    is_api_node = any(name == node for name, _ in traffic.api_nodes)
+    addresses = traffic.pods[0].addresses if is_api_node else _addresses_on(node, traffic)
+    return sorted({"ip6tables" if is_ipv6(address) else "iptables" for address in addresses})
 
 
 def _apply_script(tables: str, traffic: PodTraffic, lines: list[str]) -> str:
@@ -134,11 +174,11 @@ def _apply_script(tables: str, traffic: PodTraffic, lines: list[str]) -> str:
     *lines*, and adds the jumps to those chains that are missing.
     """
     missing_jumps = "".join(
-        f"  {tables} -w -t mangle -C {hook} -j {chain} 2>/dev/null || echo '-I {hook} -j {chain}'\n"
+        f"  {tables} -w -t {traffic.table} -C {hook} -j {chain} 2>/dev/null || echo '-I {hook} -j {chain}'\n"
         for hook, chain in traffic.jumps
     )
     chains = [f":{traffic.sent_chain} - [0:0]", f":{traffic.received_chain} - [0:0]"]
-    text = "\n".join(["*mangle", *chains, *lines])
+    text = "\n".join([f"*{traffic.table}", *chains, *lines])
     return f"jumps=$(\n{missing_jumps})\n{tables}-restore -w --noflush <<END\n{text}\n$jumps\nCOMMIT\nEND\n"
 
 
@@ -149,9 +189,9 @@ def _remove_script(tables: str, traffic: PodTraffic) -> str:
     """
     chains = (traffic.sent_chain, traffic.received_chain)
     return (
-        f"present=$({tables} -w -t mangle -S)\n"
+        f"present=$({tables} -w -t {traffic.table} -S)\n"
         f'case "$present" in *{traffic.chain}*)\n'
-        f"{tables}-restore -w --noflush <<END\n*mangle\n"
+        f"{tables}-restore -w --noflush <<END\n*{traffic.table}\n"
         + "".join(f":{chain} - [0:0]\n" for chain in chains)
         + f"$(echo \"$present\" | sed -n 's/^-A \\([A-Z]* -j {traffic.chain}-[A-Z]*\\)$/-D \\1/p')\n"
         + "".join(f"-X {chain}\n" for chain in chains)
@@ -163,5 +203,6 @@ def _count_script(tables: str, traffic: PodTraffic) -> str:
     checks = [f"-C {hook} -j {chain}" for hook, chain in traffic.jumps]
     listings = [f"-L {chain} -n -v -x" for chain in (traffic.sent_chain, traffic.received_chain)]
     return "".join(
-        f"{tables} -w -t mangle {one} 2>/dev/null || echo {_RULES_LOST}\n" for one in checks + listings
+        f"{tables} -w -t {traffic.table} {one} 2>/dev/null || echo {_RULES_LOST}\n"
+        for one in checks + listings
     )
