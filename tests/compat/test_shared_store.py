@@ -49,7 +49,12 @@ class Gateway(ExitStack):
 
 @pytest.mark.parametrize(
     "version",
-    [pytest.param("0.7.0", marks=pytest.mark.long), pytest.param("0.8.0", marks=pytest.mark.long), "0.9.0"],
+    [
+        pytest.param("0.7.0", marks=pytest.mark.long),
+        pytest.param("0.8.0", marks=pytest.mark.long),
+        pytest.param("0.9.0", marks=pytest.mark.long),
+        "0.10.0",
+    ],
 )
 async def test_a_rolling_upgrade_keeps_keys_revocations_and_budgets(version, tmp_path):
     async with backend(lambda _, wire: wire.send(USES_100)) as api:

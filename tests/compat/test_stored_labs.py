@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from forge.plan.values import Key
-from forge.state import kept_data
+from forge.state import attachments, kept_data
 from forge.state.model import to_json
 from forge.state.overrides import read_overrides
 from forge.state.store import StateStore
@@ -56,7 +56,7 @@ kept_data.write(folder, kept)
 """
 
 
-@pytest.fixture(params=["0.9.0"])
+@pytest.fixture(params=["0.9.0", "0.10.0"])
 def state_dir(request, tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
     folder = tmp_path / ".forge"
@@ -80,3 +80,39 @@ def test_the_records_of_a_lab_keep_every_field(state_dir):
     kept = kept_data.read(state_dir)
     assert (kept.names, kept.made_by) == ({"volume/data": "shop_data"}, {"shop_data": "id-1"})
     assert (kept.own_ids, kept.compose_names) == ({"id-1"}, {"data": {"dev_data"}})
+
+
+WRITE_ATTACHMENT = """
+import sys
+from pathlib import Path
+from forge.plan.attachment import Attachment
+from forge.plan.faults import Fault, FaultMode
+from forge.plan.objects import ObjectRef
+from forge.plan.pod_traffic import PodPlace, PodTraffic
+from forge.state import attachments
+from forge.state.model import State
+from forge.state.store import StateStore
+
+folder = Path(sys.argv[1])
+web = ObjectRef("apps/v1", "Deployment", "shop", "web", "uid-of-web")
+attachment = Attachment("dev", "id-1", "/project", "docker", "unix:///engine", True, workloads=(web,))
+pod = PodPlace("shop", "web-1", "uid-of-pod", "dev-worker", ("10.244.1.5",))
+traffic = PodTraffic(
+    "dev/shop/deployment/web", ("dev/api",), "both", 1.0, "FORGE-POD-1", (pod,), (), (("10.96.0.1", 443),)
+)
+fault = Fault("partition:dev/shop/deployment/web:dev/api", FaultMode.PARTITION, 1.0, pod_traffic=traffic)
+StateStore(folder).write(State(attachment.owner, runtime="docker", faults=(fault,)))
+attachments.write(folder, attachment)
+"""
+
+
+def test_an_attached_cluster_keeps_its_workloads_and_its_pod_fault(tmp_path):
+    subprocess.run(
+        [sys.executable, "-c", WRITE_ATTACHMENT, tmp_path], cwd=release.source("0.10.0"), check=True
+    )
+    attachment = attachments.read(tmp_path)
+    assert (str(attachment), attachment.workloads[0].uid) == ("the kind cluster dev", "uid-of-web")
+    (fault,) = StateStore(tmp_path).read().faults
+    traffic = fault.pod_traffic
+    assert (traffic.chain, traffic.pods[0].node) == ("FORGE-POD-1", "dev-worker")
+    assert (traffic.peers, traffic.api_endpoints) == (("dev/api",), (("10.96.0.1", 443),))

@@ -136,7 +136,8 @@ def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, reques
         pytest.param("0.6.0", marks=pytest.mark.long),
         pytest.param("0.7.0", marks=pytest.mark.long),
         pytest.param("0.8.0", marks=pytest.mark.long),
-        "0.9.0",
+        pytest.param("0.9.0", marks=pytest.mark.long),
+        "0.10.0",
     ],
 )
 def test_a_lab_from_a_procfile_keeps_its_processes_and_runs_its_release_once(version, tmp_path) -> None:

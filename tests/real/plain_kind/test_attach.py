@@ -7,6 +7,7 @@ import pytest
 
 from tests.forge.kit import drilled
 from tests.forge.kit.compose import HEAD
+from tests.forge.kit.released_forge import run_released
 from tests.kit.eventually import eventually
 from tests.real.plain_kind.cluster import pod_spec, service, workload
 
@@ -161,3 +162,18 @@ def test_a_sweep_waits_for_a_readiness_probe_and_names_a_lone_pod(cluster, tmp_p
     finally:
         forge("detach")
         cluster.kubectl("delete", "namespace", "probed")
+
+
+@pytest.mark.long
+def test_a_pod_fault_of_the_last_release_is_restored(cluster, url, tmp_path):
+    forge = cluster.forge(tmp_path / "project")
+
+    def rules():
+        return cluster.run("docker", "exec", cluster.nodes[1], "iptables-save")
+
+    run_released(forge, "0.10.0", "attach", "--kind", cluster.name)
+    run_released(forge, "0.10.0", "fault", "partition", f"{cluster.name}/shop/deployment/web")
+    assert [fault.get("lapsed") for fault in forge.data("status", check=None)["faults"]] == [None]
+    assert "FORGE-POD" in rules()
+    forge("detach")
+    assert "FORGE-POD" not in rules()
