@@ -96,6 +96,7 @@ nav:
       - Guides:
           - guides/troubleshooting.md
           - upgrading.md
+          - upgrading-older.md
           - support.md
           - performance.md
       - Reference:

@@ -154,10 +154,10 @@ class SpendSync:
         await self._link.close()
 
     def _follow_copy(self, earlier: EarlierSpend) -> None:
-        """Queue the spend corrections made by `praxis-edge mark-copy` to be sent to the store.
+        """Keep spend from counting twice if this usage file is a copy of another gateway's.
 
-        Also warn once if the usage file may be a copy of another gateway's. The spend from before the copy
-        would then count twice, and only the operator knows whether it is a copy.
+        Only the operator knows whether it is. So this warns once if it may be, and sends the store the
+        corrections that `praxis-edge mark-copy` has made.
         """
         declared = earlier.declared()
         if declared != self._declared:

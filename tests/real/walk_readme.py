@@ -63,9 +63,18 @@ def run_as(user, folder, script, files=None):
     return shell(f'"$ISOLATED" {become} bash -eo pipefail -c "$SCRIPT"', cwd=user.lab / folder, env=env)
 
 
+def walk_the_first_screen(user):
+    shown = block("console", "fault drill").splitlines()
+    up, drill, down = (line.removeprefix("$ ") for line in shown if line.startswith("$ "))
+    script = f"praxis-forge config init --template counter\ntrap '{down}' EXIT\n{up}\n{drill} || echo exit $?"
+    output = run_as(user, "counter", script).splitlines()
+    assert "exit 6" in output
+    assert [line for line in shown if not line.startswith("$ ") and line not in output] == []
+
+
 def walk_the_lab(user):
     script = "trap 'praxis-forge down' ERR\n" + block("sh", "praxis-forge plan")
-    assert "200 OK" in run_as(user, "demo", script, {"forge.yaml": block("yaml", "kind: Environment")})
+    assert "200 OK" in run_as(user, "demo", script, {"forge.yaml": block("yaml", "clusters:")})
     assert [path.name for path in (user.lab / "demo").iterdir()] == ["forge.yaml"]
 
 
@@ -110,6 +119,7 @@ def test_the_readme(end):
         install(Path(home), *ENDS[end])
         path = f"{home}/venv/bin:{os.defpath}:/usr/sbin"
         user = User(Path(home), {"HOME": home, "PATH": path, "DOCKER_HOST": os.environ["DOCKER_HOST"]})
+        walk_the_first_screen(user)
         walk_the_lab(user)
         walk_the_fault_test(user)
         walk_the_gateway(user)

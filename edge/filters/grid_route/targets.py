@@ -47,7 +47,7 @@ class RouteTarget:
         as a label value.
     hop_fields: further headers that let a provider gateway tell a site's paid API from its self-hosted
         server.
-    log_fields: cached access log fields per binding outcome.
+    log_fields: the access log's fields, cached for each thing that can happen to the request's session.
     """
 
     candidate: Candidate

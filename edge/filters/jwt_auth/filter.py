@@ -36,9 +36,9 @@ class _FilterMetadata:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class JwtAuth(_FilterMetadata):
-    """The JWT filter.
+    """Admits a request with a valid JSON Web Token from a trusted issuer, and takes its identity from it.
 
-    `retried` holds the request that has just waited for signing keys, and whether fresh keys arrived.
+    retried: the request that has just waited for signing keys, and whether fresh keys arrived.
     """
 
     options: Options

@@ -1,4 +1,4 @@
-"""Options of the `peer_identity_trust` filter."""
+"""The client certificates that the `peer_identity_trust` filter admits."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class TrustedPeer(StrictModel):
 
 
 class Options(StrictModel):
-    """Options of the `peer_identity_trust` filter.
+    """The client certificates that the `peer_identity_trust` filter admits.
 
     Must be first in its chain, on listeners that require a client certificate. Error status: 403.
 

@@ -33,7 +33,7 @@ def available_in_s(pod: Json, minimum_s: int, now: datetime) -> float | None:
 
 
 def parse_timestamp(text: str | None) -> datetime | None:
-    """Parse an optional Kubernetes timestamp."""
+    """Return the UTC time of a field such as `2027-01-04T16:00:00Z`, or None if it is unset."""
     return datetime.strptime(text, "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=UTC) if text else None
 
 

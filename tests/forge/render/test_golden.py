@@ -11,6 +11,8 @@ from tests.kit.eventually import eventually
 from tests.kit.guides import blocks
 from tests.kit.ports import free_port
 
+CLUSTERS = "README.md#bring-up-clusters"
+
 
 def section(name, place):
     return re.search(rf"(?s)==== {place}, .*?\n(.*?)(\n====|\Z)", (FOLDER / f"{name}.txt").read_text())[1]
@@ -21,10 +23,8 @@ def environ(tmp_path):
     return {"FORGE_RUNTIME": "embedded", "XDG_STATE_HOME": str(tmp_path / "xdg")}
 
 
-@pytest.mark.parametrize("page", ["README.md", "docs/index.md"])
-def test_the_first_screen_shows_the_real_status(page):
-    assert section("readme-healthy", "80 columns") in with_fixed_ages(blocks(page, "console")[0])
-    assert blocks(page, "yaml")[0] == blocks("README.md", "yaml")[0]
+def test_the_readme_shows_the_real_status():
+    assert section("readme-healthy", "80 columns") in with_fixed_ages(blocks(CLUSTERS, "console")[0])
 
 
 def test_a_healthy_grid_edge_fits_in_40_lines():
@@ -34,7 +34,7 @@ def test_a_healthy_grid_edge_fits_in_40_lines():
 @pytest.mark.slow
 def test_the_readmes_lab(tmp_path, environ):
     port = str(free_port())
-    (tmp_path / "forge.yaml").write_text(blocks("README.md", "yaml")[0].replace("18090", port))
+    (tmp_path / "forge.yaml").write_text(blocks(CLUSTERS, "yaml")[0].replace("18090", port))
     forge = Forge(tmp_path, environ, 240)
     try:
         forge("up")

@@ -118,12 +118,14 @@ def test_the_readmes_sweep(readmes_sweep, run):
 @pytest.mark.long
 def test_the_readmes_sweep_of_the_project_that_compose_runs(forge):
     (commands,) = (block for block in blocks("README.md", "sh") if "praxis-forge attach" in block)
-    up, attach, swept, detach = (shlex.split(line, comments=True) for line in commands.splitlines())
+    up, attach, drilled, swept, detach = (shlex.split(line, comments=True) for line in commands.splitlines())
     compose = partial(subprocess.run, cwd=forge.folder, env=forge.environ, check=True)
     compose(up)
     try:
         forge(*attach[1:])
-        output, outcomes = sweep(forge, *swept[3:])
+        assert "Suspects: app" in forge(*drilled[1:], check=6).stdout
+        compose(["docker", "compose", "restart", "app", "balancer"])
+        output, outcomes = sweep(forge, "*", "kill:*", *swept[3:])
     finally:
         forge(*detach[1:])
         compose(["docker", "compose", "down", "-v", "-t0"])

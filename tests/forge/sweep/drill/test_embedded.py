@@ -4,6 +4,7 @@ import pytest
 
 from tests.forge.kit.drilled import STORE, WEB, culprits, drill
 from tests.forge.kit.sweeps import embedded_lab
+from tests.kit.guides import blocks, read
 
 pytestmark = pytest.mark.slow
 
@@ -16,3 +17,9 @@ def test_a_lab_that_the_drill_has_made_is_repaired_without_asking(tmp_path, mode
         recovery = "--recovery=5s" if expected else "--recovery=30s"
         _, rows = drill(forge, "--url=http://web/", recovery, check=6 if expected else 0)
         assert (list(rows), culprits(rows["store"])) == (["store"], expected)
+
+
+@pytest.mark.parametrize("page", ["README.md", "docs/index.md"])
+def test_both_front_pages_show_the_counter_template(page):
+    assert blocks(page, "yaml")[0] == read("environments/counter/forge.yaml")
+    assert blocks(page, "console")[0] == blocks("README.md", "console")[0]
