@@ -227,7 +227,9 @@ class FaultRun(ABC):
             outdated = (edited | code.files.keys()) - rounds.facts.jobs
             killed = self.will_kill(outdated) if outdated and rounds.system.traits.is_declared else set()
             restarted = edited & killed
-        restarted |= restarts_for_edits(code.files, killed, ignores_edits=self.flags.ignores_edits)
+        restarted |= restarts_for_edits(
+            code.files, killed, ignores_edits=self.flags.ignores_edits, command=rounds.command
+        )
         self.edited_code = {name: files for name, files in code.files.items() if name not in restarted}
         if code.unchecked:
             self.console.note(uptime_note(code.unchecked, time.time()))

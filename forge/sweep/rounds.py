@@ -140,19 +140,19 @@ class Rounds:
         if state is not None and state.suspension is not None:
             name = state.owner.environment
             with lab.locked(
-                name, "praxis-forge fault sweep", listener.note, cancel.is_set, if_suspended=True
+                name, f"praxis-forge fault {self.command}", listener.note, cancel.is_set, if_suspended=True
             ):
                 up.resume_if_suspended(lab, listener.note, cancel, options)
         prepared = up.plan(lab, lambda _: None, options)
         self.facts = find_facts(prepared)
         if self.facts.failed:
-            raise failed_services_error(self.facts.failed, self.edited_code().files)
+            raise failed_services_error(self.facts.failed, self.edited_code().files, self.command)
         self.kept_images = images_with_mounted_edits(prepared)
         if self.facts.exited or self.kept_images:
             self._leave_alone(self.facts.exited)
             options = replace(options, left_alone=self._runner.options.left_alone)
             prepared = up.plan(lab, lambda _: None, options)
-        admit(prepared, self.facts, self.lab)
+        admit(prepared, self.facts, self.lab, self.command)
         for service in self.facts.services:
             for source in set(writable_sources(service)) - self._mounts.keys():
                 self._mounts[source] = MountWatch(lab.root / source)

@@ -40,7 +40,9 @@ def failure_of(lifetime: Lifetime, record: Recorded, live: Observed | None) -> s
     return "has failed" if live.exit_code is None else f"exited with {live.exit_code}"
 
 
-def failed_services_error(failures: Mapping[str, str], edits: Mapping[str, Sequence[str]]) -> Unhealthy:
+def failed_services_error(
+    failures: Mapping[str, str], edits: Mapping[str, Sequence[str]], command: str = "sweep"
+) -> Unhealthy:
     """Return the error FG0940 for services that are down.
 
     It also lists edited code, so that the user can fix both at once and is not refused a second time.
@@ -51,16 +53,21 @@ def failed_services_error(failures: Mapping[str, str], edits: Mapping[str, Seque
         why += edit_lines(edits)
         hint += f" and {restart_command(edits)}"
     hint += (
-        ", and then sweep again. To sweep without a service, stop it with `praxis-forge service stop NAME`"
+        f", and then {command} again. To {command} without a service, "
+        "stop it with `praxis-forge service stop NAME`"
     )
     if _EXITED_WITH_0 in failures.values():
         hint += f"; {IF_A_JOB}"
-    what = "part of the lab is down, so the sweep did not begin"
+    what = f"part of the lab is down, so the {command} did not begin"
     return Unhealthy("FG0940", what, why="\n".join(why), hint=hint, changed=False)
 
 
 def restarts_for_edits(
-    edits: Mapping[str, Sequence[str]], killed: Collection[str], *, ignores_edits: bool
+    edits: Mapping[str, Sequence[str]],
+    killed: Collection[str],
+    *,
+    ignores_edits: bool,
+    command: str = "sweep",
 ) -> set[str]:
     """Return the services with edited code that a command restarts before its first fault.
 
@@ -74,20 +81,21 @@ def restarts_for_edits(
     if ignores_edits:
         return set()
     if stale := {name: files for name, files in edits.items() if name not in killed}:
-        raise edited_code_error(stale)
+        raise edited_code_error(stale, command)
     return set(edits)
 
 
-def edited_code_error(edits: Mapping[str, Sequence[str]]) -> Unhealthy:
+def edited_code_error(edits: Mapping[str, Sequence[str]], command: str = "sweep") -> Unhealthy:
     """Return the error FG0945, which refuses a sweep because services still run code from before an edit."""
     service = min(edits)
     hint = (
-        f"run {restart_command(edits)} and sweep again, or pass --ignore-edits to sweep the lab as it is. "
+        f"run {restart_command(edits)} and {command} again, "
+        f"or pass --ignore-edits to {command} the lab as it is. "
         f"To have Forge restart {service} after an edit, list its sources in forge.yaml, as in "
         "`restartOnChange: [src]`. If it reloads itself, write `restartOnChange: []`. "
         "If a program generates one of these files, list the sources too, or have git ignore that file: "
         "add it to .gitignore, and run `git rm --cached FILE` if it is tracked"
     )
     files = sorted(set(chain.from_iterable(edits.values())))
-    what = f"the lab has not loaded your edits of {first_few(files)}, so the sweep did not begin"
+    what = f"the lab has not loaded your edits of {first_few(files)}, so the {command} did not begin"
     return Unhealthy("FG0945", what, why="\n".join(edit_lines(edits)), hint=hint)

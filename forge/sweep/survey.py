@@ -139,7 +139,7 @@ def _older_data(prepared: PreparedPlan, facts: LabFacts) -> Iterator[str]:
             yield "what the lab's services already hold"
 
 
-def admit(prepared: PreparedPlan, facts: LabFacts, lab: Lab) -> None:
+def admit(prepared: PreparedPlan, facts: LabFacts, lab: Lab, command: str = "sweep") -> None:
     """Check that a sweep may apply this plan to bring the lab up, and raise UsageError if not.
 
     The code is FG0874 if the plan may destroy data. It is FG0843 if a service would write to a folder that
@@ -160,8 +160,8 @@ def admit(prepared: PreparedPlan, facts: LabFacts, lab: Lab) -> None:
         elif prepared.state and key in prepared.state.resources:
             risks += losses_by_step(lab, prepared.state.resources[key])
     if risks:
-        what = "the sweep does not run a job or apply an edit that may change older data"
-        hint = "if that is safe, run `praxis-forge up`, and then sweep again"
+        what = f"the {command} does not run a job or apply an edit that may change older data"
+        hint = f"if that is safe, run `praxis-forge up`, and then {command} again"
         raise UsageError("FG0874", what, why="\n".join(risks), hint=hint, changed=False)
 
 

@@ -10,6 +10,7 @@ from functools import partial
 
 from forge.api import Traffic
 from forge.api.call_watch import watch_calls
+from forge.api.faults import Injection
 from forge.api.observations import Request
 from forge.api.traffic import sender_of
 from forge.errors import ForgeError, ToolMissing, UsageError
@@ -34,6 +35,7 @@ REFUSALS = 2
 """Some clients recover once, and then never again."""
 _LONGEST_REFUSAL_S = 60.0
 """How long a refusal waits for a whole run of a slow `--command`. A longer one could cause failovers."""
+_HOST_IS_OUT_OF_REACH = "FG0990"
 _POLL_S = 0.2
 
 
@@ -125,15 +127,14 @@ class Drill:
         self._rounds.name_next_fault(f"refuse:{target.label}")
         # A run of a slow command must begin after the refusal, or the refusal would have to wait for two.
         began = time.time() if self._timing.is_serial else self._sender.resume()
-        injection = self._lab.fault.refuse(target.part.target, peers=target.peers)
+        injection, notes = self._inject(target)
         in_effect_at = self._sender.resume()
-        cut_short: list[str] = []
-        after = self._judge.outlast(injection, partial(self._hold, in_effect_at, cut_short), restarts=False)
+        after = self._judge.outlast(injection, partial(self._hold, in_effect_at, notes), restarts=False)
         self.problem = after.damage
 
         restarts = health.restart_counts(self._judge.last_status)
         restarted = [name for name, count in restarts.items() if count > restarts_before.get(name, count)]
-        result = result.with_notes(*cut_short)
+        result = result.with_notes(*notes)
         if not after.damage:
             services = self.graph.services_of(restarted)
             result = result.with_notes(
@@ -152,6 +153,20 @@ class Drill:
             recovered_after_s = max(result.recovered_after_s, late_s)
             result = replace(result, outcome=Outcome.RECOVERED, recovered_after_s=recovered_after_s)
         return result if self.problem else self._with_quiet_workers(result, began, after)
+
+    def _inject(self, target: Target) -> tuple[Injection, list[str]]:
+        """Make the target refuse its callers, and return the fault with a note on any that is spared."""
+        refuse = partial(self._lab.fault.refuse, target.part.target)
+        services = [peer for peer in target.peers if peer != HOST]
+        # Processes share this machine's ports, so a port cannot refuse one of them and serve the machine.
+        is_process = self._lab.runtime == "embedded"
+        try:
+            return refuse(peers=[*services, HOST] if is_process else target.peers), []
+        except UsageError as error:
+            if error.code != _HOST_IS_OUT_OF_REACH or not services:
+                raise
+            note = f"warning: the programs on this machine were not refused: {error.why or error.what}"
+            return refuse(peers=services), [note]
 
     def _hold(self, began: float, notes: list[str]) -> None:
         """Wait for `--hold`, and until one whole run of a command has met the refusal."""
