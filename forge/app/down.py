@@ -410,7 +410,11 @@ def _remove(
             from forge.app.faults.inject import restore_foreign_workloads
             from forge.app.faults.targets import FaultContext
 
-        restore_foreign_workloads(FaultContext(journal, host, adapters, listener.note, cancel), observed)
+        try:
+            restore_foreign_workloads(FaultContext(journal, host, adapters, listener.note, cancel), observed)
+        except ForgeError:
+            journal.end_operation("failed")
+            raise
     tools = ExecutorContext(
         host,
         adapters,

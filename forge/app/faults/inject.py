@@ -29,6 +29,7 @@ from forge.plan.faults import (
     TargetType,
     matching_faults,
 )
+from forge.plan.interfaces.clusters import NODE_IS_PAUSED
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Observed, Plan
@@ -180,7 +181,8 @@ def restore_foreign_workloads(context: FaultContext, observed: Mapping[Key, Obse
 
     A stopped or killed workload that the lab applied is about to be deleted, so it is not scaled up first. If
     a fault cannot be ended, this only prints a warning. For a workload that is scaled to zero, the warning
-    gives the former replica count, because the fault's record is about to be deleted.
+    gives the former replica count, because the fault's record is about to be deleted. A paused node
+    raises OperationFailed FG0796 instead, since the fault can be ended once that node continues.
     """
     state = context.state
     ours = {ref.uid for record in state.resources.values() for ref in record.objects}
@@ -194,6 +196,8 @@ def restore_foreign_workloads(context: FaultContext, observed: Mapping[Key, Obse
             applying = context.apply_context(fault.name)
             kind.restore(fault, RestoreContext(context.journal, links, applying, len(state.faults) > 1))
         except ForgeError as error:
+            if error.code == NODE_IS_PAUSED:
+                raise
             is_scaled_down = kind.ends_processes and not fault.pod
             what = (
                 f"scale {fault.name} back to {fault.replicas} replicas" if is_scaled_down else f"end {fault}"

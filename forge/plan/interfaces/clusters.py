@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Protocol
+from typing import Final, Protocol
 
 from forge.plan.facts import ClusterAddresses
 from forge.plan.interfaces.kube import Kube
@@ -23,6 +23,9 @@ from forge.plan.resources import (
     RoutesResource,
 )
 from forge.plan.values import Key, Observed, Owner, Recorded
+
+NODE_IS_PAUSED: Final = "FG0796"
+"""The code of the error for a fault that cannot be injected or undone on a paused node."""
 
 
 @dataclass(frozen=True, slots=True)

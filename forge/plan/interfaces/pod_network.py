@@ -55,7 +55,10 @@ class PodNetwork(Protocol):
         ...
 
     def remove(self, traffic: PodTraffic, *, keep_on: Collection[str] = ()) -> None:
-        """Remove a fault's rules from all running nodes but *keep_on*. Succeeds if there are none."""
+        """Remove a fault's rules from all running nodes but *keep_on*. Succeeds if there are none.
+
+        Raises OperationFailed FG0796 if a paused node still has them.
+        """
         ...
 
     def dropped_packets(self, traffic: PodTraffic) -> int | None:

@@ -8,10 +8,10 @@ from tests.forge.kit.forked_forge import ForkedForge
 from tests.kind import fixtures
 from tests.kind.image import TOOLBOX
 
-TWO_NODES = {
+TWO_WORKERS = {
     "kind": "Cluster",
     "apiVersion": "kind.x-k8s.io/v1alpha4",
-    "nodes": [{"role": "control-plane"}, {"role": "worker"}],
+    "nodes": [{"role": "control-plane"}, {"role": "worker"}, {"role": "worker"}],
 }
 
 
@@ -21,7 +21,8 @@ class UsersCluster:
         self.home = home
         self._kind = kind
         self.env = {**kind.env, "KUBECONFIG": str(home / "kubeconfig"), "XDG_STATE_HOME": str(home / "xdg")}
-        self.nodes = (f"{name}-control-plane", f"{name}-worker")
+        self.nodes = (f"{name}-control-plane", f"{name}-worker")  # most tests need only these
+        self.workers = (f"{name}-worker", f"{name}-worker2")
 
     def run(self, *argv, stdin=None, check=True):
         environ = {**os.environ, **self.env}
@@ -32,7 +33,7 @@ class UsersCluster:
     def create(self):
         fixtures.require_built_node("its toolbox image")
         flags = (f"--name={self.name}", f"--image={self._kind.node_image}", "--config=-", "--wait=5m")
-        self.run(self.env["FORGE_KIND"], "create", "cluster", *flags, stdin=json.dumps(TWO_NODES))
+        self.run(self.env["FORGE_KIND"], "create", "cluster", *flags, stdin=json.dumps(TWO_WORKERS))
 
     def delete(self):
         self.run(self.env["FORGE_KIND"], "delete", "cluster", f"--name={self.name}")

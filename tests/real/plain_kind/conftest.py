@@ -1,4 +1,4 @@
-"""The modules of this package share a cluster of two nodes that plain kind has made, as a user's would be."""
+"""The modules of this package share a cluster with two workers that plain kind has made, as a user's would be."""
 
 import pytest
 

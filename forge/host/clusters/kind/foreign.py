@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Sequence
 
-from forge.host.clusters.kind import nodes
+from forge.host.clusters.kind import nodes, recovery
 from forge.host.engine import Engine
 from forge.host.kube import kubeconfig
 from forge.plan.objects import Object
@@ -22,12 +22,14 @@ def prove_nodes(listed: Sequence[Object], open_engine: Callable[[str], Engine]) 
     """Return the engine and the name of the kind cluster whose containers are these Kubernetes nodes.
 
     A node's `providerID` names its container, but another machine may have a cluster of the same name. So
-    the node's machine id must also be the one inside that container. Only running nodes can be checked, and
-    at least one must run. A restart changes the id, so the result must not be cached.
+    the node's machine id must also be the one inside that container. At least one node must pass that check.
+    It skips a node whose container is stopped or deleted, or has not reported since a restart, which changes
+    the id. The result must not be cached.
 
     Raises NodesOutOfReach, or ToolMissing if the engine does not answer.
     """
     machine_ids = {}
+    reported_at = {}
     places = set()
     for node in listed:
         provider = _PROVIDER_ID.fullmatch((node.get("spec") or {}).get("providerID") or "")
@@ -37,26 +39,33 @@ def prove_nodes(listed: Sequence[Object], open_engine: Callable[[str], Engine]) 
         machine_ids[provider["container"]] = ((node.get("status") or {}).get("nodeInfo") or {}).get(
             "machineID"
         )
+        reported_at[provider["container"]] = recovery.last_heartbeat(node)
     if len(places) != 1:
         raise NodesOutOfReach("its nodes are not those of one kind cluster")
     ((runtime, cluster),) = places
     engine = open_engine(runtime)
     containers = {node.name: node for node in nodes.find(engine, cluster).get(cluster, ())}
 
-    def is_that_container(name: str) -> bool:
+    def is_that_container(name: str) -> bool | None:
+        """Return None if the node cannot be checked."""
         container = containers.get(name)
-        if container is None or not machine_ids[name]:
+        if container is None:
+            return None
+        if not machine_ids[name]:
             return False
-        if not container.running:  # no fault acts on a stopped node
+        if not container.running:
+            return None
+        if engine.exec(container.id, ("cat", "/etc/machine-id")).out.strip() == machine_ids[name]:
             return True
-        return bool(engine.exec(container.id, ("cat", "/etc/machine-id")).out.strip() == machine_ids[name])
+        return None if 0 < reported_at[name] < container.started_at else False
 
-    for name, is_proven in zip(
-        machine_ids, parallel_map(is_that_container, list(machine_ids), 8), strict=True
-    ):
-        if not is_proven:
+    proofs = dict(zip(machine_ids, parallel_map(is_that_container, list(machine_ids), 8), strict=True))
+    is_any_proven = any(proofs.values())
+    for name, is_proven in proofs.items():
+        is_stopped = name in containers and not containers[name].running
+        if is_proven is False or not (is_any_proven or is_stopped):
             raise NodesOutOfReach(f"its node {name} is not a container of the engine at {engine.endpoint}")
-    if not any(containers[name].running for name in machine_ids):
+    if not is_any_proven:
         raise NodesOutOfReach(f"none of its nodes runs on the engine at {engine.endpoint}")
     return engine, cluster
 

@@ -13,6 +13,7 @@ from itertools import product
 
 from forge.errors import OperationFailed
 from forge.host.clusters.kind import nodes
+from forge.host.clusters.kind.paused import require_none_paused
 from forge.host.engine import Engine
 
 # The mangle table sees a packet before kube-proxy translates or accepts it.
@@ -70,9 +71,12 @@ def has_dropped_packets(engine: Engine, cluster: str) -> bool:
 def set_partitioned(engine: Engine, cluster: str, *, partitioned: bool) -> None:
     """Partition or reconnect a cluster, with firewall rules on each of its running nodes.
 
-    Raises OperationFailed FG0789.
+    Raises OperationFailed FG0789, or FG0796 if a paused node may still have the rules.
     """
-    running = [node for node in nodes.find(engine, cluster).get(cluster, ()) if node.running]
+    present = nodes.find(engine, cluster).get(cluster, ())
+    if not partitioned:
+        require_none_paused(engine, present, f"cannot reconnect cluster {cluster}")
+    running = [node for node in present if node.running]
     found = engine.inspect_containers([node.id for node in running])
     families = [("-4", "iptables", *(c.address for c in found if c.address))]
     if ipv6 := [n.global_ipv6_address for c in found for n in c.networks.values() if n.global_ipv6_address]:

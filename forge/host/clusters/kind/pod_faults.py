@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from forge.errors import OperationFailed
 from forge.host.clusters.kind import nodes
+from forge.host.clusters.kind.paused import require_none_paused
 from forge.host.engine import Engine
 
 # Each script takes containerd filters as arguments. A container may exit at any moment, so success is
@@ -76,6 +77,8 @@ def _run_on_nodes(engine: Engine, cluster: str, pods: Mapping[str, str], action:
         ]
     for future in futures:
         future.result()
+    needed = [node for node in present if node.name in pods.values()]
+    require_none_paused(engine, needed, f"cannot {action} pod containers in cluster {cluster}")
 
 
 def _run(engine: Engine, node: nodes.Node, uids: Collection[str], action: str) -> None:

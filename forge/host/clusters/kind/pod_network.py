@@ -11,6 +11,7 @@ from contextlib import closing
 
 from forge.errors import OperationFailed
 from forge.host.clusters.kind import nodes
+from forge.host.clusters.kind.paused import require_none_paused
 from forge.host.clusters.kind.pod_sockets import ClusterSockets, NodeSockets
 from forge.host.engine import Engine, EngineError
 from forge.host.links.resets import Resets
@@ -46,12 +47,13 @@ class KindPodNetwork:
     def __init__(self, engine: Engine, cluster: str) -> None:
         self._engine = engine
         present = nodes.find(engine, cluster).get(cluster, ())
+        self._present = present
         self._nodes = {
             node.name: node for node in present if node.running and node.role != "external-load-balancer"
         }
 
     def node_runs(self) -> dict[str, str]:
-        return {name: f"{node.id} {node.started_at}" for name, node in self._nodes.items()}
+        return {name: _run_token(node) for name, node in self._nodes.items()}
 
     def inspect(self, traffic: PodTraffic) -> dict[str, NodeRoutes]:
         found = parallel_map(lambda node: self._inspect_node(traffic, node), traffic.nodes, _WORKERS)
@@ -121,6 +123,8 @@ class KindPodNetwork:
         )
         others = [node for node in self._nodes if node not in keep_on]
         parallel_map(lambda node: self._run(node, script), others, _WORKERS)
+        with_rules = [node for node in self._present if (node.name, _run_token(node)) in traffic.node_runs]
+        require_none_paused(self._engine, with_rules, f"cannot remove the firewall rules of {traffic.target}")
 
     def dropped_packets(self, traffic: PodTraffic) -> int | None:
         if not self._nodes.keys() >= set(traffic.nodes):
@@ -150,6 +154,10 @@ def _rules(traffic: PodTraffic, node: str, routes: Mapping[str, PodRoute], *, fo
     if traffic.refuses:
         return pod_refusal.rules(traffic, routes, for_ipv6=for_ipv6)
     return rules(traffic, routes, for_ipv6=for_ipv6) + webhook_rules(traffic, node, for_ipv6=for_ipv6)
+
+
+def _run_token(node: nodes.Node) -> str:
+    return f"{node.id} {node.started_at}"
 
 
 def _addresses_on(node: str, traffic: PodTraffic) -> list[str]:

@@ -70,6 +70,11 @@ def unready_since(objects: Sequence[Object], since: float) -> str:
     return ""
 
 
+def last_heartbeat(node: Object) -> float:
+    """Return the Unix time at which a node's kubelet last reported its status, or 0."""
+    return _seconds(_ready(node).get("lastHeartbeatTime")) if node.get("status") else 0.0
+
+
 def ready_pods(pods: Sequence[Object]) -> list[Object]:
     return [pod for pod in _running(pods) if _ready(pod).get("status") == "True"]
 
