@@ -84,12 +84,17 @@ class Traffic:
     """The effect of a network fault on the traffic between its target and the target's peers.
 
     It applies in addition to any declared links. A `refuse` fault impairs no packets, and so has no paths.
+
+    Attributes:
+        is_held_at_target: True for a partition whose target also drops what it receives. It then holds when
+            a peer's container restarts, and so loses its own rules.
     """
 
     target: Key
     peers: tuple[Key, ...]
     direction: Direction
     impairment: Impairment
+    is_held_at_target: bool = False
 
     @property
     def ends(self) -> tuple[Key, ...]:

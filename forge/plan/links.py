@@ -7,7 +7,7 @@ from forge.yaml, so a fault never applies an edit that `up` has not applied.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import astuple, dataclass, field, replace
 from typing import Final
 
@@ -22,12 +22,19 @@ NETEM: Final = "sch_netem"
 MODULES: Final = (NETEM, "sch_htb", "cls_u32", "ifb", "sch_ingress", "act_mirred")
 """The kernel modules that links and network faults need on a container engine.
 
-The last three serve only the traffic from a service to a cluster, and from this machine to a service.
+The last three act on what a container receives: a node from a service, or a service from this machine.
 """
+INBOUND_MODULES: Final = MODULES[3:]
 MODULES_FIX: Final = (
     "install them, as with linux-modules-extra on Ubuntu or kernel-modules-extra on Fedora, "
     f"and load them with `sudo modprobe -a {' '.join(MODULES)}`; or run a lab with --runtime embedded"
 )
+
+OTHERS: Final = Key("service", "*")
+"""A placeholder peer of a network fault in an attachment, which stands for every unlisted container.
+
+Examples are the containers of `compose run`, and those of other projects on the same network.
+"""
 
 Paths = Mapping[tuple[Key, Key], Impairment]
 """A map from (sender, receiver) to the delay, loss and rate limit of the traffic in that direction.
@@ -65,12 +72,15 @@ class Topology:
         names: The engine's names for the lab's network, clusters and services.
         to_all_others: For each target of a fault that names no peer, the impairment of the packets that it
             sends. In an attachment, that also covers packets to containers that Forge does not know.
+        held: The (target, peer) pairs whose partition the target's own rules enforce in both directions. The
+            peer is a service, or OTHERS if the fault names none.
     """
 
     paths: Paths
     names: Mapping[Key, str]
     to_all_others: Mapping[Key, Impairment] = field(default_factory=dict)
     refusals: tuple[Refusal, ...] = ()
+    held: frozenset[tuple[Key, Key]] = frozenset()
 
     @property
     def ends(self) -> set[Key]:
@@ -97,7 +107,15 @@ def topology(records: Mapping[Key, Recorded], faults: Iterable[Fault]) -> Topolo
         elif traffic and not fault.has_named_peers and traffic.direction is not Direction.IN:
             to_all_others[traffic.target] = to_all_others.get(traffic.target, CLEAR).then(traffic.impairment)
     names = {key: record.name for key, record in records.items() if key.kind in (*END_KINDS, "network")}
-    return Topology(paths, names, to_all_others, tuple(refusals))
+    return Topology(paths, names, to_all_others, tuple(refusals), frozenset(_held_pairs(faults)))
+
+
+def _held_pairs(faults: Iterable[Fault]) -> Iterator[tuple[Key, Key]]:
+    for fault in faults:
+        traffic = fault.traffic
+        if traffic and traffic.is_held_at_target:
+            peers = traffic.peers if fault.has_named_peers else (*traffic.peers, OTHERS)
+            yield from ((traffic.target, peer) for peer in peers if peer.kind == "service")
 
 
 def ends_of(link: LinkResource) -> tuple[Key, Key]:
@@ -145,7 +163,7 @@ def needed_modules(paths: Paths) -> set[str]:
         needed.add(NETEM)
     for sender, receiver in paths:
         if sender == HOST or (sender.kind, receiver.kind) == ("service", "cluster"):
-            needed.update(MODULES[3:])
+            needed.update(INBOUND_MODULES)
     return needed
 
 

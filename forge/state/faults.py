@@ -39,12 +39,16 @@ def _traffic_json(traffic: Traffic) -> dict[str, Any]:
         "peers": list(map(str, traffic.peers)),
         "direction": traffic.direction.value,
         "impairment": list(astuple(traffic.impairment)),
+        **({"heldAtTarget": True} if traffic.is_held_at_target else {}),
     }
 
 
 def _traffic(value: Mapping[str, Any]) -> Traffic:
     target, *peers = (Key.parse(str(end)) for end in (value["target"], *value["peers"]))
-    return Traffic(target, tuple(peers), Direction(value["direction"]), links.impairment(value["impairment"]))
+    impairment = links.impairment(value["impairment"])
+    return Traffic(
+        target, tuple(peers), Direction(value["direction"]), impairment, bool(value.get("heldAtTarget"))
+    )
 
 
 def parse_fault(value: Mapping[str, Any]) -> Fault:

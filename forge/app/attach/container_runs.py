@@ -48,7 +48,8 @@ def lapse(fault: Fault, containers: Mapping[Key, ContainerInfo]) -> str:
         return f"{key} was started again {by_whom}"
     if fault.mode is FaultMode.PAUSE and not container.is_up:
         return f"{key} was stopped outside Forge"
-    if fault.traffic and fault.traffic.paths and not fault.has_named_peers:
+    needs_rules_in_peers = fault.traffic and fault.traffic.paths and not fault.traffic.is_held_at_target
+    if fault.traffic and needs_rules_in_peers and not fault.has_named_peers:
         for other_key, other in containers.items():
             shares_a_network = not other.networks.keys().isdisjoint(container.networks)
             if other.is_up and shares_a_network and other_key not in fault.traffic.ends:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from forge.app.faults.targets import FaultContext
 from forge.errors import UsageError
@@ -73,7 +73,7 @@ def network_fault(how: FaultMode, traffic: Traffic, ends: Sequence[Key], at: flo
         raise refused(how, f"the lab network has nothing besides {target}", hint)
     mode = how if traffic.direction is Direction.BOTH else f"{how}-{traffic.direction}"
     parts = (mode, short_name(target, ends), ",".join(short_name(peer, ends) for peer in peers))
-    complete = Traffic(target, peers or possible, traffic.direction, traffic.impairment)
+    complete = replace(traffic, peers=peers or possible)
     return Fault(":".join(filter(None, parts)), how, at, traffic=complete)
 
 

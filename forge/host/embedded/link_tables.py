@@ -53,6 +53,9 @@ class EmbeddedLinks:
     def prepare_host(self, wanted: Topology, service: Key, *, is_cut: bool) -> list[str]:  # noqa: ARG002 - the supervisor uses service names
         return host_peer.prepare(SupervisorClient(self._supervisor.folder), service, is_cut=is_cut)
 
+    def should_hold_at_target(self, wanted: Topology, target: Key) -> bool:  # noqa: ARG002 - the relays outlast a restart
+        return False
+
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:  # noqa: ARG002 - everything is rewritten
         clusters = embedded_faults.embedded_clusters(self._state_dir)
         texts = {name: json.dumps(self._peers(Key("cluster", name), wanted)) for name in clusters}

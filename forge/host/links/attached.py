@@ -13,15 +13,9 @@ from forge.host.links.addresses import network_addresses
 from forge.host.links.applied import Applied
 from forge.host.links.containers import ContainerLinks, Member, classes_of
 from forge.host.links.refusals import Containers
-from forge.plan.impairment import Impairment
-from forge.plan.links import Paths, Topology
+from forge.plan.impairment import CUT, Impairment
+from forge.plan.links import OTHERS, Paths, Topology
 from forge.plan.values import Key
-
-_OTHERS = Key("service", "*")
-"""A placeholder peer for a network fault's `tc` rules, which stands for every unlisted container.
-
-Examples are the containers of `compose run`, and those of other projects on the same network.
-"""
 
 
 class AttachedLinks(ContainerLinks):
@@ -38,7 +32,7 @@ class AttachedLinks(ContainerLinks):
         self._project = containers
 
     def has_met_traffic(self, wanted: Topology, paths: Paths, since: float) -> bool:
-        to_others = {(sender, _OTHERS): how for (sender, _), how in paths.items()}
+        to_others = {(sender, OTHERS): how for (sender, _), how in paths.items()}
         return super().has_met_traffic(wanted, {**paths, **to_others}, since)
 
     def _containers(self, wanted: Topology) -> Containers:  # noqa: ARG002 - Compose's labels say which they are
@@ -50,10 +44,15 @@ class AttachedLinks(ContainerLinks):
         members = []
         for key, container in running.items():
             applied = known.get(container.name, Applied())
-            interfaces = {peer: list(_shared_interfaces(other, container)) for peer, other in running.items()}
+            is_isolated = (key, OTHERS) in wanted.held
+            # The catch-all classes alone isolate a container, and also cover a peer that changes its address.
+            peers = {} if is_isolated else running
+            interfaces = {peer: list(_shared_interfaces(other, container)) for peer, other in peers.items()}
             classes = classes_of(key, container, wanted, interfaces, applied)
             if key in wanted.to_all_others:
-                classes += (_class_of_others(container, wanted.to_all_others[key]),)
+                classes += (_class_of_others(tc.OUT, container, wanted.to_all_others[key]),)
+            if is_isolated:
+                classes += (_class_of_others(tc.IN, container, CUT),)
             members.append(Member(key, container, applied, classes))
         return members
 
@@ -67,7 +66,7 @@ def _shared_interfaces(peer: ContainerInfo, own: ContainerInfo) -> Iterator[tc.I
             yield tc.Interface(ipv4=network.ip_address or "", ipv6=network.global_ipv6_address or "")
 
 
-def _class_of_others(container: ContainerInfo, how: Impairment) -> tc.TrafficClass:
+def _class_of_others(device: str, container: ContainerInfo, how: Impairment) -> tc.TrafficClass:
     """Return a `tc` traffic class for every address in the container's networks except the gateways.
 
     The gateways are left out because this machine's requests come from them.
@@ -76,4 +75,4 @@ def _class_of_others(container: ContainerInfo, how: Impairment) -> tc.TrafficCla
     for one in network_addresses(container):
         others = one.subnet.address_exclude(ip_network(one.gateway))  # type: ignore[arg-type]  # one family
         ranges += map(str, sorted(others))
-    return tc.last_class(_OTHERS, ranges, how)
+    return tc.last_class(device, OTHERS, ranges, how)

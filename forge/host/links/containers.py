@@ -27,7 +27,7 @@ from forge.host.links.refusals import ContainerRefusals, Containers
 from forge.host.links.watch_lock import watching
 from forge.plan.faults import HOST
 from forge.plan.interfaces.calls import CallWatch
-from forge.plan.links import END_KINDS, Paths, Refusal, Topology
+from forge.plan.links import END_KINDS, INBOUND_MODULES, Paths, Refusal, Topology
 from forge.plan.values import Key
 
 
@@ -76,6 +76,13 @@ class ContainerLinks:
         running = (one for end, one in self._containers(wanted) if end == service and one.is_up)
         host_peer.require_local_bridge(self._engine, service, next(running, None))
 
+    def should_hold_at_target(self, wanted: Topology, target: Key) -> bool:
+        others = [one for end, one in self._containers(wanted) if end.kind == "service" and end != target]
+        if all(one.restart_policy == "no" for one in others):
+            return False
+        missing = kernel.missing_modules(self._engine, [self._image()])
+        return missing is not None and missing.isdisjoint(INBOUND_MODULES)
+
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:
         containers = self._containers(wanted)
         self._apply_classes(self._members(wanted, containers), verify)
@@ -106,9 +113,13 @@ class ContainerLinks:
             name = member.container.name
             lost = f"{name} has no rules for it" if member.run != member.applied.run else ""
             for tc_class in member.classes:
+                peer = Key.parse(tc_class.peer)
+                # The peer's own rules cut this pair both ways, so this container may restart without its.
+                if (peer, member.end) in wanted.held and (member.end, peer) not in wanted.held:
+                    continue
                 if not is_intact or not any(_covers(old, tc_class) for old in member.applied.classes):
                     why = f"the tc rules of {name} {'are out of date' if is_intact else 'were changed'}"
-                    found[frozenset((member.end, Key.parse(tc_class.peer)))] = lost or why
+                    found[frozenset((member.end, peer))] = lost or why
         return found
 
     def has_met_traffic(self, wanted: Topology, paths: Paths, since: float) -> bool:  # noqa: ARG002 - a queue counts from its creation
@@ -251,7 +262,8 @@ def classes_of(
     """
     if HOST in wanted.ends:
         interfaces = {**interfaces, HOST: host_peer.interfaces(container)}
-    return tc.classes(end, wanted.paths, interfaces, applied.classes)
+    senders = [peer for target, peer in wanted.held if target == end]
+    return tc.classes(end, wanted.paths, interfaces, applied.classes, also_from=senders)
 
 
 def _interface(container: ContainerInfo, network: str) -> tc.Interface:

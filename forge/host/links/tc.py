@@ -6,7 +6,7 @@ Other packets pass HTB unclassified.
     node to node         on the sender, by the receiver's MAC address
     node to service      on the node, by the service's address
     service to node      on the node too, through an ifb device; the service needs no tc, and may restart
-    service to service   on the sender, by the receiver's address
+    service to service   on the sender, by the receiver's address; a partition may also act on the receiver
     service and `host`   on the service in both directions, by this machine's addresses
 
 The MAC address is that of the next hop. It therefore covers load-balancer addresses, routed pod and Service
@@ -16,7 +16,7 @@ ranges, tunnels and IPv6, and a packet that passes a gateway node of its own clu
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import count
 from typing import Final
@@ -78,27 +78,33 @@ class TrafficClass:
 
 
 def classes(
-    own: Key, paths: Paths, interfaces: Mapping[Key, Sequence[Interface]], before: Sequence[TrafficClass] = ()
+    own: Key,
+    paths: Paths,
+    interfaces: Mapping[Key, Sequence[Interface]],
+    before: Sequence[TrafficClass] = (),
+    also_from: Collection[Key] = (),
 ) -> tuple[TrafficClass, ...]:
     """Return the `tc` traffic classes that a container of the cluster or service *own* needs.
 
     Classes that it had *before* keep their numbers. A peer whose addresses are unknown gets no class.
+    *also_from* are the services whose packets it impairs as they arrive, although their senders do so too.
     """
     numbers = {(tc_class.device, tc_class.peer): tc_class.number for tc_class in before}
     taken = set(numbers.values())
     free = (number for number in count(1) if number not in taken)
     return tuple(
         replace(tc_class, number=numbers.get((tc_class.device, tc_class.peer)) or next(free))
-        for tc_class in _classes(own, paths, interfaces)
+        for tc_class in _classes(own, paths, interfaces, also_from)
         if tc_class.ipv4 or tc_class.ipv6
     )
 
 
-def last_class(peer: Key, ranges: Sequence[str], how: Impairment) -> TrafficClass:
-    """Return the catch-all `tc` class, which impairs the packets to *ranges* that match no other class."""
-    ipv4 = tuple(f"ip dst {one}" for one in ranges if ":" not in one)
-    ipv6 = tuple(f"ip6 dst {one}" for one in ranges if ":" in one)
-    return TrafficClass(OUT, str(peer), ipv4, ipv6, _queue(how), _LAST_NUMBER)
+def last_class(device: str, peer: Key, ranges: Sequence[str], how: Impairment) -> TrafficClass:
+    """Return a device's catch-all `tc` class, for the packets to or from *ranges* that match no other."""
+    side = "dst" if device == OUT else "src"
+    ipv4 = tuple(f"ip {side} {one}" for one in ranges if ":" not in one)
+    ipv6 = tuple(f"ip6 {side} {one}" for one in ranges if ":" in one)
+    return TrafficClass(device, str(peer), ipv4, ipv6, _queue(how), _LAST_NUMBER)
 
 
 def on_every_interface(script: str) -> str:
@@ -119,14 +125,18 @@ def on_every_interface(script: str) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def _classes(own: Key, paths: Paths, interfaces: Mapping[Key, Sequence[Interface]]) -> Iterator[TrafficClass]:
+def _classes(
+    own: Key, paths: Paths, interfaces: Mapping[Key, Sequence[Interface]], also_from: Collection[Key]
+) -> Iterator[TrafficClass]:
     for (sender, receiver), how in sorted(paths.items()):
         if sender == own and (receiver.kind == "service" or receiver == HOST):
             yield _by_address(OUT, receiver, interfaces.get(receiver, ()), how)
         elif sender == own and own.kind == "cluster":
             macs = tuple(f"ether dst {one.mac}" for one in interfaces.get(receiver, ()) if one.mac)
             yield TrafficClass(OUT, str(receiver), macs, macs, _queue(how))
-        elif receiver == own and (sender == HOST or (sender.kind, own.kind) == ("service", "cluster")):
+        elif receiver == own and (
+            sender in (HOST, *also_from) or (sender.kind, own.kind) == ("service", "cluster")
+        ):
             yield _by_address(IN, sender, interfaces.get(sender, ()), how)
 
 

@@ -29,6 +29,13 @@ class Links(Protocol):
         """
         ...
 
+    def should_hold_at_target(self, wanted: Topology, target: Key) -> bool:
+        """Whether a service that is partitioned both ways should also drop what it receives.
+
+        It should if another service may lose its rules by restarting, and the kernel has the means.
+        """
+        ...
+
     def apply(self, wanted: Topology, verify: Collection[Key]) -> None:
         """Set the delay, loss, partitions and refusals of the running clusters and services to *wanted*.
 

@@ -109,6 +109,32 @@ def test_a_peer_that_is_down_when_the_fault_begins_is_refused_once_it_is_back(pr
     lab.fault.restore()
 
 
+def test_a_partition_holds_both_ways_when_a_client_restarts_at_another_address(project, lab):
+    def received_datagrams():
+        counts = project.shell("db-1", "grep Udp: /proc/net/snmp").splitlines()[1].split()
+        return int(counts[2])  # those for a closed port
+
+    def send_datagram():
+        (address,) = project.addresses("db-1")
+        project.shell("worker-1", f"timeout 1 nslookup name {address} || true")
+
+    (address,) = project.addresses("worker-1")
+    project.compose("stop", "first")  # which frees a lower address
+    project("fault", "partition", "db")
+    project.compose("restart", "--no-deps", "worker")
+    assert project.addresses("worker-1") != [address]
+    before = received_datagrams()
+    send_datagram()
+    assert (received_datagrams(), project.reaches("worker-1", "db-1")) == (before, {False})
+    assert project.lapses() == [None]
+    lab.fault.restore()
+    send_datagram()
+    assert received_datagrams() > before
+    project.compose("stop", "worker")
+    project.compose("start", "first")
+    project.compose("start", "worker")
+
+
 def test_a_restart_of_the_target_is_a_lapse(project, lab):
     project("fault", "refuse", "web")
     assert project.reaches("db-1", "web-1") == {False}

@@ -347,6 +347,9 @@ class FakeLinks:
     def prepare_host(self, wanted, service, *, is_cut):
         return []
 
+    def should_hold_at_target(self, wanted, target):
+        return False
+
     def apply(self, wanted, verify):
         self.fleet.began("apply_links")
         self.fleet.paths = dict(wanted.paths)

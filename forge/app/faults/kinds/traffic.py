@@ -27,9 +27,9 @@ from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.app.reconcile.executor import retry_transient
 from forge.app.reconcile.link_sync import LinkSync, unsupported_paths
-from forge.plan.faults import HOST, Fault, FaultMode, TargetType, Traffic
+from forge.plan.faults import HOST, Direction, Fault, FaultMode, TargetType, Traffic
 from forge.plan.impairment import CUT, Impairment
-from forge.plan.links import topology
+from forge.plan.links import OTHERS, topology
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Key
 from forge.spec.links import MAX_DELAY_S
@@ -67,6 +67,7 @@ class TrafficFault(FaultKind):
             if why := context.system.why_no_network_fault(target, [one for one in peers if one != HOST]):
                 raise refused(self.mode, why)
             traffic = Traffic(target, tuple(peers), options.direction, impairment)
+            traffic = replace(traffic, is_held_at_target=_should_hold_at_target(context, traffic))
             new.append(network_fault(self.mode, traffic, ends, now()))
         _prepare_links(context, request, new)
         if HOST in peers:
@@ -84,7 +85,12 @@ class TrafficFault(FaultKind):
         context.links.end(fault)
 
     def lapse(self, fault: Fault, lab: LabView) -> str:
-        for pair in fault.traffic.paths if fault.traffic else ():
+        if fault.traffic is None:
+            return ""
+        pairs = list(fault.traffic.paths)
+        if fault.traffic.is_held_at_target:
+            pairs.append((fault.traffic.target, OTHERS))
+        for pair in pairs:
             if frozenset(pair) in lab.link_drift:
                 return lab.link_drift[frozenset(pair)]
         return ""
@@ -112,6 +118,15 @@ class TrafficFault(FaultKind):
     def has_met_traffic(self, fault: Fault, lab: LabView) -> bool:
         paths = fault.traffic.paths if fault.traffic else {}
         return lab.adapters.links.has_met_traffic(lab.topology, paths, fault.at)
+
+
+def _should_hold_at_target(context: FaultContext, traffic: Traffic) -> bool:
+    is_whole_cut = traffic.impairment.is_cut and traffic.direction is Direction.BOTH
+    has_service_peers = not traffic.peers or any(peer.kind == "service" for peer in traffic.peers)
+    if not (is_whole_cut and has_service_peers and traffic.target.kind == "service"):
+        return False
+    wanted = topology(context.state.resources, context.state.faults)
+    return context.adapters.links.should_hold_at_target(wanted, traffic.target)
 
 
 def _prepare_host(context: FaultContext, targets: list[Key], impairment: Impairment) -> None:
