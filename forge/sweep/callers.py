@@ -115,7 +115,11 @@ def call_graph(parts: Sequence[Part], first: CallSnapshot, last: CallSnapshot) -
         listens_there_too = call.port in last.listening.get(call.caller, ())
         if is_lasting and caller and _are_members(caller, by_name[call.callee], listens_there_too):
             members.update((call.caller, call.callee))
-    unobserved = {name: why for name, why in last.unobserved.items() if name in by_name}
+    unobserved = {}
+    for name in by_name:
+        cluster = name.partition("/")[0]
+        if why := last.unobserved.get(name) or last.unobserved.get(cluster):
+            unobserved[name] = why
     return CallGraph(by_name, frozenset(calls), frozenset(members), unobserved)
 
 

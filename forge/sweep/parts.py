@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 
 from forge.app.faults.workloads import replicas
 from forge.plan.faults import KINDS
 from forge.spec.procfile import runs_a_server
 from forge.spec.services import Service
+from forge.stack.pod_containers import workload_of
 from forge.sweep.callers import Part
 from forge.sweep.workloads import Workload, loss_with_pod, pod_spec
 
@@ -44,16 +46,17 @@ def part_of_service(service: Service, replica_of: str, command: Sequence[str], t
 def part_of_workload(workload: Workload, *, may_replace_pods: bool) -> Part:
     manifest = workload.manifest
     first, *_ = pod_spec(manifest)["containers"]
-    if workload.target.kind not in (*KINDS, "DaemonSet"):
-        why_no_restart = "no workload would replace this pod"
+    if workload.target.kind not in KINDS:
+        why_no_restart = "no Deployment or StatefulSet would replace this pod"
     elif not may_replace_pods:
         why_no_restart = "Forge did not create its cluster, which others may use"
     else:
         why_no_restart = loss_with_pod(manifest)
     name = str(workload.target)
+    kind, owner = workload_of(manifest)
     return Part(
         name,
-        name,
+        str(replace(workload.target, kind=kind, name=owner)) if kind == "DaemonSet" else name,
         program=first.get("image", ""),
         script=script_of([*(first.get("command") or ()), *(first.get("args") or ())]),
         is_replicated_store=workload.target.kind == "StatefulSet" and replicas(manifest) > 1,

@@ -37,7 +37,6 @@ from forge.plan.lifetimes import completed_services
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Phase, Plan
 from forge.spec.lifetime import Lifetime
-from forge.stack.pod_containers import workload_of
 from forge.sweep import discard
 from forge.sweep.callers import Part
 from forge.sweep.error_lines import ServiceLog
@@ -50,7 +49,6 @@ from forge.sweep.workloads import (
     lasting_volumes,
     list_items,
     lone_pods,
-    namespaces_of,
     pod_restarts,
     running_workloads,
     setup_obstacles,
@@ -300,14 +298,14 @@ class Rounds:
                     part_of_service(service, replica_of.get(name, name), facts.commands[name], tmpfs)
                 )
         items = list_items(self.lab) if self.lab.spec().clusters else ()
-        workloads = running_workloads(self.lab, items)
+        # A fault cannot be aimed at a DaemonSet, so its pods stand for it.
+        workloads = [one for one in running_workloads(self.lab, items) if one.target.kind != "DaemonSet"]
         for cluster in (item for item in items if item.kind == "cluster"):
-            pods = lone_pods(self.lab, cluster, namespaces_of(cluster, items))
-            workloads += [pod for pod in pods if workload_of(pod.manifest)[0] != "DaemonSet"]
-        for workload in workloads:
-            is_ours = workload.is_in_own_cluster or self.system.traits.kills_on_nodes
-            self._targets[str(workload.target)] = workload.target
-            found.append(part_of_workload(workload, may_replace_pods=is_ours))
+            is_shared = not (cluster.on_lab_network or self.system.traits.kills_on_nodes)
+            own = [one for one in workloads if one.target.cluster == cluster.name]
+            for workload in (*own, *lone_pods(self.lab, cluster, items, is_shared=is_shared)):
+                self._targets[str(workload.target)] = workload.target
+                found.append(part_of_workload(workload, may_replace_pods=not is_shared))
         return found
 
     def restart_parts(self, names: Sequence[str]) -> Collection[str]:

@@ -26,7 +26,6 @@ from forge.sweep.workloads import (
     loss_when_scaled_down,
     loss_with_memory,
     loss_with_pod,
-    namespaces_of,
     pod_spec,
     running_workloads,
 )
@@ -72,7 +71,8 @@ def list_experiments(
             continue
         own = [workload for workload in workloads if workload.target.cluster == cluster.name]
         is_reachable = cluster.on_lab_network or has_nodes(cluster.name)
-        for workload in (*own, *lone_pods(lab, cluster, namespaces_of(cluster, items))):
+        is_shared = not (cluster.on_lab_network or traits.kills_on_nodes)
+        for workload in (*own, *lone_pods(lab, cluster, items, is_shared=is_shared)):
             experiments += _of_workload(workload, has_nodes=is_reachable, is_users_own=traits.kills_on_nodes)
             if is_reachable and (lab.runtime != "embedded" or not cluster.on_lab_network):
                 experiments += _partitions_of_members(workload)

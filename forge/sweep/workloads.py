@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import datetime
@@ -67,24 +67,27 @@ def running_workloads(lab: Lab, items: Sequence[Item]) -> list[Workload]:
     return found
 
 
-def lone_pods(lab: Lab, cluster: Item, namespaces: Collection[str]) -> list[Workload]:
-    """List a cluster's running pods that no Deployment, StatefulSet or Job owns, as an operator's."""
+def lone_pods(lab: Lab, cluster: Item, items: Sequence[Item], *, is_shared: bool) -> list[Workload]:
+    """List a cluster's running pods that no Deployment, StatefulSet or Job owns, such as an operator's.
+
+    In a cluster that others may use too, only the namespaces of the lab's *items* are searched.
+    """
+    if is_shared:
+        namespaces = {
+            item.id.split("/")[1] for item in items if item.parent == cluster.id and not item.system
+        }
+    else:
+        namespaces = {one["metadata"]["name"] for one in lab.objects(cluster.name, "namespaces")}
     found = []
-    for namespace in sorted(set(namespaces).difference(SYSTEM_NAMESPACES)):
+    for namespace in sorted(namespaces.difference(SYSTEM_NAMESPACES)):
         for pod in lab.objects(cluster.name, "pods", namespace=namespace):
             kind, _ = workload_of(pod)
             is_running = (pod.get("status") or {}).get("phase") == "Running"
             if is_running and kind not in (*KINDS, "Job", "Node"):
-                target = FaultTarget(
-                    TargetType.WORKLOAD, pod["metadata"]["name"], cluster.name, POD, namespace
-                )
+                name = pod["metadata"]["name"]
+                target = FaultTarget(TargetType.WORKLOAD, name, cluster.name, POD, namespace)
                 found.append(Workload(target, pod, cluster.on_lab_network))
     return found
-
-
-def namespaces_of(cluster: Item, items: Sequence[Item]) -> set[str]:
-    """Return the namespaces in which a cluster has objects of the user's."""
-    return {item.id.split("/")[1] for item in items if item.parent == cluster.id and not item.system}
 
 
 def pod_restarts(lab: Lab, workload: WorkloadStatus) -> list[Restart]:

@@ -51,3 +51,8 @@ def test_a_program_on_this_machine_that_keeps_a_connection_is_a_caller():
 def test_an_unknown_name_is_refused(name):
     with pytest.raises(UsageError, match="FG0780"):
         choose_targets(SHOP, [name], [])
+
+
+def test_a_cluster_that_cannot_be_observed_is_the_reason_for_its_workloads():
+    calls = graph("", part("dev/default/deployment/web"), unobserved={"dev": "it is an embedded cluster"})
+    assert "embedded cluster" in choose_targets(calls, [], [])[1]["dev/default/deployment/web"]
