@@ -74,6 +74,11 @@ def target_of(workload: WorkloadStatus) -> str:
     return f"{workload.cluster}/{ref.namespace}/{ref.kind.lower()}/{ref.name}"
 
 
+def completed_services(status: LabStatus) -> set[str]:
+    rows = [row for row in status.rows if row.key.kind == "service"]
+    return {row.key.name for row in rows if row.live is not None and row.live.phase is Phase.COMPLETED}
+
+
 def restart_counts(status: LabStatus) -> dict[str, int]:
     """Return how often the restart policy has started each service or workload again."""
     counts = {}

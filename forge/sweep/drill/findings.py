@@ -21,14 +21,16 @@ def findings_of(
     graph: CallGraph,
     *,
     has_host_client: bool,
+    failure: str = "",
 ) -> list[Finding]:
     """Return a finding for each service that is known to be at fault, or else one that names the suspects.
 
     Args:
         damage: Why the system did not work when the recovery time ran out.
         ailing, logs: The state of the services at that time, before any restart.
+        failure: Why a restart could not be made.
     """
-    notes = [found.restart_note] if found.restarted else []
+    notes = [note for note in (found.restart_note, failure) if note]
     if not found.is_cured:
         notes += [f"{name} is never restarted, because {why}." for name, why in found.off_limits.items()]
     if has_host_client and not found.is_cured and not found.exited:

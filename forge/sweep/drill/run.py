@@ -36,6 +36,7 @@ REFUSALS = 2
 _LONGEST_REFUSAL_S = 60.0
 """How long a refusal waits for a whole run of a slow `--command`. A longer one could cause failovers."""
 _HOST_IS_OUT_OF_REACH = "FG0990"
+_DECLARE_JOBS = "In forge.yaml, give a job `job: true`, and others `job: false`"
 _POLL_S = 0.2
 
 
@@ -68,6 +69,7 @@ class Drill:
         self._may_restart = may_restart
         self._judge = Judge(rounds, traffic, timing)
         self._steady: dict[Flow, float] = {}
+        self._completed: set[str] = set()
         self.graph = CallGraph()
         self.problem = ""
         self.unrepaired: Sequence[str] = ()
@@ -142,6 +144,9 @@ class Drill:
             )
         if after.lapse and not self._has_crashed(target, restarted):
             return replace(result, outcome=Outcome.NOT_JUDGED).with_notes(self._judge.mask(after.lapse))
+        if not after.damage and (ended := self._ended_with_zero()):
+            doubt = f"{', '.join(ended)} exited with 0. {_DECLARE_JOBS}"
+            return replace(result, outcome=Outcome.NOT_JUDGED).with_notes(doubt)
         if after.damage:
             self._rounds.keep_logs(f"refuse:{target.label}", target.part.target)
             result = self._with_findings(result, self._find_culprits(target, began, after))
@@ -178,6 +183,16 @@ class Drill:
                 return
             time.sleep(_POLL_S)
 
+    def _ended_with_zero(self) -> list[str]:
+        """Return the services that have just ended without an error, and are not known to be servers.
+
+        Such a service is a job that has finished, or a worker that quits when it loses its connection.
+        """
+        completed = health.completed_services(self._judge.last_status) & self.graph.parts.keys()
+        new = completed - self._completed
+        self._completed |= new
+        return sorted(new)
+
     def _has_crashed(self, target: Target, restarted: Collection[str]) -> bool:
         """Whether the target itself exited, as a server may when its connections are reset.
 
@@ -195,21 +210,24 @@ class Drill:
         ailing = self._judge.ailments()
         logs = self._rounds.logs_since(began, after.restored_at, graph.parts)
         seconds = self._seconds_since(after.restored_at)
-        quiet = (
-            [flow.service for flow in steady.quiet_flows(self._steady, seconds)]
-            if len(seconds) > steady.WINDOW
-            else []
-        )
+        quiet_flows = steady.quiet_flows(self._steady, seconds) if len(seconds) > steady.WINDOW else []
+        quiet = [flow.service for flow in quiet_flows]
         found = self._repairer.diagnose(
             target.part.name, erring_services(logs), spares_target=True, quiet=quiet
         )
+        failure = ""
         if found.can_be_repaired and self._is_allowed(found.restartable):
-            found = self._repairer.repair(found, self._await_recovery)
+            try:
+                found = self._repairer.repair(found, self._await_recovery)
+            except ForgeError as error:  # the finding stands, even if a restart fails
+                failure = failure_text(error, self._judge.mask)
         # A restart of what is off limits may lose data, so it is suggested only after an exit.
         untried = [one for one in found.restartable if one not in found.restarted]
         self.unrepaired = () if found.is_cured else found.exited or untried
         has_host_client = HOST in target.callers
-        return findings_of(found, after.damage, ailing, logs, graph, has_host_client=has_host_client)
+        return findings_of(
+            found, after.damage, ailing, logs, graph, has_host_client=has_host_client, failure=failure
+        )
 
     def _is_allowed(self, services: Sequence[str]) -> bool:
         is_allowed = self._may_restart(services)
