@@ -72,7 +72,7 @@ class ContainerRefusals:
         if target is None:
             return ""
         if applied is None or not applied.run:
-            return f"{target.name} has no rules for it"
+            return f"its injection into {target.name} did not finish"
         if applied.run != run_of(target):
             return f"{target.name} has restarted, which removed its rules"
         for end, container in containers:
