@@ -22,7 +22,7 @@ class Part:
         service: The name that stands for all its replicas, such as `app`.
         program: Equal for parts that may run the same program: the image, or a process's executable.
         script: The source file that its command names, if any. It tells two programs in one image apart.
-        is_known_server: It is a process of a store such as Redis, whose members each need another port.
+        store: The kind of store that it runs, such as `redis`, if that is known.
         is_replicated_store: It is a StatefulSet with several pods, whose calls to each other are not seen.
         why_no_restart: Why Forge never restarts it, such as data in a tmpfs. Empty if it may.
     """
@@ -32,7 +32,7 @@ class Part:
     program: str = ""
     script: str = ""
     aliases: tuple[str, ...] = ()
-    is_known_server: bool = False
+    store: str = ""
     is_replicated_store: bool = False
     why_no_restart: str = ""
 
@@ -112,8 +112,8 @@ def call_graph(parts: Sequence[Part], first: CallSnapshot, last: CallSnapshot) -
             continue
         calls.add(call)
         caller = by_name.get(call.caller)
-        listens_there_too = call.port in last.listening.get(call.caller, ())
-        if is_lasting and caller and _are_members(caller, by_name[call.callee], listens_there_too):
+        callers_ports = last.listening.get(call.caller, frozenset())
+        if is_lasting and caller and _are_members(caller, by_name[call.callee], call.port, callers_ports):
             members.update((call.caller, call.callee))
     unobserved = {}
     for name in by_name:
@@ -123,10 +123,13 @@ def call_graph(parts: Sequence[Part], first: CallSnapshot, last: CallSnapshot) -
     return CallGraph(by_name, frozenset(calls), frozenset(members), unobserved)
 
 
-def _are_members(caller: Part, callee: Part, share_the_port: bool) -> bool:
-    """Whether two parts with a lasting connection are members of one store, as a replica and its primary."""
+def _are_members(caller: Part, callee: Part, port: int, callers_ports: Collection[int]) -> bool:
+    """Whether a lasting connection to *port* joins two members of one store, as a replica and its primary."""
+    # Members often have a port each, so that this machine can reach them all. A client listens on none.
+    if caller.store and caller.store == callee.store:
+        return bool(callers_ports)
     is_same_program = caller.program == callee.program and caller.script == callee.script
-    return is_same_program and (share_the_port or callee.is_known_server)
+    return is_same_program and port in callers_ports
 
 
 def suspects(graph: CallGraph, target: str, ailing: Collection[str], erring: Collection[str]) -> list[str]:

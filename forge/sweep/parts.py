@@ -8,7 +8,6 @@ from dataclasses import replace
 
 from forge.app.faults.workloads import replicas
 from forge.plan.faults import KINDS
-from forge.spec.procfile import runs_a_server
 from forge.spec.services import Service
 from forge.stack.pod_containers import workload_of
 from forge.sweep.callers import Part
@@ -16,6 +15,22 @@ from forge.sweep.workloads import Workload, loss_with_pod, pod_spec
 
 _SCRIPT = re.compile(r"[\w./-]+\.(?:py|[cm]?js|ts|rb|php|jar|dll)\b|(?<![\w:/.=-])[a-z_][\w.]*:app\w*")
 """A source file in a command, or an application as a Python server names it, such as `shop.main:app`."""
+_STORE = re.compile(
+    r"(redis|valkey|postgres|mysql|mariadb|mongo|etcd|nats|rabbitmq|kafka|zookeeper|elasticsearch|opensearch)"
+    r"(d|d_safe|db|ql|-server|-sentinel|-cluster)?"
+)
+"""The name of a replicated store's image or server program."""
+_BEFORE_PROGRAM = re.compile(r"-.*|.*=.*|.*\.sh|sh|bash|exec|env|tini|dumb-init")
+
+
+def store_of(image: str, command: Sequence[str]) -> str:
+    """Return the kind of store that an image or a command runs, such as `redis`, or an empty string."""
+    names = [re.split("[:@]", image.rpartition("/")[2])[0]]
+    for line in re.split(r"[;&|\n]", " ".join(command)):
+        words = [word.rpartition("/")[2] for word in line.split()]
+        names += [word for word in words if not _BEFORE_PROGRAM.fullmatch(word)][:1]
+    found = next(filter(None, map(_STORE.fullmatch, names)), None)
+    return found[1] if found else ""
 
 
 def script_of(words: Sequence[str]) -> str:
@@ -38,7 +53,7 @@ def part_of_service(service: Service, replica_of: str, command: Sequence[str], t
         program=service.image or executable_of(service),
         script=script_of(command),
         aliases=tuple(service.aliases or ()),
-        is_known_server=not service.image and runs_a_server(service.shell_line),
+        store=store_of(service.image or "", command),
         why_no_restart=f"it keeps data in the tmpfs at {tmpfs}" if tmpfs else "",
     )
 
@@ -46,6 +61,7 @@ def part_of_service(service: Service, replica_of: str, command: Sequence[str], t
 def part_of_workload(workload: Workload, *, may_replace_pods: bool) -> Part:
     manifest = workload.manifest
     first, *_ = pod_spec(manifest)["containers"]
+    command = [*(first.get("command") or ()), *(first.get("args") or ())]
     if workload.target.kind not in KINDS:
         why_no_restart = "no Deployment or StatefulSet would replace this pod"
     elif not may_replace_pods:
@@ -58,7 +74,8 @@ def part_of_workload(workload: Workload, *, may_replace_pods: bool) -> Part:
         name,
         str(replace(workload.target, kind=kind, name=owner)) if kind == "DaemonSet" else name,
         program=first.get("image", ""),
-        script=script_of([*(first.get("command") or ()), *(first.get("args") or ())]),
+        script=script_of(command),
+        store=store_of(first.get("image", ""), command),
         is_replicated_store=workload.target.kind == "StatefulSet" and replicas(manifest) > 1,
         why_no_restart=why_no_restart,
     )

@@ -278,10 +278,15 @@ class Drill:
                 cure = f"Restarting {service} brought the traffic back."
                 result = self._with_findings(result, [Finding(service, symptom, (), errors, (cure,))])
                 continue
-            doubt = f"It was not restarted: {why_not}" if why_not else "A restart did not bring it back"
-            result = result.with_notes(f"warning: {service} may have stalled: {symptom}. {doubt}")
+            warning = f"warning: {service} may have stalled: {symptom}. {self._why_unproven(why_not)}"
+            result = result.with_notes(warning)
             self._steady = {flow: rate for flow, rate in self._steady.items() if flow not in own}
         return result
+
+    def _why_unproven(self, why_no_restart: str) -> str:
+        if why_no_restart:
+            return f"It was not restarted: {why_no_restart}"
+        return "The system worked until its restart" if self.problem else "A restart did not bring it back"
 
     def _restart_brings_back(self, service: str, flows: Mapping[Flow, float]) -> bool:
         def remaining_problem() -> str:

@@ -7,7 +7,7 @@ import pytest
 from forge.plan.calls import Call, CallActivity, CallSnapshot
 from forge.sweep.callers import call_graph
 from forge.sweep.health import Ailment
-from forge.sweep.parts import script_of
+from forge.sweep.parts import script_of, store_of
 from forge.sweep.repair import Repairer
 from tests.forge.sweep.graphs import graph, part
 
@@ -113,7 +113,9 @@ def test_what_holds_data_is_never_restarted(calls, why):
         pytest.param({"script": "billing.py"}, {80}, True, False, id="another program in the same image"),
         pytest.param({}, set(), True, False, id="a worker that does not listen"),
         pytest.param({}, {80}, False, False, id="short requests"),
-        pytest.param({"is_known_server": True}, {81}, True, True, id="processes on ports of their own"),
+        pytest.param({}, {81}, True, False, id="a server that calls another in the same image"),
+        pytest.param({"store": "redis", "program": "x"}, {81}, True, True, id="one store on two ports"),
+        pytest.param({"store": "redis"}, set(), True, False, id="a client from the store's image"),
     ],
 )
 def test_members_of_a_replicated_store(second, ports, is_lasting, are_members):
@@ -124,7 +126,9 @@ def test_members_of_a_replicated_store(second, ports, is_lasting, are_members):
             {Call("a", "b", 80): CallActivity(frozenset({source_port}))}, {"a": frozenset(ports)}
         )
 
-    found = call_graph([part("a", program="box"), callee], look(1), look(1 if is_lasting else 2))
+    found = call_graph(
+        [part("a", program="box", store="redis"), callee], look(1), look(1 if is_lasting else 2)
+    )
     assert found.members == ({"a", "b"} if are_members else set())
 
 
@@ -140,3 +144,19 @@ def test_members_of_a_replicated_store(second, ports, is_lasting, are_members):
 )
 def test_the_script_of_a_command(command, script):
     assert script_of(command.split()) == script
+
+
+@pytest.mark.parametrize(
+    ("image", "command", "store"),
+    [
+        ("redis:7-alpine", "", "redis"),
+        ("registry.test:5000/bitnami/postgresql@sha256:1", "", "postgres"),
+        ("all-in-one", "docker-entrypoint.sh redis-server --port 6380", "redis"),
+        ("all-in-one", "/bin/sh -c cp /conf /tmp/conf && exec /usr/bin/redis-sentinel /tmp/conf", "redis"),
+        ("shop", "python3 web.py --host postgres", ""),
+        ("oliver006/redis_exporter", "", ""),
+        ("mongo-express", "", ""),
+    ],
+)
+def test_the_store_that_a_service_runs(image, command, store):
+    assert store_of(image, command.split()) == store
