@@ -66,6 +66,7 @@ REAL_LONG = {
     "kind-forge": Part(KIND, "tests/forge"),
     "kind-grid": Part(KIND, "tests/e2e"),
     "kind-fleet": Part(KIND, "tests/e2e/test_grid_fleet_kind.py"),
+    "kind-nodes": Part(KIND, "tests/real/test_node_faults.py tests/real/plain_kind/test_nodes.py"),
     "kind-guides": Part(KIND, "tests/real"),
     "kind-releases": Part(KIND, "tests"),
     "netem": Part(KIND, "tests/real/test_netem.py", installers=QEMU),

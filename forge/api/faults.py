@@ -75,7 +75,8 @@ class Injection:
 class Faults:
     """Injects and restores a lab's faults, as `lab.fault`.
 
-    A target is a service, a cluster, CLUSTER/KIND/NAME or CLUSTER/NAMESPACE/KIND/NAME.
+    A target is a service, a cluster, CLUSTER/KIND/NAME or CLUSTER/NAMESPACE/KIND/NAME. `stop`, `kill`,
+    `pause` and `partition` also take a worker node, as CLUSTER/node/NAME or from `lab.node_of`.
 
     Each call returns once its faults are in effect. If it fails, it restores what it had injected.
     With *duration*, they end by themselves after that time. *peers* are the clusters and services on the

@@ -35,6 +35,7 @@ from forge.app.run_options import DEFAULT_PARALLEL, DEFAULTS, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.host import command
 from forge.host.ignored_folders import make_ignored_folder
+from forge.plan.faults import FaultTarget, TargetType
 from forge.plan.interfaces.host import LogLine
 from forge.plan.reports.status import LabStatus
 from forge.plan.resources import Driver, ServiceTarget
@@ -329,6 +330,19 @@ class Lab:
         """Return the last lines of a pod's log, not masked."""
         client = self._client(cluster)
         return list(client.pod_log(namespace or client.namespace, pod, container=container, tail=tail))
+
+    def node_of(self, cluster: str, pod: str, *, namespace: str | None = None) -> str:
+        """Return the node that runs a pod as a fault's target, as in `lab.fault.kill(lab.node_of(...))`."""
+        client = self._client(cluster)
+        where = namespace or client.namespace
+        found = client.get("v1", "Pod", where, pod) if pod else None
+        if found is None:
+            what = f"cluster {cluster!r} has no pod {pod!r} in the namespace {where}"
+            raise UsageError("FG0780", what, hint="check the name, or pass `namespace`", changed=False)
+        if not found["spec"].get("nodeName"):
+            what = f"the pod {pod} has no node yet"
+            raise UsageError("FG0781", what, hint="wait until it is scheduled", changed=False)
+        return str(FaultTarget(TargetType.NODE, found["spec"]["nodeName"], cluster))
 
     def _client(self, cluster: str) -> KubernetesClient:
         with IMPORT_LOCK:

@@ -79,7 +79,7 @@ def status(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = D
     if is_declared:
         observed = observe_lab(live_state, desired, clusters, early=early)
     else:
-        observed = _observe_attached(live_state, desired, early)
+        observed = _observe_attached(lab, live_state, desired, early)
     live = {k: o for k, o in observed.items() if o.owner in (state.owner, None) or k in desired}
     look = Look(asked_at, faults_ended_at(state))
     probes = _judge_services(host, desired, live, look)
@@ -164,13 +164,18 @@ def _try_load(
 
 
 def _observe_attached(
-    live_state: ObservedState, desired: Mapping[Key, Desired], early: EarlyObservation | None
+    lab: LocatedLab, live_state: ObservedState, desired: Mapping[Key, Desired], early: EarlyObservation | None
 ) -> dict[Key, Observed]:
     """Return the live state of an attached Compose project's containers, or of an attached cluster.
 
     The cluster's workloads are reported as present and unchanged. Forge applied none of them, so no change to
     them is drift.
     """
+    with IMPORT_LOCK:
+        from forge.app.attach.commands import is_cluster_deleted
+
+    if is_cluster_deleted(lab.required_attachment()):
+        return {}
     outside = {key: record for key, record in live_state.recorded.items() if key.cluster is None}
     wanted = {key: one for key, one in desired.items() if key in outside}
     observed = observe_lab(replace(live_state, recorded=outside), wanted, {}, early=early)

@@ -10,6 +10,7 @@ direction act on traffic instead (see links.py), and so does `fault refuse`. `fa
     east, cluster/east                          a whole cluster
     east/deployment/sim, east/shop/deploy/sim   a workload, by default in any namespace
     east/pod/db-1                               a pod, which counts as a workload
+    east/node/east-worker                       a worker node (see node_faults.py)
 
 `fault partition` and `fault loss` on a workload act between pods (see pod_traffic.py).
 
@@ -116,6 +117,7 @@ class TargetType(StrEnum):
     SERVICE = "service"
     CLUSTER = "cluster"
     WORKLOAD = "workload"
+    NODE = "node"
     EITHER = "either"
 
 
@@ -128,13 +130,15 @@ KINDS: Final = {
 API_VERSION: Final = "apps/v1"
 POD: Final = "Pod"
 """The kind of a target that is one pod. Some operators create pods without a workload."""
+_NODE_WORDS: Final = ("node", "nodes", "no")
 
 
 @dataclass(frozen=True, slots=True)
 class FaultTarget:
-    """The service, cluster or Kubernetes workload at which a fault is aimed.
+    """The service, cluster, node or Kubernetes workload at which a fault is aimed.
 
-    Only a workload sets `cluster`, `kind` and `namespace`. A namespace of None matches any namespace.
+    A node and a workload set `cluster`. Only a workload sets `kind` and `namespace`, where None matches any
+    namespace.
     """
 
     type: TargetType
@@ -152,6 +156,8 @@ class FaultTarget:
         if self.type is TargetType.WORKLOAD:
             where = () if self.namespace is None else (self.namespace,)
             return "/".join((self.cluster, *where, self.kind.lower(), self.name))
+        if self.type is TargetType.NODE:
+            return f"{self.cluster}/node/{self.name}"
         return self.name if self.type is TargetType.EITHER else f"{self.type}/{self.name}"
 
 
@@ -164,6 +170,10 @@ def parse(text: str) -> FaultTarget:
             return FaultTarget(TargetType.EITHER, name)
         case ["service" | "cluster" as part, name]:
             return FaultTarget(TargetType(part), name)
+        case [cluster, kind, name] if kind.lower() in _NODE_WORDS:
+            return FaultTarget(TargetType.NODE, name, cluster)
+        case [cluster, _, kind, name] if kind.lower() in _NODE_WORDS:
+            raise ValueError(f"a node has no namespace; write {cluster}/node/{name}")
         case [cluster, kind, name]:
             return FaultTarget(TargetType.WORKLOAD, name, cluster, _kind(kind))
         case [cluster, namespace, kind, name]:
@@ -179,7 +189,7 @@ def _kind(word: str) -> str:
     if word.lower() in ("pod", "pods", "po"):
         return POD
     raise ValueError(
-        f"{word!r} is not a scalable kind; use one of {', '.join(map(str.lower, KINDS))}, or pod"
+        f"{word!r} is not a scalable kind; use one of {', '.join(map(str.lower, KINDS))}, pod, or node"
     )
 
 
@@ -210,7 +220,7 @@ class Fault:
         had_no_pods: True if none of the workload's pods was running when the fault was injected.
         unused_volumes: The volumes that a disk fault hits, if the service had written to none of them since
             its start. Otherwise empty.
-        container: In an attached Compose project, the run of the target's container that the fault hit.
+        container: For a node, and in an attached Compose project, the run of the container that was hit.
         pod_traffic: Set for a network fault between pods, which is named like one with `traffic`.
     """
 
@@ -276,7 +286,7 @@ class Fault:
         """
         target = self.target
         keeps_running = self._is_named_by_mode or self.mode is FaultMode.PARTITION
-        if target.type is TargetType.WORKLOAD or keeps_running:
+        if target.type in (TargetType.WORKLOAD, TargetType.NODE) or keeps_running:
             return Key(KIND, self.name)
         return Key(str(target.type), target.name)
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from forge.plan.faults import Fault, FaultMode, FaultTarget, TargetType
 from forge.plan.kind_config import published_ports
+from forge.plan.node_faults import node_faults
 from forge.plan.readiness import Cause, State
 from forge.plan.reports.status import Health, LabStatus, ResourceStatus, WorkloadStatus
 from forge.plan.resources import ClusterResource, Driver, ServiceResource
@@ -85,8 +86,16 @@ def _rows(status: LabStatus) -> Iterator[_Row]:
         yield _with_fault(_resource_row(row), faults.get(str(row.key)))
         # Everything in a missing cluster is missing too, so rows for its contents would add nothing.
         if row.key.traits.is_cluster and row.live is not None:
+            yield from _node_rows(row.key.name, status.faults)
             contents = [inner for inner in status.rows if inner.key.cluster == row.key.name]
             yield from (replace(inner, name=f"  {inner.name}") for inner in _contents(contents, faults))
+
+
+def _node_rows(cluster: str, faults: Sequence[Fault]) -> Iterator[_Row]:
+    """Yield a row for each node of a cluster that has a fault."""
+    for fault in node_faults(faults):
+        if fault.target.cluster == cluster:
+            yield _with_fault(_Row(f"  {fault.name}", ""), fault)
 
 
 def _contents(resources: Sequence[ResourceStatus], faults: dict[str, Fault]) -> Iterator[_Row]:

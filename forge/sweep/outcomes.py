@@ -211,12 +211,12 @@ def _failed_share(requests: Sequence[Request], span: FaultSpan) -> float | None:
 
 
 def _with_needed_hold(row: Row, hold_s: float) -> Row:
-    """Add a note to an outage if the fault ended before the pod's readiness probe could have noticed it."""
+    """Add a note to an outage if the fault ended before Kubernetes could have noticed it."""
     needed_s = row.experiment.probe_hold.needed_s
     if row.outcome is not Outcome.DOWN or needed_s <= hold_s:
         return row
     return row.with_notes(
-        f"its readiness probe cannot notice within {hold_s:g} s; it needs --hold {needed_s:g}s"
+        f"{row.experiment.probe_hold.too_short} within {hold_s:g} s; it needs --hold {needed_s:g}s"
     )
 
 

@@ -14,15 +14,17 @@ _MARGIN_S = 5.0
 
 @dataclass(frozen=True, slots=True)
 class ProbeHold:
-    """The hold that a fault on one of several pods needs.
+    """The hold that a fault on one of several pods, or on a node, needs.
 
     Attributes:
         needed_s: The `--hold` after which the readiness probe has noticed a frozen pod, or 0 without a probe.
         default_s: How long a sweep holds the fault by itself, or 0 for the usual time.
+        too_short: The start of the note for an outage under a shorter hold.
     """
 
     needed_s: float = 0.0
     default_s: float = 0.0
+    too_short: str = "its readiness probe cannot notice"
 
 
 def probe_hold(kind: str, pod: Object) -> ProbeHold:

@@ -16,6 +16,7 @@ from forge.plan.values import Phase
 from forge.spec.lifetime import Lifetime
 from forge.spec.model import Cluster
 from forge.spec.services import NamedVolume, Service
+from forge.sweep.nodes import of_nodes
 from forge.sweep.probe_times import probe_hold
 from forge.sweep.selection import Experiment, OptIn
 from forge.sweep.survey import data_in_memory
@@ -76,6 +77,9 @@ def list_experiments(
             experiments += _of_workload(workload, has_nodes=is_reachable, is_users_own=traits.kills_on_nodes)
             if is_reachable and (lab.runtime != "embedded" or not cluster.on_lab_network):
                 experiments += _partitions_of_members(workload)
+        if is_reachable and (lab.runtime != "embedded" or not cluster.on_lab_network):
+            why_no_kill = "" if cluster.on_lab_network or traits.kills_on_nodes else _SHARED_CLUSTER
+            experiments += of_nodes(lab, cluster.name, is_own=cluster.on_lab_network, why_no_kill=why_no_kill)
         if cluster.on_lab_network:
             experiments += _of_cluster(
                 cluster.id, cluster.id if cluster.name in ambiguous else cluster.name, own

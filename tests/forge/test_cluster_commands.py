@@ -281,13 +281,17 @@ def test_each_fault_is_timestamped_at_injection(settled: Forge) -> None:
     assert (first["name"], first["at"] < second["at"]) == ("service/idle", True)
 
 
+def test_a_fault_on_an_embedded_node_is_refused(settled: Forge) -> None:
+    assert "is an embedded cluster" in settled("fault", "kill", "east/node/east-worker", check=2).stderr
+
+
 @pytest.mark.long
 def test_a_whole_cluster_is_stopped_and_restored(settled: Forge) -> None:
     before = {c["name"]: c["id"] for c in settled.data("cluster", "list")["clusters"]}
     settled("fault", "stop", "west")
     found = {c["name"]: c["state"] for c in settled.data("cluster", "list")["clusters"]}
     assert found == {"east": "running", "west": "stopped"}
-    assert "supports only services and workloads" in settled("fault", "kill", "east", check=2).stderr
+    assert "supports only services, workloads and nodes" in settled("fault", "kill", "east", check=2).stderr
     settled("fault", "restore", "cluster/west")
     assert {c["name"]: c["id"] for c in settled.data("cluster", "list")["clusters"]} == before
     eventually_state(settled, "west/Deployment", "ready")

@@ -31,6 +31,7 @@ from forge.plan.faults import (
 )
 from forge.plan.interfaces.clusters import NODE_IS_PAUSED
 from forge.plan.interfaces.progress import Cancel
+from forge.plan.node_faults import node_faults
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Observed, Plan
 from forge.retry import Deadline
@@ -121,7 +122,8 @@ def _check_settings(kind: FaultKind, request: FaultRequest, duration_s: float | 
 def _require_supported_target_type(kind: FaultKind, context: FaultContext, name: str) -> None:
     found = target_type(context, name)
     if found not in kind.targets:
-        supported = " and ".join(f"{one}s" for one in kind.targets)
+        *first, last = (f"{one}s" for one in kind.targets)
+        supported = f"{', '.join(first)} and {last}" if first else last
         others = ", ".join(other.mode for other in KINDS.values() if found in other.targets)
         why = f"`fault {kind.mode}` supports only {supported}"
         if found is TargetType.WORKLOAD and kind.why_no_workloads:
@@ -187,10 +189,10 @@ def restore_foreign_workloads(context: FaultContext, observed: Mapping[Key, Obse
     state = context.state
     ours = {ref.uid for record in state.resources.values() for ref in record.objects}
     links = LinkSync(context.journal, context.adapters)
-    for fault in state.faults:
+    for fault in dict.fromkeys((*node_faults(state.faults), *state.faults)):
         kind = KINDS[fault.mode]
         cluster = observed.get(Key("cluster", fault.target.cluster))
-        if cluster is None or not cluster.kept or (fault.uid in ours and kind.ends_processes):
+        if cluster is None or not cluster.kept or (fault.uid and fault.uid in ours and kind.ends_processes):
             continue
         try:
             applying = context.apply_context(fault.name)
@@ -198,7 +200,9 @@ def restore_foreign_workloads(context: FaultContext, observed: Mapping[Key, Obse
         except ForgeError as error:
             if error.code == NODE_IS_PAUSED:
                 raise
-            is_scaled_down = kind.ends_processes and not fault.pod
+            is_scaled_down = (
+                kind.ends_processes and fault.target.type is TargetType.WORKLOAD and not fault.pod
+            )
             what = (
                 f"scale {fault.name} back to {fault.replicas} replicas" if is_scaled_down else f"end {fault}"
             )

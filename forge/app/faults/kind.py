@@ -57,7 +57,7 @@ class FaultKind(ABC):
 
     Attributes:
         mode: The fault's name, as the state stores it.
-        targets: The types of target (service, cluster or workload) that the fault accepts.
+        targets: The types of target (service, cluster, node or workload) that the fault accepts.
         swept: The types of target on which `fault sweep` tries the fault.
         settings: The names of the fault's keyword arguments in `lab.fault.inject`.
         ends_processes: True if the fault ends the target's processes, so that their memory is lost.

@@ -220,10 +220,12 @@ def restore(fault: Fault, context: RestoreContext) -> None:
     does not wait, because whether its callers recover is what it tests.
     """
     traffic = _traffic_of(fault)
-    context.applying.clusters.pod_network(fault.target.cluster).remove(traffic)
+    network = context.applying.clusters.pod_network(fault.target.cluster)
+    network.remove(traffic)
     context.journal.remove_fault(fault)
-    # A replica may stay unready until the last fault has ended.
-    if context.faults_remain or traffic.refuses:
+    # A replica may stay unready until the last fault has ended, or until its node is back.
+    has_lost_a_node = not network.node_runs().keys() >= set(traffic.nodes)
+    if context.faults_remain or traffic.refuses or has_lost_a_node:
         return
     for name in dict.fromkeys((traffic.target, *traffic.peer_workloads)):
         workloads.await_available(parse(name), context.applying)

@@ -27,6 +27,7 @@ from forge.plan.faults import KIND as FAULT
 from forge.plan.faults import Fault, services_with_full_disks
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext
+from forge.plan.node_faults import needed_nodes, node_faults
 from forge.plan.reports.run import ActionEvent, RunOutcome
 from forge.plan.resources import ClusterResource
 from forge.plan.values import Action, Change, Key, Need, Observed, Phase, Plan, Verb
@@ -63,6 +64,33 @@ def end_faults(
     last fault then waits for that service. *once_locked* is called after the lab's lock is taken and before
     any change, and may raise to call the restore off.
     """
+    plan, outcome = _end_faults(lab, faults, listener, cancel, request, once_locked)
+    if outcome.is_complete and node_faults(faults):
+        _await_pods_of_nodes(lab, node_faults(faults), listener, cancel, request)
+    return plan, outcome
+
+
+def _await_pods_of_nodes(
+    lab: LocatedLab, restored: Collection[Fault], listener: RunListener, cancel: Cancel, request: RunOptions
+) -> None:
+    with IMPORT_LOCK:
+        from forge.app.faults import node_waits
+
+    state = lab.state()
+    adapters = request.factories(lab, state.owner).adapters(state.runtime)
+    deadline = Deadline(cancel, request.timeout_s)
+    for fault in restored:
+        node_waits.await_pods(lab, adapters, fault, listener.note, deadline)
+
+
+def _end_faults(
+    lab: LocatedLab,
+    faults: Collection[Fault],
+    listener: RunListener,
+    cancel: Cancel,
+    request: RunOptions,
+    once_locked: Callable[[], None],
+) -> tuple[Plan, RunOutcome]:
     keys = tuple(dict.fromkeys(fault.key for fault in faults)) + _may_have_exited(lab, faults)
     if not system_of(lab).traits.is_declared:
         return _restore_attached(lab, keys, listener, cancel, request, once_locked)
@@ -303,9 +331,10 @@ def _plan(state: State, keys: Collection[Key]) -> Plan:
     """Return the plan that ends those active faults whose keys are in *keys*.
 
     If a fault is inside a cluster that has a fault of its own, such as a stop, the plan restores that cluster
-    first.
+    first. Nodes come next.
     """
     active = {fault.key: fault for fault in state.faults}
+    ending = [fault for fault in state.faults if fault.key in keys]
     actions = {}
     for key in filter(active.__contains__, keys):
         fault = active[key]
@@ -314,5 +343,5 @@ def _plan(state: State, keys: Collection[Key]) -> Plan:
         if key.kind == FAULT and fault.traffic is None and cluster in active:
             actions[cluster] = Action(Change(Verb.START, cluster, active[cluster].cause))
             after = (Need(cluster),)
-        actions[key] = Action(Change(Verb.START, key, fault.cause), after)
+        actions[key] = Action(Change(Verb.START, key, fault.cause), after + needed_nodes(fault, ending))
     return Plan(state.owner.environment, state.runtime, tuple(actions.values()))

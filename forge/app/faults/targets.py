@@ -72,12 +72,13 @@ def parse_target(name: str) -> FaultTarget:
 
 
 def target_type(context: FaultContext, name: str) -> TargetType:
-    """Return whether a fault's target is a service, a cluster or a workload.
+    """Return whether a fault's target is a service, a cluster, a node or a workload.
 
     Raises UsageError FG0780 for a service or a cluster that the lab does not have.
     """
-    if parse_target(name).type is TargetType.WORKLOAD:
-        return TargetType.WORKLOAD
+    written = parse_target(name).type
+    if written in (TargetType.WORKLOAD, TargetType.NODE):
+        return written
     return TargetType(recorded_key(context, name).kind)
 
 
@@ -90,6 +91,8 @@ def recorded_key(context: FaultContext, name: str) -> Key:
     if target.type is TargetType.WORKLOAD:
         why = "a workload or pod can be the peer only of another in its cluster"
         raise refusal(f"cannot impair the traffic of {name}", why, f"name its cluster, {target.cluster}")
+    if target.type is TargetType.NODE:
+        raise refusal(f"cannot impair the traffic with {name}", "a node cannot be a peer", "name its cluster")
     parts = (TargetType.SERVICE, TargetType.CLUSTER) if target.type is TargetType.EITHER else (target.type,)
     keys = [
         Key(part.value, target.name)

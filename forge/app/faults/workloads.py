@@ -174,8 +174,10 @@ def resume(fault: Fault, context: ApplyContext, *, faults_remain: bool = False) 
     if workload is None:
         context.progress("the workload no longer exists")
         return
-    _suspend(kube, fault, workload, context, suspended=False)
-    _await_restored(kube, fault, context, faults_remain=faults_remain)
+    if _suspend(kube, fault, workload, context, suspended=False):
+        _await_restored(kube, fault, context, faults_remain=faults_remain)
+    else:
+        context.progress("not waiting for its pods, because one of their nodes is down")
 
 
 def scale_up(fault: Fault, context: ApplyContext, *, faults_remain: bool = False) -> int | None:
@@ -210,9 +212,9 @@ def scale_up(fault: Fault, context: ApplyContext, *, faults_remain: bool = False
     return scaled if untouched else None
 
 
-def _suspend(kube: Kube, fault: Fault, workload: Object, context: ApplyContext, *, suspended: bool) -> None:
+def _suspend(kube: Kube, fault: Fault, workload: Object, context: ApplyContext, *, suspended: bool) -> bool:
     pods = _placement(_pods(kube, fault, pod_selector(workload)))
-    context.clusters.suspend_pods(fault.target.cluster, pods, suspended=suspended)
+    return context.clusters.suspend_pods(fault.target.cluster, pods, suspended=suspended)
 
 
 def _scale(kube: Kube, workload: Object, count: int) -> Object:

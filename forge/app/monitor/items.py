@@ -70,7 +70,7 @@ def items(found: LabObservations) -> Iterator[Item]:
     for one in found.state.faults:
         by_target.setdefault(str(one.target), []).append(one.name)
     listed = [*_clusters(found), *_services(found)]
-    for item in (*listed, *_pods_with_faults(found, {item.id for item in listed})):
+    for item in (*listed, *_unlisted_targets(found, {item.id for item in listed})):
         names = tuple(by_target.get(item.id, ()))
         fault = by_name.get(item.id)
         if fault is not None:
@@ -87,16 +87,17 @@ def items(found: LabObservations) -> Iterator[Item]:
             yield replace(item, faults=names) if names else item
 
 
-def _pods_with_faults(found: LabObservations, listed: Collection[str]) -> Iterator[Item]:
-    """Yield a web page item for each pod that is itself a fault's target and is not in *listed*.
+def _unlisted_targets(found: LabObservations, listed: Collection[str]) -> Iterator[Item]:
+    """Yield a web page item for each pod or node that is a fault's target and is not in *listed*.
 
-    The page otherwise shows only the pod's workload.
+    The page otherwise shows no nodes, and only a pod's workload.
     """
     for target in dict.fromkeys(fault.target for fault in found.state.faults):
-        if target.kind == POD and str(target) not in listed:
+        caption = "Node" if target.type is TargetType.NODE else target.kind
+        if caption in (POD, "Node") and str(target) not in listed:
             parent = f"cluster/{target.cluster}"
             yield Item(
-                str(target), "workload", target.name, ItemHealth.FAULTED, "", parent=parent, caption=POD
+                str(target), "workload", target.name, ItemHealth.FAULTED, "", parent=parent, caption=caption
             )
 
 

@@ -33,6 +33,7 @@ from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.lifetimes import is_repeat, with_due_services
 from forge.plan.links import with_link_causes
+from forge.plan.node_faults import with_nodes_first
 from forge.plan.node_images import only_with_loads
 from forge.plan.order import order
 from forge.plan.replicas import surplus_replicas
@@ -267,6 +268,7 @@ def _with_faults_ended(
     A whole run ends every fault, and a partial one those that it names.
     """
     restored = with_faults_restored(faults, resources, partial=bool(only))
+    restored = with_nodes_first(faults, restored, only)
     restored = with_other_faults_kept(faults, restored, only)
     # A fault that its timer ended while this command waited for the lock is no error.
     ended = {key: Desired(key, key.name, "", None) for key in only if key.kind == FAULT}

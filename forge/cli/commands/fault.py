@@ -51,14 +51,14 @@ class FaultCommands(TyperGroup):
 
 app = typer.Typer(
     cls=FaultCommands,
-    help="Inject faults into services, workloads or clusters.\n\n"
+    help="Inject faults into services, workloads, nodes or clusters.\n\n"
     "NAME is a service, a cluster, CLUSTER/KIND/NAME or CLUSTER/NAMESPACE/KIND/NAME. `up` ends all faults.",
 )
 Targets = Annotated[
     list[str],
     Argument(
         metavar="NAME",
-        help="A service, a cluster, or a workload or pod as CLUSTER[/NAMESPACE]/KIND/NAME.",
+        help="A service, a cluster, or a workload, pod or node as CLUSTER[/NAMESPACE]/KIND/NAME.",
         autocompletion=names_of("service", "cluster"),
     ),
 ]
@@ -153,7 +153,7 @@ def kill(
     duration: Duration = None,
     timeout: Timeout = TIMEOUT_S,
 ) -> None:
-    """SIGKILL services or workloads until `fault restore`.
+    """SIGKILL services, workloads or nodes until `fault restore`.
 
     Returns when the processes have exited. In a lab's `existing` cluster, pods get SIGTERM first.
     With --pod, the workload's controller replaces that pod at once.
@@ -162,6 +162,7 @@ def kill(
     Examples:
       praxis-forge fault kill primary
       praxis-forge fault kill east/statefulset/db --pod db-0
+      praxis-forge fault kill dev/node/dev-worker2
     """
     _inject(flags, names, "kill", timeout, duration, pod=pod)
 
@@ -176,7 +177,7 @@ def pause(
     duration: Duration = None,
     timeout: Timeout = TIMEOUT_S,
 ) -> None:
-    """Freeze services or workloads until `fault restore`.
+    """Freeze services, workloads or nodes until `fault restore`.
 
     They keep their memory and connections, and answer nothing. In an `existing` cluster, the nodes must be
     kind's containers on this machine's engine.
@@ -200,7 +201,7 @@ def partition(
     duration: Duration = None,
     timeout: Timeout = TIMEOUT_S,
 ) -> None:
-    """Cut clusters, services or pods off until `fault restore`.
+    """Cut targets off from the network until `fault restore`.
 
     With --peer, they are cut off only from those peers. They keep running, and this machine still reaches
     their ports and API, unless a service has the peer `host`.
@@ -214,6 +215,7 @@ def partition(
       praxis-forge fault partition db --peer host
       praxis-forge fault partition dev/statefulset/etcd --pod etcd-0
       praxis-forge fault partition dev/deployment/operator --peer dev/api
+      praxis-forge fault partition dev/node/dev-worker --for 2m
     """
     _inject(flags, names, "partition", timeout, duration, traffic=_traffic(peers, direction), pod=pod)
 

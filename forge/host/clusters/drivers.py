@@ -19,9 +19,10 @@ from forge.errors import ForgeError, OperationFailed
 from forge.host.clusters import existing, targets, thaw
 from forge.host.clusters.api import ClusterApi
 from forge.host.clusters.existing import ExistingClusters, Identify
-from forge.host.clusters.kind import foreign, nodes, partition, pod_faults, power, routes
+from forge.host.clusters.kind import faulted_nodes, foreign, nodes, partition, pod_faults, power, routes
 from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.driver import KindClusters
+from forge.host.clusters.kind.node_control import KindNodeControl
 from forge.host.clusters.kind.node_logs import read_logs
 from forge.host.clusters.kind.nodes import Node
 from forge.host.clusters.kind.pod_network import KindPodNetwork
@@ -191,7 +192,9 @@ class ClusterDrivers:
 
             return embedded_freezer.thaw(self._state_dir, name, since)
         with _engine_errors(f"cannot resume cluster {name}"):
-            return power.thaw(self._engine, self._kind_nodes(name), since)
+            halted = faulted_nodes.halted(self._by_name(name).folder)
+            frozen = [node for node in self._kind_nodes(name) if node.name not in halted]
+            return power.thaw(self._engine, frozen, since)
 
     def await_thawed(self, name: str, since: float, progress: Progress, cancel: Cancel) -> None:
         try:
@@ -288,6 +291,11 @@ class ClusterDrivers:
     def pod_network(self, name: str) -> KindPodNetwork:
         return KindPodNetwork(*self._node_access(name))
 
+    def node_control(self, name: str) -> KindNodeControl:
+        target = self._by_name(name)
+        own_folder = None if target.driver is Driver.EXISTING else target.folder
+        return KindNodeControl(*self._node_access(name), own_folder)
+
     def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
         with _engine_errors(f"cannot pause pods in cluster {name}"):
             pod_faults.pause(*self._node_access(name), pods)
@@ -296,16 +304,16 @@ class ClusterDrivers:
         with _engine_errors(f"cannot kill pods in cluster {name}"):
             pod_faults.kill(*self._node_access(name), pods)
 
-    def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> None:
+    def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> bool:
         target = self._by_name(name)
         if target.driver is Driver.EMBEDDED:
             with IMPORT_LOCK:
                 from forge.host.clusters import embedded_faults
 
             embedded_faults.suspend_pods(self._state_dir, name, pods, suspended=suspended)
-            return
+            return True
         with _engine_errors(f"cannot signal pods in cluster {name}"):
-            pod_faults.suspend(*self._node_access(name), pods, suspended=suspended)
+            return pod_faults.suspend(*self._node_access(name), pods, suspended=suspended)
 
     def partition_has_met_traffic(self, name: str, since: float) -> bool:
         target = self._by_name(name)

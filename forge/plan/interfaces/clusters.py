@@ -9,6 +9,7 @@ from typing import Final, Protocol
 
 from forge.plan.facts import ClusterAddresses
 from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.node_control import NodeControl
 from forge.plan.interfaces.pod_network import PodNetwork
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.live_update import ImageHistory
@@ -161,6 +162,13 @@ class Clusters(Protocol):
         """
         ...
 
+    def node_control(self, name: str) -> NodeControl:
+        """Return the interface for faults on the nodes of a KIND or existing cluster.
+
+        Raises ForgeError if its nodes are out of reach.
+        """
+        ...
+
     def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
         """Freeze the containers of pods (pod uid -> node name). Only on kind's nodes."""
         ...
@@ -169,8 +177,11 @@ class Clusters(Protocol):
         """SIGKILL the containers of pods, and wait for their exit. Only on kind's nodes."""
         ...
 
-    def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> None:
-        """Send SIGSTOP or SIGCONT to every process of pods (pod uid -> node name)."""
+    def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> bool:
+        """Send SIGSTOP or SIGCONT to every process of pods (pod uid -> node name).
+
+        Return False if a pod's node has stopped or was deleted.
+        """
         ...
 
     def set_partitioned(self, name: str, *, partitioned: bool) -> None:

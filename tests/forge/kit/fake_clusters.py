@@ -215,8 +215,9 @@ class FakeClusters:
     def why_no_nodes(self, name: str) -> str:
         return "its node one was not made by kind" if self.driver(name) is Driver.EXISTING else ""
 
-    def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> None:
+    def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> bool:
         self.fleet.began(f"{'suspend' if suspended else 'resume'}_pods {name}")
+        return True
 
     def set_partitioned(self, name: str, *, partitioned: bool) -> None:
         self.fleet.began(f"{'partition' if partitioned else 'heal'} {name}")

@@ -32,6 +32,8 @@ NAME = st.from_regex(r"[a-z0-9]([a-z0-9-]{0,8}[a-z0-9])?", fullmatch=True)
         ("east/deploy/sim", FaultTarget(TargetType.WORKLOAD, "sim", "east", "Deployment")),
         ("east/StatefulSets/db", FaultTarget(TargetType.WORKLOAD, "db", "east", "StatefulSet")),
         ("east/shop/rs/old", FaultTarget(TargetType.WORKLOAD, "old", "east", "ReplicaSet", "shop")),
+        ("east/node/east-worker", FaultTarget(TargetType.NODE, "east-worker", "east")),
+        ("east/node/deploy/sim", FaultTarget(TargetType.WORKLOAD, "sim", "east", "Deployment", "node")),
     ],
 )
 def test_target_name_resolution(text: str, target: FaultTarget) -> None:
@@ -44,6 +46,7 @@ def test_target_name_resolution(text: str, target: FaultTarget) -> None:
         ("", "empty"),
         ("east//sim", "empty"),
         ("east/job/sim", "'job' is not a scalable kind"),
+        ("east/shop/node/east-worker", "a node has no namespace"),
         ("east/sim", "write SERVICE"),
         ("a/b/deploy/c/d", "write SERVICE"),
     ],

@@ -67,6 +67,25 @@ def test_refusals_and_lone_pods_must_be_named(only, expected, left_out):
     assert pods_left_out(POSSIBLE, only, []) == (["dev/default/pod/db-1"] if left_out else [])
 
 
+@pytest.mark.parametrize(
+    ("only", "expected"),
+    [
+        ([], "db"),
+        (["*", "kill:*", "*:*", "*/*"], "db"),
+        (["*/node/*"], "dev/node/dev-worker"),
+        (["dev-worker"], "dev/node/dev-worker"),
+    ],
+)
+def test_nodes_must_be_named(only, expected):
+    node = on("dev/node/dev-worker", kind_to_name="node")
+    assert [one.label for one in select([on("db"), on("db", "kill"), node], only, [], [])][-1] == expected
+
+
+def test_an_argument_keeps_its_meaning_in_a_namespace_called_node():
+    web = on("dev/node/deployment/web")
+    assert select([web, on("dev/node/dev-worker", kind_to_name="node")], ["dev/node/*"], [], []) == [web]
+
+
 def test_an_argument_keeps_its_meaning_in_a_namespace_called_pod():
     web = on("dev/pod/deployment/web")
     assert select([*POSSIBLE, web], ["*/pod/*"], [], []) == [web]

@@ -15,7 +15,9 @@ SERVER = (
 def forge(cluster, tmp_path):
     """Forge, attached, with a paused and partitioned pod on the first worker."""
     web = f"{cluster.name}/held/deployment/web"
-    cluster.apply("held", workload("Deployment", "web", pod_spec(f"{SERVER} # held", cluster.workers[0])))
+    probe = {"httpGet": {"port": 8080}, "periodSeconds": 1}
+    spec = pod_spec(f"{SERVER} # held", cluster.workers[0], readinessProbe=probe)
+    cluster.apply("held", workload("Deployment", "web", spec))
     attached = cluster.forge(tmp_path / "project")
     attached("attach", "--kind", cluster.name)
     attached("fault", "partition", web)
@@ -53,8 +55,15 @@ def test_faults_stay_recorded_until_their_paused_node_continues(cluster, forge):
 
 
 @pytest.mark.long
-def test_a_node_that_has_restarted_needs_no_undoing(cluster, forge):
-    cluster.run("docker", "restart", "-t", "0", cluster.workers[0])
-    forge("fault", "restore", "--all")
+@pytest.mark.parametrize("command", ["stop", "restart"])
+def test_a_node_that_has_stopped_or_restarted_needs_no_undoing(cluster, forge, command):
+    cluster.kubectl(
+        "wait", "-n", "held", "deployment/web", "--for=condition=Available=False", "--timeout=60s"
+    )
+    cluster.run("docker", command, "-t", "0", cluster.workers[0])
+    try:
+        forge("fault", "restore", "--all")
+    finally:
+        cluster.run("docker", "start", cluster.workers[0])
     assert forge.data("fault", "list")["faults"] == []
     assert traces_of_faults(cluster) == []

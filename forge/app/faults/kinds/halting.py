@@ -1,4 +1,4 @@
-"""The faults that halt the processes of a service, a workload or a cluster: `stop`, `kill` and `pause`."""
+"""The faults that halt the processes of a target: `stop`, `kill` and `pause`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 from typing import final
 
-from forge.app.faults import workloads
+from forge.app.faults import nodes, workloads
 from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
 from forge.app.faults.targets import (
     FaultContext,
@@ -31,10 +31,10 @@ from forge.stack.drift import observe_objects
 
 
 class HaltingFault(FaultKind):
-    """The base class of the faults that stop, kill or pause a service, a workload or a cluster.
+    """The base class of the faults that stop, kill or pause a service, a workload, a node or a cluster.
 
-    Its `restore` handles only workloads. A service or a cluster is started again by the plan that `up` or
-    `fault restore` makes.
+    Its `restore` handles only workloads and nodes. A service or a cluster is started again by the plan that
+    `up` or `fault restore` makes.
     """
 
     @abstractmethod
@@ -56,6 +56,9 @@ class HaltingFault(FaultKind):
             target = parse_target(name)
             if target.type is TargetType.WORKLOAD:
                 injections.append(self._of_workload(context, target, request.pod))
+                continue
+            if target.type is TargetType.NODE:
+                injections.append(nodes.injection(context, request, target, self.mode))
                 continue
             key = recorded_key(context, name)
             if request.pod:
@@ -129,10 +132,13 @@ class HaltingFault(FaultKind):
             raise refusal(f"cannot {self.mode} {target}", why, hint)
 
     def restore(self, fault: Fault, context: RestoreContext) -> None:
-        """End the stop, kill or pause of a workload, and remove the fault from the state.
+        """End the stop, kill or pause of a workload or a node, and remove the fault from the state.
 
-        The workload's new generation is recorded, so that the scaling is not reported as drift.
+        A workload's new generation is recorded, so that the scaling is not reported as drift.
         """
+        if fault.target.type is TargetType.NODE:
+            nodes.restore(fault, context)
+            return
         journal = context.journal
         if retry_transient(partial(self.restore_workload, fault, context), context.applying) is not None:
             refs: set[ObjectRef] = set()
@@ -142,7 +148,7 @@ class HaltingFault(FaultKind):
         journal.remove_fault(fault)
 
     def lapse(self, fault: Fault, lab: LabView) -> str:
-        return service_lapse(fault, lab)
+        return nodes.lapse(fault, lab) if fault.target.type is TargetType.NODE else service_lapse(fault, lab)
 
     def missing_evidence(self, fault: Fault, lab: LabView) -> str:  # noqa: ARG002 - the record has it
         """Return a reason if the target had no running pod when the fault began, and otherwise "".
@@ -180,7 +186,7 @@ class Stop(HaltingFault):
     """Shut targets down gracefully."""
 
     mode = FaultMode.STOP
-    targets = (TargetType.SERVICE, TargetType.WORKLOAD, TargetType.CLUSTER)
+    targets = (TargetType.SERVICE, TargetType.WORKLOAD, TargetType.CLUSTER, TargetType.NODE)
     swept = (TargetType.CLUSTER,)
     settings = ("grace", "pod")
     ends_processes = True
@@ -197,8 +203,8 @@ class Kill(HaltingFault):
     """Send SIGKILL to targets."""
 
     mode = FaultMode.KILL
-    targets = (TargetType.SERVICE, TargetType.WORKLOAD)
-    swept = targets
+    swept = (TargetType.SERVICE, TargetType.WORKLOAD)
+    targets = (*swept, TargetType.NODE)
     settings = ("pod",)
     ends_processes = True
 
@@ -223,8 +229,8 @@ class Pause(HaltingFault):
     """Freeze targets."""
 
     mode = FaultMode.PAUSE
-    targets = (TargetType.SERVICE, TargetType.WORKLOAD)
-    swept = targets
+    swept = (TargetType.SERVICE, TargetType.WORKLOAD)
+    targets = (*swept, TargetType.NODE)
     settings = ("pod",)
 
     def _of_workload(self, context: FaultContext, target: FaultTarget, pod: str) -> Injection:

@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 from typing import ClassVar, final
 
-from forge.app.faults import host_peer, pod_network
+from forge.app.faults import host_peer, nodes, pod_network
 from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
 from forge.app.faults.network import (
     ALL_TRAFFIC,
@@ -169,7 +169,7 @@ class DroppingFault(TrafficFault):
     Unlike `delay`, they can also target a workload, because a node's firewall can drop packets between pods.
     """
 
-    targets = (*TrafficFault.targets, TargetType.WORKLOAD)
+    targets: ClassVar[tuple[TargetType, ...]] = (*TrafficFault.targets, TargetType.WORKLOAD)
     settings: ClassVar[tuple[str, ...]] = (*TrafficFault.settings, "pod")
 
     def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
@@ -211,14 +211,26 @@ class Partition(DroppingFault):
     """The `partition` fault, which drops all packets between its targets and their peers.
 
     A cluster for which no peers or direction are given is disconnected by its driver instead of by link
-    rules. The record of that fault then has no `traffic`.
+    rules. The record of that fault then has no `traffic`, and nor has that of a node.
     """
 
     mode = FaultMode.PARTITION
+    targets = (*DroppingFault.targets, TargetType.NODE)
     swept = TrafficFault.targets
 
     def impairment(self, options: TrafficOptions) -> Impairment:  # noqa: ARG002 - it has no values
         return CUT
+
+    def injections(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
+        injections = []
+        others = []
+        for name in request.names:
+            target = parse_target(name)
+            if target.type is TargetType.NODE:
+                injections.append(nodes.injection(context, request, target, self.mode))
+            else:
+                others.append(name)
+        return injections + super().injections(context, replace(request, names=tuple(others)))
 
     def injections_outside_pods(self, context: FaultContext, request: FaultRequest) -> list[Injection]:
         injections = []
@@ -247,9 +259,19 @@ class Partition(DroppingFault):
         if fault.traffic or fault.pod_traffic:
             super().restore(fault, context)
             return
+        if fault.target.type is TargetType.NODE:
+            nodes.restore(fault, context)
+            return
         heal = partial(context.applying.clusters.set_partitioned, fault.target.name, partitioned=False)
         retry_transient(heal, context.applying)
         context.journal.remove_fault(fault)
+
+    def lapse(self, fault: Fault, lab: LabView) -> str:
+        return nodes.lapse(fault, lab) if fault.target.type is TargetType.NODE else super().lapse(fault, lab)
+
+    def missing_evidence(self, fault: Fault, lab: LabView) -> str:
+        # The partition of a node always drops something: the heartbeats of its kubelet.
+        return "" if fault.target.type is TargetType.NODE else super().missing_evidence(fault, lab)
 
     def has_met_traffic(self, fault: Fault, lab: LabView) -> bool:
         if fault.traffic:

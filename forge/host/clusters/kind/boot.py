@@ -10,7 +10,7 @@ from typing import Final
 
 from forge.host.clusters import readiness
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
-from forge.host.clusters.kind import recovery
+from forge.host.clusters.kind import faulted_nodes, recovery
 from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.nodes import Node
 from forge.host.clusters.state_files import ClusterDirectory
@@ -47,12 +47,15 @@ class NodeBoot:
         """Return whether the cluster's nodes have just restarted, and Forge has not yet waited for that boot.
 
         That is so if a node started within the last BOOT_S seconds, and the start times differ from those
-        recorded in *folder*. The result is False if none are recorded.
+        recorded in *folder*. The result is False if none are recorded. A node with a fault does not count,
+        because the fault's restore waits for it.
         """
         try:
-            return self.seconds_left > 0 and json.loads((folder.path / _FILE).read_bytes()) != self.started
-        except (OSError, ValueError):
+            recorded = dict(json.loads((folder.path / _FILE).read_bytes()))
+        except (OSError, ValueError, TypeError):
             return False
+        names = {*recorded, *self.started}.difference(faulted_nodes.read(folder))
+        return self.seconds_left > 0 and any(recorded.get(name) != self.started.get(name) for name in names)
 
     def wait(self, cluster: str, pending: Callable[[], str], progress: Progress, cancel: Cancel) -> str:
         """Poll until *pending* returns "" or BOOT_S have passed since the last node started.

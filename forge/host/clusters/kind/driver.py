@@ -17,7 +17,15 @@ from forge.errors import ForgeError, OperationFailed, Unhealthy
 from forge.host import command
 from forge.host.clusters import owner_marker, readiness, restart, targets
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
-from forge.host.clusters.kind import control_planes, foreign, kind_cli, nodes, power
+from forge.host.clusters.kind import (
+    control_planes,
+    faulted_nodes,
+    foreign,
+    kind_cli,
+    node_partition,
+    nodes,
+    power,
+)
 from forge.host.clusters.kind.address_probe import AddressProbe
 from forge.host.clusters.kind.boot import NodeBoot
 from forge.host.clusters.kind.failure import creation_error
@@ -29,6 +37,7 @@ from forge.host.engine import Engine, EngineError
 from forge.host.images import node_image
 from forge.host.images.pull import ensure_image
 from forge.host.kube import kubeconfig
+from forge.plan.faults import FaultMode
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.values import Key, Observed, Owner, Phase
@@ -280,6 +289,7 @@ class KindClusters:
         ):
             progress("restarting its nodes")
             nodes.restart(self._engine, present)
+        self._reconnect_nodes(target, present)
         api = ClusterApi(self._refresh_kubeconfig(target))
         boot = NodeBoot.inspect(self._engine, present)
 
@@ -305,6 +315,13 @@ class KindClusters:
         if restarted and (late := boot.wait(wanted.name, pending, progress, cancel)):
             progress(f"warning: gave up waiting for {late}")
         boot.record(target.folder)
+
+    def _reconnect_nodes(self, target: ClusterTarget, present: Sequence[Node]) -> None:
+        """End the partitions of single nodes, because a start waits until every node is ready."""
+        faults = faulted_nodes.read(target.folder)
+        for node in present:
+            if faults.get(node.name) is FaultMode.PARTITION:
+                node_partition.heal(self._engine, node)
 
     def _refresh_kubeconfig(self, target: ClusterTarget) -> kubeconfig.KubeContext:
         """Return the cluster's stored kubeconfig, after bringing it up to date.

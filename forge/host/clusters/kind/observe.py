@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from forge.host.clusters import owner_marker
 from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
-from forge.host.clusters.kind import nodes
+from forge.host.clusters.kind import faulted_nodes, nodes
 from forge.host.clusters.kind.nodes import Node
 from forge.host.clusters.targets import ClusterTarget
 from forge.host.kube import kubeconfig
@@ -40,7 +40,9 @@ class KindObserver:
             config = kubeconfig.read(self.target.folder.kubeconfig)
         except kubeconfig.InvalidKubeconfig:
             return self._without_kubeconfig()
-        ended = [f"{node.name} is {node.state}" for node in self.present if not node.running]
+        halted = faulted_nodes.halted(self.target.folder)
+        expected = [node for node in self.present if node.name not in halted]
+        ended = [f"{node.name} is {node.state}" for node in expected if not node.running]
         if ended:
             return self._as_stopped(f"node {', '.join(ended)}")
         try:

@@ -57,12 +57,16 @@ def kill(engine: Engine, cluster: str, pods: Mapping[str, str]) -> None:
     _run_on_nodes(engine, cluster, pods, "kill")
 
 
-def suspend(engine: Engine, cluster: str, pods: Mapping[str, str], *, suspended: bool) -> None:
-    """Send SIGSTOP or SIGCONT to every process of *pods*. Raises OperationFailed FG0788."""
-    _run_on_nodes(engine, cluster, pods, "suspend" if suspended else "resume")
+def suspend(engine: Engine, cluster: str, pods: Mapping[str, str], *, suspended: bool) -> bool:
+    """Send SIGSTOP or SIGCONT to every process of *pods*. Raises OperationFailed FG0788.
+
+    Return False if a pod's node has stopped or was deleted.
+    """
+    return _run_on_nodes(engine, cluster, pods, "suspend" if suspended else "resume")
 
 
-def _run_on_nodes(engine: Engine, cluster: str, pods: Mapping[str, str], action: str) -> None:
+def _run_on_nodes(engine: Engine, cluster: str, pods: Mapping[str, str], action: str) -> bool:
+    """Run an action on the pods' nodes, and return whether all of these nodes run."""
     present = nodes.find(engine, cluster).get(cluster, ())
     unknown = set(filter(None, pods.values())) - {node.name for node in present}
     if unknown and action != "resume":  # the processes of a deleted node need no SIGCONT
@@ -79,6 +83,7 @@ def _run_on_nodes(engine: Engine, cluster: str, pods: Mapping[str, str], action:
         future.result()
     needed = [node for node in present if node.name in pods.values()]
     require_none_paused(engine, needed, f"cannot {action} pod containers in cluster {cluster}")
+    return not unknown and all(node.running for node in needed)
 
 
 def _run(engine: Engine, node: nodes.Node, uids: Collection[str], action: str) -> None:

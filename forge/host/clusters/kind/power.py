@@ -38,11 +38,16 @@ def record_addresses(engine: Engine, present: Sequence[Node], folder: ClusterDir
 
 
 def stop(engine: Engine, present: Sequence[Node], folder: ClusterDirectory) -> None:
+    prepare_stop(engine, present, folder)
+    nodes.stop(engine, present)
+
+
+def prepare_stop(engine: Engine, present: Sequence[Node], folder: ClusterDirectory) -> None:
+    """Make sure that the nodes stay down once they exit, and that `start` knows their addresses."""
     if present and not engine.is_podman:
         record_addresses(engine, present, folder)
         # Under kind's restart policy, a restart of the Docker daemon would bring a stopped node back.
         engine.run("container", "update", "--restart=no", *(node.id for node in present))
-    nodes.stop(engine, present)
 
 
 def start(engine: Engine, present: Sequence[Node], folder: ClusterDirectory) -> None:

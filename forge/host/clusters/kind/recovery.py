@@ -21,11 +21,11 @@ def pending(started: Mapping[str, float], pods: Sequence[Object], lease: Object 
     """
     for pod in pods:
         boot = started.get(pod["spec"].get("nodeName"), 0.0)
-        if _is_expected(pod, boot) and not _is_ready_since(pod, boot):
+        if _is_expected(pod, boot) and not is_ready_since(pod, boot):
             return "pod {namespace}/{name} to become ready".format(**pod["metadata"])
     spec = (lease or {}).get("spec") or {}
     holder = str(spec.get("holderIdentity")).partition("_")[0]
-    if holder in started and _seconds(spec.get("renewTime")) < started[holder]:
+    if holder in started and seconds(spec.get("renewTime")) < started[holder]:
         return "the controller manager to take its lease"
     return ""
 
@@ -50,7 +50,7 @@ def lapsed_lease(leases: Sequence[Object], now: float) -> str:
         is_kubelet = lease["metadata"]["namespace"] == "kube-node-lease"
         if not is_kubelet and name != "kube-controller-manager":
             continue
-        age_s = now - _seconds(lease["spec"].get("renewTime"))
+        age_s = now - seconds(lease["spec"].get("renewTime"))
         if age_s > lease["spec"].get("leaseDurationSeconds", 0) / 2:
             return f"{'node ' if is_kubelet else ''}{name} to renew its lease"
     return ""
@@ -63,8 +63,8 @@ def unready_since(objects: Sequence[Object], since: float) -> str:
         is_pod = "namespace" in metadata
         if "deletionTimestamp" in metadata or (is_pod and one["status"].get("phase") != "Running"):
             continue
-        ready = _ready(one)
-        if ready.get("status") != "True" and _seconds(ready.get("lastTransitionTime")) >= int(since):
+        ready = ready_condition(one)
+        if ready.get("status") != "True" and seconds(ready.get("lastTransitionTime")) >= int(since):
             name = f"pod {metadata['namespace']}/{metadata['name']}" if is_pod else f"node {metadata['name']}"
             return f"{name} to become ready"
     return ""
@@ -72,11 +72,11 @@ def unready_since(objects: Sequence[Object], since: float) -> str:
 
 def last_heartbeat(node: Object) -> float:
     """Return the Unix time at which a node's kubelet last reported its status, or 0."""
-    return _seconds(_ready(node).get("lastHeartbeatTime")) if node.get("status") else 0.0
+    return seconds(ready_condition(node).get("lastHeartbeatTime")) if node.get("status") else 0.0
 
 
 def ready_pods(pods: Sequence[Object]) -> list[Object]:
-    return [pod for pod in _running(pods) if _ready(pod).get("status") == "True"]
+    return [pod for pod in _running(pods) if ready_condition(pod).get("status") == "True"]
 
 
 def stale_leases(
@@ -93,7 +93,7 @@ def stale_leases(
     boots = {pod["metadata"]["name"]: started.get(pod["spec"].get("nodeName"), 0.0) for pod in pods}
     boots |= started
     exits = {
-        (pod["metadata"]["namespace"], pod["metadata"]["name"]): _seconds(ended.get("finishedAt"))
+        (pod["metadata"]["namespace"], pod["metadata"]["name"]): seconds(ended.get("finishedAt"))
         for pod in pods
         for status in pod["status"].get("containerStatuses", ())[:1]
         if (ended := status["state"].get("terminated") or status.get("lastState", {}).get("terminated"))
@@ -104,7 +104,7 @@ def stale_leases(
         if names and namespace != "kube-node-lease":
             host = max(names, key=len)
             exited = exits.get((namespace, f"{lease['metadata']['name']}-{host}"), 0.0)
-            if _seconds(lease["spec"].get("renewTime")) < max(boots[host], exited):
+            if seconds(lease["spec"].get("renewTime")) < max(boots[host], exited):
                 yield lease
 
 
@@ -130,10 +130,10 @@ def _is_expected(pod: Object, node_started: float) -> bool:
     restart, if it is Pending or has crashed again since. A Pending pod that was ready before is waited for,
     because a restarted pod is Pending again while its init containers run.
     """
-    phase, ready = pod["status"].get("phase"), _ready(pod)
+    phase, ready = pod["status"].get("phase"), ready_condition(pod)
     if phase not in ("Running", "Pending") or "deletionTimestamp" in pod["metadata"]:
         return False
-    was_unready = ready.get("status") == "False" and _seconds(ready.get("lastTransitionTime")) < int(
+    was_unready = ready.get("status") == "False" and seconds(ready.get("lastTransitionTime")) < int(
         node_started
     )
     if phase == "Pending":
@@ -144,18 +144,18 @@ def _is_expected(pod: Object, node_started: float) -> bool:
         for field in ("state", "lastState")
     )
     return not (
-        was_unready and any(one and _seconds(one.get("startedAt")) >= int(node_started) for one in exits)
+        was_unready and any(one and seconds(one.get("startedAt")) >= int(node_started) for one in exits)
     )
 
 
-def _ready(pod: Object) -> Object:
+def ready_condition(pod: Object) -> Object:
     return next((one for one in pod["status"].get("conditions", ()) if one["type"] == "Ready"), {})
 
 
-def _is_ready_since(pod: Object, node_started: float) -> bool:
+def is_ready_since(pod: Object, node_started: float) -> bool:
     return pod["status"]["phase"] == "Running" and all(
         # The kubelet reports whole seconds.
-        status["ready"] and _seconds(status["state"].get("running", {}).get("startedAt")) >= int(node_started)
+        status["ready"] and seconds(status["state"].get("running", {}).get("startedAt")) >= int(node_started)
         for status in pod["status"].get("containerStatuses", ())
     )
 
@@ -167,5 +167,5 @@ def _selects(service: Object, pod: Object) -> bool:
     return bool(selector.items() <= metadata.get("labels", {}).items())
 
 
-def _seconds(timestamp: str | None) -> float:
+def seconds(timestamp: str | None) -> float:
     return datetime.fromisoformat(timestamp).timestamp() if timestamp else 0.0
