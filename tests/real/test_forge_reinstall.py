@@ -215,6 +215,25 @@ def test_a_generated_password_stays_and_the_advised_upgrade_keeps_the_data(lab):
 
 @pytest.mark.long
 @BOTH_HELMS
+@pytest.mark.parametrize(
+    "annotations", ["", 'helm.sh/hook: "pre-install,pre-upgrade"'], ids=["ordinary", "hook"]
+)
+def test_an_upgrade_is_not_advised_while_it_would_generate_a_password_too(lab, annotations):
+    password = fail_and_fix_a_hook(lab, secret=SECRET % (annotations, GENERATED), claim=CLAIM % ("rows", ""))
+    refusal = " ".join(lab.forge("up", check=1).stderr.split())
+    assert "the Secret's present values" in refusal
+    assert "`helm upgrade" not in refusal
+
+    lab.write("chart/templates/secret.yaml", SECRET % (annotations, password))
+    if annotations:
+        assert "`helm upgrade" in " ".join(lab.forge("up", check=1).stderr.split())
+    else:
+        lab.forge("up")
+    assert lab.get("secret/db") == password
+
+
+@pytest.mark.long
+@BOTH_HELMS
 @pytest.mark.parametrize("secret", [HOOK_SECRET, FIRST_TIME_SECRET], ids=["hook", "ordinary"])
 def test_a_release_without_a_claim_gets_a_new_password(lab, secret):
     password = fail_and_fix_a_hook(lab, secret=secret)

@@ -42,14 +42,20 @@ def refuse_loss_of_hook_data(task: StepTask, release: HelmRelease, wanted: Objec
 
 
 def refuse_new_passwords(
-    task: StepTask, release: HelmRelease, wanted: Object, render_again: Callable[[], Object], upgrade: str
+    task: StepTask,
+    release: HelmRelease,
+    wanted: Object,
+    render_again: Callable[[], Object],
+    render_upgrade: Callable[[], Object | None],
+    upgrade: str,
 ) -> None:
     """Raise OperationFailed FG0768 if helm would replace a Secret that a volume's data may depend on.
 
     Args:
         wanted: helm's record of the second installation, from a dry run.
         render_again: Repeats that dry run. A value that differs between the two is generated.
-        upgrade: The helm command that finishes the release without its install hooks, or "" if none does.
+        render_upgrade: Returns helm's record of an upgrade from a dry run, or None if helm refuses one.
+        upgrade: The helm command that finishes the release without its install hooks.
     """
     storage = storage_of(release, task.kube)
     if not storage:
@@ -60,9 +66,14 @@ def refuse_new_passwords(
         return
     claims = [ref for ref in storage if ref.kind == _CLAIM] or storage
     ways = [_discard_advice(storage, task.cluster)]
-    if not hooks:
-        ways.append("to keep it, give the chart the Secret's present values, so that it generates none")
-    if upgrade:
+    upgraded = render_upgrade()
+    is_upgrade_safe = upgraded is not None and _keeps_secrets(upgraded, hooks, generated, task.kube)
+    if not hooks or (upgraded is not None and not is_upgrade_safe):
+        ways.append(
+            "to keep it, give the chart the Secret's present values, so that it generates none, "
+            "and run `praxis-forge up` again"
+        )
+    if is_upgrade_safe:
         ways.append(
             f"to keep it and skip the install hooks, first run `{upgrade}` with the step's values, "
             f"and with the kubeconfig from `praxis-forge cluster kubeconfig {task.cluster}`"
@@ -155,7 +166,7 @@ def _items(value: object) -> list[object]:
 
 def _regenerated_secrets(wanted: Object, render_again: Callable[[], Object], kube: Kube) -> list[ObjectRef]:
     """Return the existing Secrets in which the installation would replace a value with a generated one."""
-    first = _secret_data(wanted)
+    first = _secret_data(ordinary_objects(wanted))
     changing: dict[ObjectRef, list[str]] = {}
     for ref, data in first.items():
         live = kube.get(*ref.address) or {}
@@ -164,7 +175,7 @@ def _regenerated_secrets(wanted: Object, render_again: Callable[[], Object], kub
             changing[ref] = keys
     if not changing:
         return []
-    second = _secret_data(render_again())
+    second = _secret_data(ordinary_objects(render_again()))
     generated = []
     for ref, keys in changing.items():
         if any(second.get(ref, {}).get(key) != first[ref][key] for key in keys):
@@ -172,10 +183,31 @@ def _regenerated_secrets(wanted: Object, render_again: Callable[[], Object], kub
     return generated
 
 
-def _secret_data(record: Object) -> dict[ObjectRef, Object]:
-    """Return the base64 values of each Secret of a revision that is not a hook."""
+def _keeps_secrets(
+    upgraded: Object, hooks: Sequence[ObjectRef], ordinary: Sequence[ObjectRef], kube: Kube
+) -> bool:
+    """Return True if an upgrade would keep the values of the Secrets in *hooks* and *ordinary*.
+
+    *upgraded* is helm's record of that upgrade. Many charts generate a password in an upgrade too.
+    """
+    wanted = _secret_data([*ordinary_objects(upgraded), *hook_objects(upgraded, "upgrade")])
+    for ref in (*hooks, *ordinary):
+        live = kube.get(*ref.address)
+        if live is None:
+            continue
+        if ref in wanted:
+            present = live.get("data") or {}
+            if any(present.get(key, value) != value for key, value in wanted[ref].items()):
+                return False
+        elif ref in ordinary and annotation(live, "helm.sh/resource-policy") != "keep":
+            return False  # helm deletes an object that the chart no longer renders
+    return True
+
+
+def _secret_data(manifests: Iterable[Object]) -> dict[ObjectRef, Object]:
+    """Return the base64 values of each Secret among *manifests*."""
     found = {}
-    for secret in filter(is_secret, ordinary_objects(record)):
+    for secret in filter(is_secret, manifests):
         data = with_data_only(secret).get("data")
         if isinstance(data, dict):
             found[ObjectRef.of(secret)] = data

@@ -92,8 +92,8 @@ def upgrade(
         secrets=task.context.secrets(),
     )
 
-    def dry_run() -> CommandResult:
-        command = [*_INSTALL, *argv, *reinstall.DRY_RUN]
+    def dry_run(action: Sequence[str]) -> CommandResult:
+        command = [*action, *argv, *reinstall.DRY_RUN]
         return helm(command, hide_stdout=True, progress=lambda _: None, cancel=task.deadline)
 
     def run_once(*flags: str) -> CommandResult:
@@ -102,7 +102,7 @@ def upgrade(
             command = [*_UPGRADE, *given]
         elif not is_undeployed(revisions(release, task.kube)):
             command = _prepare_upgrade(task, release, given)
-        elif (preview := dry_run()).exit_code:
+        elif (preview := dry_run(_INSTALL)).exit_code:
             return preview
         elif reinstall.needs_install(release, wanted := reinstall.dry_run_record(preview), task.kube):
             _prepare_reinstall(task, options, release, wanted, dry_run)
@@ -156,7 +156,7 @@ def _prepare_reinstall(
     options: ChartOptions,
     release: HelmRelease,
     wanted: Object,
-    dry_run: Callable[[], CommandResult],
+    dry_run: Callable[[Sequence[str]], CommandResult],
 ) -> None:
     """Check that a second installation is safe, and clear away what would make it fail.
 
@@ -164,15 +164,20 @@ def _prepare_reinstall(
     """
 
     def render_again() -> Object:
-        result = dry_run()
+        result = dry_run(_INSTALL)
         if result.exit_code:
             raise _helm_failed(task, release, result)
         return reinstall.dry_run_record(result)
 
-    is_upgradable = bool(failed_attempts(revisions(release, task.kube)))
-    by_hand = _manual_upgrade(options, release) if is_upgradable else ""
+    def render_upgrade() -> Object | None:
+        if not failed_attempts(revisions(release, task.kube)):
+            return None  # It was uninstalled.
+        result = dry_run((*_UPGRADE, "--reset-values"))
+        return None if result.exit_code else reinstall.dry_run_record(result)
+
+    by_hand = _manual_upgrade(options, release)
     kept_data.refuse_loss_of_hook_data(task, release, wanted)
-    kept_data.refuse_new_passwords(task, release, wanted, render_again, by_hand)
+    kept_data.refuse_new_passwords(task, release, wanted, render_again, render_upgrade, by_hand)
     task.context.progress(f"release {release.name} is not deployed; installing it again, with its hooks")
     reinstall.delete_leftover_hooks(task, release, "install")
     reinstall.delete_unfinished_jobs(task, release)
