@@ -23,6 +23,7 @@ _ESCAPED_DIGIT = r"\\{1,4}/|\\{1,4}u002[BbFf]|%2[BbFf]"
 _TOKEN = re.compile(rf"{_SEPARATOR}|((?:[A-Za-z0-9+/]|{_ESCAPED_DIGIT})+(?:={{1,2}}(?![A-Za-z0-9+/]))?)")
 _LONG_WORD = re.compile(r"[A-Za-z0-9+/\\%]{60}")
 _ORDINARY_WORD = re.compile(r"[A-Z]?[a-z]+|[A-Z]+|[0-9]+")
+_CAMEL_CASE = re.compile(r"[A-Z]?[a-z]+(?:[A-Z][a-z]{2,})+")
 _KEY_START = re.compile(
     r"MII...IBADANBgkqhkiG9w0"  # RSA in PKCS #8
     r"|MII...IBAAK[BC]"  # RSA in PKCS #1
@@ -31,6 +32,8 @@ _KEY_START = re.compile(
     r"|b3BlbnNzaC1rZXktdjE"  # OpenSSH
     r"|LS0tLS1CRUdJTiB(?:QUklWQVRF|SU0EgUFJJVkFU|FQyBQUklWQVRF|PUEVOU1NIIFBS)"  # a whole PEM file in base64
 )
+_FIRST_CHARACTERS = ("MI", "MH", "MC", "b3Bl")
+"""How an unencrypted key's body begins, even if its lines are too short for `_KEY_START`."""
 _OPENSSH_WIDTH = 70
 _USUAL_WIDTHS = (64, _OPENSSH_WIDTH, 76)
 """The lengths of a full line of a key's body: in PEM, from OpenSSH, and from `base64`."""
@@ -59,12 +62,23 @@ class _Word:
             return not _ORDINARY_WORD.fullmatch(self.text)
         return self.is_random(0.1)
 
+    @property
+    def may_end_a_key(self) -> bool:
+        """Whether this may be one of a key's last lines, if nothing is known about the lines before it."""
+        if not self.may_be_base64 or _CAMEL_CASE.fullmatch(self.text):
+            return False
+        is_long = len(self.text) >= _NARROWEST and self.is_random(0.1)
+        return is_long or len(self.text) % 4 == 0 or self.text.endswith("=")
+
 
 class PrivateKeyLines:
     """Masks the bodies of private keys in one stream of output that is shown line by line."""
 
     def __init__(self) -> None:
         self._has_begun = False
+        self._begin_layout: tuple[str, str] | None = None
+        self._is_confirmed = False
+        """Whether a body has followed the BEGIN line, which an error therefore did not just quote."""
         self._is_public = False
         self._width = 0
         """The length of a full line of the key that is being printed, or 0."""
@@ -101,13 +115,15 @@ class PrivateKeyLines:
                 spans.append(marker.span())
             begin = marker.start() if is_private and marker[1] == "BEGIN" else None
             self._pass_marker(is_begin=marker[1] == "BEGIN", is_private=is_private)
+            if begin is not None:
+                self._begin_layout = _layout(line, marker.span())
             position = marker.end()
         self._gap = 0 if spans else self._gap + 1
         if self._gap > _LONGEST_GAP:
             self._reset()
         if not spans:
             return None
-        is_only_body = self._has_begun and position == 0
+        is_only_body = self._is_confirmed and position == 0
         return (0, len(line)) if is_only_body else (spans[0][0], spans[-1][1])
 
     def _pass_marker(self, *, is_begin: bool, is_private: bool) -> None:
@@ -120,6 +136,8 @@ class PrivateKeyLines:
 
     def _reset(self) -> None:
         self._has_begun = False
+        self._begin_layout = None
+        self._is_confirmed = False
         self._is_public = False
         self._width = 0
         self._layout = None
@@ -133,8 +151,10 @@ class PrivateKeyLines:
         previous = None
         for word in _words(line, start, end):
             follows_several = len(found) > 1 and found[-1] is previous
-            if self._is_full_line(word):
+            follows_begin = self._may_follow_begin(word, line, is_on_its_line=start > 0)
+            if self._is_full_line(word, follows_begin=follows_begin):
                 found.append(word)
+                self._is_confirmed |= follows_begin
                 self._width = max(self._width, len(word.text))
                 self._layout = _layout(line, word.span)
             elif follows_several or self._is_last_line(word, line):
@@ -143,7 +163,20 @@ class PrivateKeyLines:
             previous = word
         return (found[0].span[0], found[-1].span[1]) if found else None
 
-    def _is_full_line(self, word: _Word) -> bool:
+    def _may_follow_begin(self, word: _Word, line: str, *, is_on_its_line: bool) -> bool:
+        """Whether a word is placed like the body of the key that has begun, and not like a mere token."""
+        if not self._has_begun or len(word.text) < _NARROWEST:
+            return False
+        if self._is_confirmed or is_on_its_line or word.text.startswith(_FIRST_CHARACTERS):
+            return True
+        if line.endswith("\\n", 0, word.span[0]):  # an escaped key that a terminal or a logger has wrapped
+            return True
+        layout = _layout(line, word.span)
+        # A key's second line shows that the first was no token, although a label may precede only BEGIN.
+        is_repeated = len(word.text) == self._width and layout == self._layout and self._gap == 0
+        return is_repeated or layout == self._begin_layout or _is_alone(word, line)
+
+    def _is_full_line(self, word: _Word, *, follows_begin: bool) -> bool:
         length = len(word.text)
         if length < _NARROWEST:
             return False
@@ -153,18 +186,18 @@ class PrivateKeyLines:
             return False
         if length in _USUAL_WIDTHS or length == self._width:
             return word.is_random(0.1)
-        may_be_first = length >= _WIDE or word.text.startswith(("MI", "MH", "MC", "b3Bl"))
-        return self._has_begun and (may_be_first or bool(self._width)) and word.is_random(0.22)
+        may_be_first = length >= _WIDE or word.text.startswith(_FIRST_CHARACTERS)
+        return follows_begin and (may_be_first or bool(self._width)) and word.is_random(0.22)
 
     def _is_last_line(self, word: _Word, line: str) -> bool:
         """Whether a word may be a key's last line, which is shorter, and is printed like those before it."""
         length = len(word.text)
         if length > self._width:
             return False
-        if word.text.endswith("=") and length % 4 == 0 and self._has_begun:
+        if word.text.endswith("=") and length % 4 == 0 and self._is_confirmed:
             return True
         is_whole = length % 4 == 0 or self._width % 4 != 0
-        is_likely = self._has_begun or word.may_be_base64
+        is_likely = self._is_confirmed or word.may_be_base64
         return is_whole and is_likely and _layout(line, word.span) == self._layout
 
 
@@ -198,7 +231,7 @@ def private_keys_in(text: str) -> list[Span]:
 def _lines_before_ends(lines: Sequence[str]) -> set[int]:
     """Return the numbers of the lines that an END line shows to be a key's, whatever their length.
 
-    Such a line is one base64 word, and is printed like that END line.
+    Such a line has nothing but base64, or has one base64 word that is printed like that END line.
     """
     numbers = set()
     layout = None
@@ -211,15 +244,46 @@ def _lines_before_ends(lines: Sequence[str]) -> set[int]:
         elif marker := _private_marker(line, "END"):
             layout = _layout(line, marker.span())
             is_nearest = True
+            if _is_only_base64(line[: marker.start()]) and not _LONG_WORD.search(line):
+                numbers.add(number)
         elif layout is not None and line.strip():
-            words = [word for word in _words(line, 0, len(line)) if _layout(line, word.span) == layout]
-            is_adjoining = is_nearest and layout == ("", "")
-            if any(is_adjoining or word.may_be_base64 for word in words):
+            if _is_only_base64(line) or _is_printed_like(layout, line, is_nearest=is_nearest):
                 numbers.add(number)
             is_nearest = False
         if layout is None or is_nearest or number in numbers:
             end_number = number
     return numbers
+
+
+def _is_printed_like(end_layout: tuple[str, str], line: str, *, is_nearest: bool) -> bool:
+    """Whether a line has base64 where an END line has its marker. *is_nearest* means that they adjoin."""
+    is_adjoining = is_nearest and end_layout == ("", "")
+    for word in _words(line, 0, len(line)):
+        before, after = _layout(line, word.span)
+        if (before, after) == end_layout and (is_adjoining or word.may_be_base64):
+            return True
+        # A closing quote or bracket may follow only the END line.
+        is_last_word = not any(other.text.strip("+") for other in _words(line, word.span[1], len(line)))
+        if is_nearest and before == end_layout[0] and is_last_word and word.may_end_a_key:
+            return True
+    return False
+
+
+def _is_only_base64(line: str) -> bool:
+    """Whether a line has a part of a key's body and, apart from quotes and other punctuation, little else."""
+    base64_length = 0
+    other_length = 0
+    for word in _words(line, 0, len(line)):
+        if word.may_end_a_key:
+            base64_length += len(word.text)
+        else:
+            other_length += len(word.text.strip("+"))
+    return base64_length > 4 * other_length
+
+
+def _is_alone(word: _Word, line: str) -> bool:
+    """Whether a line has only punctuation beside a word."""
+    return all(other == word or not other.text.strip("+") for other in _words(line, 0, len(line)))
 
 
 def _private_marker(line: str, which: str) -> re.Match[str] | None:

@@ -49,6 +49,11 @@ FORMS = {
     "as logfmt": lambda key: [f"level=info msg={line} n=1" for line in key],
     "as JSON lines": lambda key: [json.dumps({"msg": line + "\n"}).replace("/", "\\/") for line in key],
     "as bytes": lambda key: [repr(f"{line}\n".encode()) for line in key],
+    "in one message": lambda key: [f"INFO key: {key[0]}", *key[1:-1], f"{key[-1]} loaded"],
+    "in a shell's trace": lambda key: [f"+ KEY='{key[0]}", *key[1:-1], f"{key[-1]}'"],
+    "by Node.js": lambda key: [*(f"  '{line}\\n' +" for line in key[:-1]), f"  '{key[-1]}\\n',"],
+    "as an indented list": lambda key: json.dumps(key, indent=2).split("\n"),
+    "as a list with a prefix": lambda key: [f"INFO {line}" for line in json.dumps(key, indent=2).split("\n")],
     "as one JSON string": lambda key: [json.dumps({"key": "\n".join(key)})],
     "as one list": lambda key: [repr(key)],
     "joined by spaces": lambda key: [" ".join(key)],
@@ -115,6 +120,37 @@ def test_a_key_is_masked_wherever_the_log_begins(form, width):
 )
 def test_a_log_without_a_key_is_unchanged(show, lines):
     assert show(lines) == "\n".join(lines)
+
+
+@pytest.mark.parametrize("show", [as_text, as_backlog])
+def test_a_key_in_a_diff_is_masked_wherever_the_log_begins(show):
+    secret = body(1)
+    log = [f"+{line}" for line in (BEGIN, *secret, END)]
+    for start in range(len(log)):
+        assert leaks(secret, show(log[start:])) == []
+
+
+@pytest.mark.parametrize("show", [as_text, as_stream, as_backlog])
+def test_an_escaped_key_with_headers_is_masked_if_its_line_is_wrapped(show):
+    secret = body(1)
+    escaped = repr("\n".join(FORMS["with headers"]([BEGIN, *secret, END])))
+    assert leaks(secret, show(textwrap.wrap(escaped, 80))) == []
+
+
+@pytest.mark.parametrize("show", [as_text, as_stream, as_backlog])
+@pytest.mark.parametrize("size", [30, 32, 33, 64, 300])
+def test_other_base64_after_a_quoted_begin_line_is_shown(show, size):
+    data = base64.b64encode(random.Random(size).randbytes(size)).decode()
+    route = "GET /api/v1/Users/AB12CD/Orders/XY99ZT/Items/QWERTY/Details/View/All1 200"
+    lines = [f"error: expected {BEGIN}", f"etag {data} status 200", route, f"sha512-{data}", "done"]
+    assert show(lines) == "\n".join(lines)
+
+
+@pytest.mark.parametrize("show", [as_text, as_stream, as_backlog])
+def test_a_token_as_wide_as_a_key_does_not_hide_the_rest_of_its_line(show):
+    token = body(1)[1]
+    lines = [f"error: expected {BEGIN}", f"request id={token} failed", "request id=none failed"]
+    assert show(lines) == "\n".join(lines).replace(token, "***")
 
 
 def test_the_lines_between_a_quoted_begin_line_and_a_key_are_shown():
