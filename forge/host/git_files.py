@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 import shutil
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -15,6 +16,8 @@ _TIMEOUT_S = 30.0
 _SUBMODULE = "160000"
 _MISSING = "000000"
 _SHA1_DIGITS = 40
+_UNWATCHED = re.compile(r"\0[hsS] ([^\0]+)")
+"""Matches a file with the flag `assume-unchanged` or `skip-worktree` in the output of `git ls-files -vz`."""
 _OF_A_HOOK = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE")
 """The environment variables that git sets for a hook, which Forge removes before it runs git.
 
@@ -47,7 +50,7 @@ class Status:
 def status(repository: Path, is_wanted: Callable[[str], bool]) -> Status | None:
     """Run `git status`, and return its result without submodules, or None if it fails.
 
-    Only modified files are read, and the untracked files for whose path *is_wanted* is true.
+    It reads only modified files, files that git does not watch, and untracked ones that *is_wanted* picks.
     """
     flags = ("-z", "--porcelain=v2", "--branch", "--no-ahead-behind", "--no-renames", "--untracked-files=all")
     # Without this option, git would lock the index to refresh it, which can fail the user's own git command.
@@ -73,6 +76,10 @@ def status(repository: Path, is_wanted: Callable[[str], bool]) -> Status | None:
             name = entry[2:]
             untracked.append(name)
             changed[name] = _blob_id(repository / name, digits)
+    # `git status` does not look at these files, which often hold a developer's local settings.
+    for name in _UNWATCHED.findall("\0" + _git(repository, "ls-files", "-vz")):
+        if digest := _blob_id(repository / name, digits):  # a sparse checkout lacks most of them
+            changed[name] = digest
     return Status(commit, changed, untracked)
 
 

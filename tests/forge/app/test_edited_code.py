@@ -120,6 +120,18 @@ def test_the_content_at_the_start_is_no_edit(project):
     assert project.found().files == {}
 
 
+@pytest.mark.parametrize("flag", ["--assume-unchanged", "--skip-worktree"])
+def test_a_file_that_git_does_not_watch_is_compared_by_its_content(project, flag):
+    project.commit()
+    project.git("update-index", flag, "web.py", "src/shop.py")
+    project.edit("src/shop.py", text="local")
+    project.start(web=WEB)
+    project.edit("src/shop.py", text="local")
+    assert project.found().files == {}
+    project.edit("web.py", "src/shop.py")
+    assert project.found().files == {"web": ["src/shop.py", "web.py"]}
+
+
 def test_an_untracked_source_is_compared_by_its_content(project):
     project.edit("new.py", "gone.py", "page.html", text="first")
     project.start(web=WEB)
