@@ -9,7 +9,6 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from pathlib import PurePath
 from typing import Any
 
 from edge.config.base_url import parse_base_url
@@ -75,10 +74,11 @@ class Upstream:
 
     @property
     def account(self) -> str:
-        """The server's address and the name of its key. Unlike `name`, no other server affects it."""
+        """The server's address and the source of its key. Unlike `name`, no other server affects it."""
         url = parse_base_url(self.server.url)
-        key_name = self.server.api_key_env or PurePath(self.server.api_key_file or "").name
-        return f"{url.authority}{url.path} {key_name}".rstrip()
+        # The whole path counts, because mounted secrets often differ only in their folders.
+        key_source = self.server.api_key_env or self.server.api_key_file or ""
+        return f"{url.authority}{url.path} {key_source}".rstrip()
 
     @property
     def is_retried(self) -> bool:

@@ -36,9 +36,10 @@ class ProviderMarks:
         If the provider is gone and the model's only server is new, that server is asked. It may be the same
         one at another address, and otherwise it answers that it has no such response.
         """
-        for each in candidates:
-            if self._mark(each) in stored.marks[:1]:
-                return replace(stored, provider=provider_tag(each))
+        # One server that is listed twice, under two of its models, has the same mark both times.
+        marked = [provider_tag(each) for each in candidates if self._mark(each) in stored.marks[:1]]
+        if marked and stored.provider not in marked:
+            return replace(stored, provider=marked[0])
         if any(provider_tag(each) == stored.provider for each in candidates):
             return stored
         servers = [each for each in candidates if not each.external]

@@ -13,12 +13,15 @@ pytestmark = pytest.mark.slow
 
 
 async def add_store(office):
-    """Start a server that says which URL and previous response it was asked for, and return its URL."""
+    """Start a server that echoes the URL, previous response, model and key that it was sent, and return its URL."""
 
     async def answer(request, wire):
-        previous = json.loads(request.body or b"{}").get("previous_response_id")
+        asked = json.loads(request.body or b"{}")
+        previous = asked.get("previous_response_id")
         url = f"http://{request.fields[b'host'].decode()}{request.line.split()[1].decode()}"
         body = {"id": "resp_own", "url": url.removesuffix("/v1/responses"), "continued": previous}
+        body["asked_for"] = asked.get("model")
+        body["key"] = request.fields.get(b"authorization", b"").decode()[-1:]
         await wire.send(response(200, b"content-type: application/json", body=json.dumps(body).encode()))
 
     server = await office.enter_async_context(backend(answer))
@@ -75,3 +78,37 @@ async def test_a_conversation_follows_its_server(tmp_path, before, after, reache
         status, second = await respond(office, first["id"])
     assert (status, second.get("url")) == ((200, *servers(reached)) if reached else (503, None))
     assert not paid.backend.received
+
+
+@pytest.mark.parametrize("after", ["ab", "cba", "bc"])
+@in_virtual_time
+async def test_a_conversation_stays_with_its_account_if_key_files_have_one_name(tmp_path, after):
+    async with Office(tmp_path) as office:
+        url = await add_store(office)
+        servers = {name: {"url": url, "api_key_file": f"{name}/api-key"} for name in "abc"}
+        for name in servers:
+            (tmp_path / name).mkdir()
+            (tmp_path / name / "api-key").write_text(f"key-{name}")
+        office.model["servers"] = list(servers.values())
+        await office.start()
+        ids = {}
+        while len(ids) < len(servers):
+            _, first = await respond(office)
+            ids[first["key"]] = first["id"]
+        office.model["servers"] = [servers[name] for name in after]
+        await office.reload()
+        reached = [(await respond(office, ids[name]))[1].get("key") for name in after]
+    assert reached == list(after)
+
+
+@in_virtual_time
+async def test_a_conversation_keeps_its_model_at_a_server_that_is_listed_twice(tmp_path):
+    async with Office(tmp_path) as office:
+        url = await add_store(office)
+        office.model["servers"] = [{"url": url, "model": "small"}, {"url": url, "model": "large"}]
+        await office.start()
+        first = {}
+        while first.get("asked_for") != "large":
+            _, first = await respond(office)
+        _, second = await respond(office, first["id"])
+    assert second["asked_for"] == "large"
