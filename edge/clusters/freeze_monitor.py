@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from edge.clusters.build import ManagedCluster
@@ -50,6 +50,11 @@ class _Watch:
     silence: Silence = field(default_factory=Silence)
     check: asyncio.Task[None] | None = None
 
+    @property
+    def server(self) -> tuple[str, str]:
+        """The cluster's name and the endpoint's address, which outlast a change of the cluster's settings."""
+        return self.cluster.name, str(self.endpoint)
+
     def cancel_check(self) -> None:
         if self.check is not None:
             self.check.cancel()
@@ -75,8 +80,9 @@ class FreezeMonitor:
         self._down: set[Endpoint] = set()
 
     def follow(self, clusters: Mapping[str, ManagedCluster]) -> None:
-        """Watch the endpoints of a newly activated configuration. Unchanged ones keep their state."""
+        """Watch the endpoints of a newly activated configuration. Known servers keep their silence."""
         wanted = {watch.endpoint: watch for watch in _watches_for(clusters.values())}
+        checked = {watch.server: watch for watch in self._watches.values() if watch.is_constant}
         for endpoint, watch in self._watches.items():
             if endpoint in wanted:
                 watch.path = wanted.pop(endpoint).path
@@ -85,6 +91,12 @@ class FreezeMonitor:
                 watch.is_retired = True
                 watch.is_constant = False
                 self._tell(watch, is_down=False)
+        for watch in wanted.values():
+            former = checked.get(watch.server)
+            if former is not None and watch.is_constant:
+                watch.silence = replace(former.silence)
+                watch.reads = former.reads
+                self._tell(watch, is_down=watch.silence.is_down)
         self._watches |= wanted
 
     async def run(self) -> None:
@@ -116,7 +128,7 @@ class FreezeMonitor:
         if watch.is_constant:
             self._tell(watch, is_down=silence.is_down)
         if silence.is_frozen and not (watch.needs_failed_checks and endpoint.healthy):
-            self._connector.report_frozen(endpoint)
+            self._connector.report_frozen(endpoint, None if watch.is_retired else watch.cluster)
 
     async def _check(self, watch: _Watch) -> None:
         is_silent = await probe_silence(

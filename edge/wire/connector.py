@@ -76,10 +76,17 @@ class Connector:
         """Return the count of reads from the endpoint's address, which all clusters at that address share."""
         return self._reads.setdefault((endpoint.host, endpoint.port), ReadCount())
 
-    def report_frozen(self, endpoint: Endpoint) -> None:
-        """Tell each request that is open at *endpoint* that its server is frozen, so that it can end."""
+    def report_frozen(self, endpoint: Endpoint, cluster: Cluster | None) -> None:
+        """Tell each request that is open at *endpoint* that its server is frozen, so that it can end.
+
+        *cluster* is the endpoint's cluster, unless a reload has retired it. The requests that earlier
+        clusters of its name sent to the same address are told too.
+        """
         for upstream in tuple(self.upstreams):
-            if upstream.endpoint is endpoint and upstream.active_request is not None:
+            if upstream.active_request is None:
+                continue
+            is_same_cluster = cluster is not None and upstream.cluster.name == cluster.name
+            if upstream.endpoint is endpoint or (is_same_cluster and str(upstream.endpoint) == str(endpoint)):
                 upstream.active_request.on_frozen()
 
     def dial(self, cluster: Cluster, endpoint: Endpoint, callbacks: ConnectCallbacks) -> asyncio.Task[None]:

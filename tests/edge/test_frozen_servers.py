@@ -63,6 +63,45 @@ async def test_requests_at_a_frozen_server_end_and_are_not_sent_again(tmp_path, 
     assert prompts(other) == ["moved"] * 4
 
 
+@in_virtual_time
+async def test_a_fallback_that_is_added_during_a_freeze_ends_the_waiting_requests(tmp_path):
+    async with Office(tmp_path) as office:
+        own = await office.add()
+        await office.start()
+        await own.fall_ill("frozen")
+        waiting = office.later()
+        await asyncio.sleep(20)
+        await office.add_fallback()
+        await office.reload()
+        await asyncio.wait((waiting,), timeout=36)
+        await own.thaw()
+        assert (await waiting).status == 503
+
+
+@pytest.mark.parametrize("is_still_checked", [True, False])
+@in_virtual_time
+async def test_a_frozen_server_stays_down_after_a_reload_unless_its_check_is_off(tmp_path, is_still_checked):
+    async with Office(tmp_path) as office:
+        own = await office.add()
+        paid = await office.add_fallback()
+        await office.start()
+        await own.fall_ill("frozen")
+        before = office.later()
+        await asyncio.sleep(15)
+        office.config["timeout_secs"] = 300  # this replaces the server's cluster
+        office.model["servers"][0]["freeze_check"] = is_still_checked
+        await office.reload()
+        during = [office.later("during")]
+        await asyncio.sleep(4)
+        during.append(office.later("during"))
+        await before
+        await own.thaw()
+        assert [(await each).status for each in during] == [200, 200]
+        await asyncio.sleep(3)
+        await office.ask("after")
+    assert prompts(paid) == (["during"] * 2 if is_still_checked else [])
+
+
 @pytest.mark.parametrize(
     "reason", ["no other server", "the other is frozen too", "the fallback is capped", "the check is off"]
 )
