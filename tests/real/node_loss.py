@@ -116,12 +116,11 @@ def check_fault(spread, fault):
     assert spread.answers() == {survivor, None}
     eventually(spread.answers, lambda pods: pods == {survivor}, 150)
 
-    cluster_row, node_row = [
-        line.split() for line in forge("status", check=None).stdout.splitlines() if is_row(line, spread)
-    ]
+    status = forge("status", check=None).stdout
+    cluster_row, node_row = (line.split() for line in status.splitlines() if is_row(line, spread))
     assert cluster_row[1] == "running"
     assert node_row[1:] == [SHOWN_AS[fault], "(fault)"]
-    assert "lost its effect" not in forge("status", "--output=json", check=None).stdout
+    assert "lost its effect" not in status
 
     forge("fault", "restore", spread.target)
     spread.assert_whole()
