@@ -79,6 +79,12 @@ def completed_services(status: LabStatus) -> set[str]:
     return {row.key.name for row in rows if row.live is not None and row.live.phase is Phase.COMPLETED}
 
 
+def first_start(status: LabStatus, names: Collection[str]) -> float:
+    """Return the Unix time at which the oldest of these services started, or 0 if that is unknown."""
+    rows = [row for row in status.rows if row.key.kind == "service" and row.key.name in names]
+    return min((row.live.started_at or 0.0 for row in rows if row.live is not None), default=0.0)
+
+
 def restart_counts(status: LabStatus) -> dict[str, int]:
     """Return how often the restart policy has started each service or workload again."""
     counts = {}

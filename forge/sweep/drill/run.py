@@ -37,6 +37,9 @@ _LONGEST_REFUSAL_S = 60.0
 """How long a refusal waits for a whole run of a slow `--command`. A longer one could cause failovers."""
 _HOST_IS_OUT_OF_REACH = "FG0990"
 _DECLARE_JOBS = "In forge.yaml, give a job `job: true`, and others `job: false`"
+_LONGEST_START_UP_S = 180.0
+"""An older service is unlikely to finish the work of its start just during a refusal."""
+_LAST_SECONDS = 2 * steady.WINDOW
 _POLL_S = 0.2
 
 
@@ -270,31 +273,54 @@ class Drill:
             symptom = steady.describe(still_quiet[0], own[still_quiet[0]], seconds)
             replicas = self.graph.replicas([service])
             logs = self._rounds.logs_since(began, after.restored_at, replicas)
-            why_not = found.off_limits.get(service, "")
-            if not why_not and not self._may_restart([service]):
-                why_not = "pass --restart to find out whether it has stalled"
-            if not why_not and self._restart_brings_back(service, own):
+            doubt = self._why_no_restart(service, found) or self._why_not_stalled(
+                service, own, after.restored_at
+            )
+            if doubt:
+                result = result.with_notes(f"warning: {service} may have stalled: {symptom}. {doubt}")
+                self._steady = {flow: rate for flow, rate in self._steady.items() if flow not in own}
+            else:
                 errors = tuple(error_lines(logs, (), replicas[:1]))
                 cure = f"Restarting {service} brought the traffic back."
                 result = self._with_findings(result, [Finding(service, symptom, (), errors, (cure,))])
-                continue
-            warning = f"warning: {service} may have stalled: {symptom}. {self._why_unproven(why_not)}"
-            result = result.with_notes(warning)
-            self._steady = {flow: rate for flow, rate in self._steady.items() if flow not in own}
         return result
 
-    def _why_unproven(self, why_no_restart: str) -> str:
-        if why_no_restart:
-            return f"It was not restarted: {why_no_restart}"
-        return "The system worked until its restart" if self.problem else "A restart did not bring it back"
+    def _why_no_restart(self, service: str, found: Diagnosis) -> str:
+        if service in found.off_limits:
+            return f"It was not restarted: {found.off_limits[service]}"
+        return "" if self._may_restart([service]) else "Pass --restart to find out"
 
-    def _restart_brings_back(self, service: str, flows: Mapping[Flow, float]) -> bool:
+    def _why_not_stalled(self, service: str, flows: Mapping[Flow, float], quiet_since: float) -> str:
+        """Restart a quiet service, and return why that does not prove a stall, or an empty string."""
+        started_at = health.first_start(self._judge.last_status, self.graph.replicas([service]))
+        restarted_at = 0.0
+
         def remaining_problem() -> str:
+            nonlocal restarted_at
             restarted_at = time.time()
-            return self._await_recovery() or (
-                "it is quiet" if self._await_traffic(flows, restarted_at) else ""
-            )
+            return self._await_recovery() or ("quiet" if self._await_traffic(flows, restarted_at) else "")
 
-        is_cured = self._repairer.repair(Diagnosis(suspects=(service,)), remaining_problem).is_cured
-        self.unrepaired = (service,) if self.problem else ()
-        return is_cured
+        is_back = self._repairer.repair(Diagnosis(suspects=(service,)), remaining_problem).is_cured
+        if self.problem:
+            self.unrepaired = (service,)
+            return "The system worked until its restart"
+        if not is_back:
+            return "A restart did not bring it back"
+        # A restart also repeats the work of a start, such as warming a cache. That ends without any fault.
+        age_s = quiet_since - started_at
+        if age_s <= _LONGEST_START_UP_S and not self._keeps_sending(service, flows, restarted_at + age_s):
+            return "After a restart it went quiet without a fault too, so it may just have finished its work"
+        return ""
+
+    def _keeps_sending(self, service: str, flows: Mapping[Flow, float], until: float) -> bool:
+        """Send requests without a fault until a Unix time, and return whether these flows last that long."""
+        began = self._sender.resume()
+        deadline = max(began, until) + _LAST_SECONDS + steady.WINDOW
+        self._progress(f"checking for {deadline - began:.0f} s that {service} stays busy without a fault")
+        is_sending = True
+        while is_sending and time.time() < deadline:
+            hold(_POLL_S)
+            seconds = self._seconds_since(began)[-_LAST_SECONDS:]
+            is_sending = len(seconds) < _LAST_SECONDS or not steady.quiet_flows(flows, seconds)
+        self._sender.pause()
+        return is_sending

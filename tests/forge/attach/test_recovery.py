@@ -9,7 +9,7 @@ import pytest
 
 from tests.forge.attach.test_compose_project import Project, sweep
 from tests.forge.kit.compose import compose_environ, write_files
-from tests.forge.kit.drilled import STORE, WEB, WORKER, culprits, drill
+from tests.forge.kit.drilled import STORE, WARMER, WEB, WORKER, culprits, drill
 from tests.kit.docker_engine import new_name
 from tests.kit.images import python_image
 
@@ -153,3 +153,10 @@ def test_no_fault_is_injected_while_the_shell_selects_another_project(attached):
         other("attach", project.folder.name)
         other("fault", "pause", "store")
         other("detach")
+
+
+@pytest.mark.long
+def test_a_service_that_finishes_its_start_up_work_has_not_stalled(attached):
+    with attached(web=web(), warmer=service(WARMER)) as project:
+        output, _ = drill(project, URL, "--recovery=10s", "--restart", check=0)
+        assert "it may just have finished its work" in output

@@ -52,6 +52,24 @@ while True:
 """
 )
 """It polls the store. With MODE=keeps it stalls silently, and with MODE=exits it crashes."""
+WARMER = (
+    _CLIENT
+    + """
+ends_at = time.time() + 15 if os.path.exists("/was-refused") else float("inf")
+has_connected = False
+while time.time() < ends_at:
+    try:
+        ask()
+        has_connected = True
+    except OSError:
+        if has_connected:
+            open("/was-refused", "w").close()
+            break
+    time.sleep(0.1)
+time.sleep(9999)
+"""
+)
+"""Its work happens to end with the first refusal. After a restart, the work takes 15 s."""
 QUICK = ("--hold=1s", "--rest=500ms", "--rate=5", "--request-timeout=10s")
 
 

@@ -14,7 +14,10 @@ def test_a_lab_that_the_drill_has_made_is_repaired_without_asking(tmp_path, mode
     web = {"name": "web", "command": "python3 web.py", "env": {"MODE": mode}, "ports": ["127.0.0.1::8000"]}
     spec = {"services": [{"name": "store", "command": "python3 store.py"}, web | {"dependsOn": ["store"]}]}
     with embedded_lab(tmp_path / "lab", spec, {"store.py": STORE, "web.py": WEB}) as forge:
-        recovery = "--recovery=5s" if expected else "--recovery=30s"
+        forge.env["XDG_STATE_HOME"] = str(
+            tmp_path / "xdg"
+        )  # a lab that writes to its folder is not disposable
+        recovery = "--recovery=10s" if expected else "--recovery=30s"
         _, rows = drill(forge, "--url=http://web/", recovery, check=6 if expected else 0)
         assert (list(rows), culprits(rows["store"])) == (["store"], expected)
 
