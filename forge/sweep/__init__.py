@@ -14,7 +14,7 @@ repair               finds the culprit of a broken lab by restarting suspects
 carryover            decides whether an earlier round may have caused an outage
 run                  runs the baseline, and one round for each fault
 outcomes             turns a round's requests into a row of the table
-error_lines          picks the log lines that explain a broken row
+logs, error_lines    read the logs, and pick the log lines that explain a broken row
 estimate             predicts how long the sweep takes
 intervals            counts the requests that belong to no row
 report, page         format the table, JSON, JUnit and the top of the HTML report

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import math
-import re
 import time
 from collections.abc import Callable, Collection, Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import replace
 from functools import partial
-from operator import attrgetter
 from pathlib import Path
 
 from forge.api import Lab
@@ -19,25 +17,19 @@ from forge.app import lab as labs
 from forge.app import services, stop, up
 from forge.app.adapters import Adapters
 from forge.app.live_services import observe_services
-from forge.app.logs.bundle import workload_logs
-from forge.app.logs.follow import LabLogs, LogRequest
-from forge.app.masker import Masker
 from forge.app.restarts.edited_code import EditedCode, find_edited_code
 from forge.app.run_options import RunListener, RunOptions
-from forge.app.secrets import all_secrets
 from forge.app.systems import system_of
 from forge.app.systems.base import System
-from forge.errors import ForgeError
 from forge.host.mount_writes import MountWatch
 from forge.plan.faults import FaultTarget
 from forge.plan.folders import writable_sources
-from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.lifetimes import completed_services
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Phase, Plan
 from forge.spec.lifetime import Lifetime
-from forge.sweep import discard
+from forge.sweep import discard, logs
 from forge.sweep.callers import Part
 from forge.sweep.error_lines import ServiceLog
 from forge.sweep.health import Restart
@@ -54,9 +46,6 @@ from forge.sweep.workloads import (
     setup_obstacles,
 )
 
-_LOG_TAIL = 1000
-_SEARCHED_LINES = 20_000
-"""How much of a log is searched for errors. A server may log a stack trace for each failed request."""
 _POLL_S = 0.3
 _STAY_UP_S = 0.5
 """The seconds that a server without a readiness probe must stay up after a sweep has recreated it.
@@ -376,31 +365,7 @@ class Rounds:
     def logs_since(
         self, since: float, restored_at: float, names: Collection[str] = ()
     ) -> dict[str, ServiceLog]:
-        """Return what all services, and the workloads among *names*, have logged since a Unix time.
-
-        Secrets are masked. The result is empty if the logs cannot be read.
-        """
-        lines: dict[str, list[LogLine]] = {}
-        try:
-            request = LogRequest(tail=_SEARCHED_LINES, since=since, only_services=True)
-            for line in LabLogs(self.located, request).stored():
-                lines.setdefault(line.service, []).append(line)
-            for name in filter(lambda name: "/" in name, names):
-                pods = replace(request, names=(name,), only_services=False)
-                # The sort keeps the lines of each pod's stack traces together.
-                lines[name] = sorted(LabLogs(self.located, pods).stored(), key=attrgetter("service"))
-            masker = Masker()
-            masker.learn(all_secrets(self.located, skip_unreachable=True))
-        # The log lines only explain a finding, which is still right without them.
-        except ForgeError:
-            return {}
-        logs = {}
-        for name, own in lines.items():
-            ordered = sorted(own, key=lambda line: line.at >= restored_at)
-            masked = masker.log(line.text for line in ordered).split("\n")
-            later = sum(line.at >= restored_at for line in own)
-            logs[name] = ServiceLog(masked, max(0, len(masked) - later))
-        return logs
+        return logs.since_fault(self.located, since, restored_at, names)
 
     def name_next_fault(self, name: str) -> None:
         """Set the name under which the report's timeline shows the next fault, to match the table's row."""
@@ -408,19 +373,7 @@ class Rounds:
 
     def keep_logs(self, name: str, target: str) -> None:
         """Keep a round's masked logs for the report, because the next reset deletes them."""
-        lab = self.lab
-        files = workload_logs(self.located, target)
-        # Reading logs may fail when the lab is broken, which is when the report is needed most.
-        with suppress(ForgeError):
-            lines = lab.logs(tail=_LOG_TAIL) if lab.spec().services else []
-            by_service: dict[str, list[str]] = {}
-            for line in lines:
-                by_service.setdefault(line.service, []).append(line.text)
-            parts = [f"==> {service} <==\n" + "\n".join(texts) for service, texts in by_service.items()]
-            if parts:
-                file = re.sub(r"[^\w.-]+", "_", name)
-                files[f"rounds/{file}.log"] = lab.masker()("\n\n".join(parts)) + "\n"
-        self._timeline.keep_logs(files)
+        self._timeline.keep_logs(logs.report_files(self.lab, self.located, name, target))
 
     def save_report(self, folder: Path, title: str, opening: str) -> Path:
         """Save the sweep's HTML report in *folder*, starting with the HTML *opening*; return its path."""
