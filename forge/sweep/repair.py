@@ -56,7 +56,7 @@ class Diagnosis:
         if not self.is_cured:
             return f"Restarting {', '.join(self.restarted)} did not cure it."
         if self.moved and not self.culprit and last not in self.exited:
-            moved = ", ".join(self.moved)
+            moved = ", ".join(one for one in self.moved if one != last)
             return (
                 f"Restarting {', '.join(earlier)} and then {last} cured it. "
                 f"{moved} came back at another address, so {last} may only have kept the old one."

@@ -10,8 +10,6 @@ from forge.sweep.error_lines import ServiceLog, erring_services, error_lines
 from forge.sweep.health import Ailment
 from forge.sweep.repair import Diagnosis
 
-_HOST_CLIENT = "A program on this machine keeps a connection to the target, and Forge cannot restart it."
-
 
 def findings_of(
     found: Diagnosis,
@@ -19,22 +17,18 @@ def findings_of(
     ailing: Sequence[Ailment],
     logs: Mapping[str, ServiceLog],
     graph: CallGraph,
-    *,
-    has_host_client: bool,
-    failure: str = "",
+    remarks: Sequence[str],
 ) -> list[Finding]:
     """Return a finding for each service that is known to be at fault, or else one that names the suspects.
 
     Args:
         damage: Why the system did not work when the recovery time ran out.
         ailing, logs: The state of the services at that time, before any restart.
-        failure: Why a restart could not be made.
+        remarks: Further lines for the last finding.
     """
-    notes = [note for note in (found.restart_note, failure) if note]
+    notes = [note for note in (found.restart_note, *remarks) if note]
     if not found.is_cured:
         notes += [f"{name} is never restarted, because {why}." for name, why in found.off_limits.items()]
-    if has_host_client and not found.is_cured and not found.exited:
-        notes.append(_HOST_CLIENT)
 
     findings = []
     for service in found.exited:

@@ -86,7 +86,7 @@ def summary_lines(result: DrillResult) -> Iterator[str]:
     if result.repair_command:
         yield f"To fix it, run {result.repair_command}."
     if result.command_for_rest:
-        yield f"Then drill the remaining targets: {result.command_for_rest}"
+        yield f"Once it works, drill the remaining targets: {result.command_for_rest}"
     if result.may_need_restart:
         yield "With --restart, the drill restarts the suspects itself to find the culprit, and goes on."
 
@@ -103,7 +103,7 @@ def _verdict(result: DrillResult) -> str:
     outcomes = [row.outcome for row in result.rows]
     judged = outcomes.count(Outcome.BROKEN) + outcomes.count(Outcome.RECOVERED)
     if not outcomes:
-        return "There is no target, and so no verdict. Choose a request that makes one service call another."
+        return "There is no target, and so no verdict. The lines above say why each service was left out."
     if Outcome.BROKEN in outcomes:
         return f"{outcomes.count(Outcome.BROKEN)} of {judged} drilled targets left something broken."
     if not result.passes:

@@ -40,6 +40,7 @@ _DECLARE_JOBS = "In forge.yaml, give a job `job: true`, and others `job: false`"
 _LONGEST_START_UP_S = 180.0
 """An older service is unlikely to finish the work of its start just during a refusal."""
 _LAST_SECONDS = 2 * steady.WINDOW
+_HOST_CLIENT = "A program on this machine keeps a connection to the target, and Forge cannot restart it."
 _POLL_S = 0.2
 
 
@@ -218,19 +219,29 @@ class Drill:
         found = self._repairer.diagnose(
             target.part.name, erring_services(logs), spares_target=True, quiet=quiet
         )
-        failure = ""
+        notes: list[str] = []
         if found.can_be_repaired and self._is_allowed(found.restartable):
-            try:
-                found = self._repairer.repair(found, self._await_recovery)
-            except ForgeError as error:  # the finding stands, even if a restart fails
-                failure = failure_text(error, self._judge.mask)
+            found, notes = self._repair(found)
         # A restart of what is off limits may lose data, so it is suggested only after an exit.
-        untried = [one for one in found.restartable if one not in found.restarted]
-        self.unrepaired = () if found.is_cured else found.exited or untried
-        has_host_client = HOST in target.callers
-        return findings_of(
-            found, after.damage, ailing, logs, graph, has_host_client=has_host_client, failure=failure
-        )
+        self.unrepaired = () if found.is_cured else found.exited or found.restartable
+        if HOST in target.callers and not found.is_cured and not found.exited:
+            notes.append(_HOST_CLIENT)
+        return findings_of(found, after.damage, ailing, logs, graph, notes)
+
+    def _repair(self, found: Diagnosis) -> tuple[Diagnosis, list[str]]:
+        """Restart the suspects, and return the result with the lines that explain a failure."""
+        began = time.time()
+        try:
+            found = self._repairer.repair(found, self._await_recovery)
+        except ForgeError as error:  # the finding stands, even if a restart fails
+            return found, [failure_text(error, self._judge.mask)]
+        if found.is_cured:
+            return found, []
+        # A service may have another bug, such as one that requests during its start bring out.
+        restarted = self.graph.replicas(found.restarted)
+        logs = self._rounds.logs_since(began, began, restarted)
+        last_logs = {name: logs[name] for name in erring_services(logs) if name in restarted}
+        return found, [f"Since then: {line}" for line in error_lines(last_logs, last_logs, ())]
 
     def _is_allowed(self, services: Sequence[str]) -> bool:
         is_allowed = self._may_restart(services)
