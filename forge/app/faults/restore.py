@@ -74,8 +74,12 @@ def _await_pods_of_nodes(
     lab: LocatedLab, restored: Collection[Fault], listener: RunListener, cancel: Cancel, request: RunOptions
 ) -> None:
     with IMPORT_LOCK:
+        from forge.app.attach.commands import is_cluster_deleted
         from forge.app.faults import node_waits
 
+    attachment = lab.attachment
+    if attachment is not None and is_cluster_deleted(attachment):
+        return
     state = lab.state()
     adapters = request.factories(lab, state.owner).adapters(state.runtime)
     deadline = Deadline(cancel, request.timeout_s)
