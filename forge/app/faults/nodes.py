@@ -16,12 +16,14 @@ from forge.app.faults.targets import (
     refuse_other_fault,
 )
 from forge.app.faults.view import LabView
-from forge.app.faults.workloads import is_unowned_pod
+from forge.app.faults.workloads import is_unowned_pod, pods_of
 from forge.app.lab import now
 from forge.errors import ForgeError, Unhealthy, UsageError
 from forge.plan.faults import Fault, FaultMode, FaultTarget
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.node_control import NodeContainer, NodeControl
+from forge.plan.node_faults import node_faults
+from forge.plan.objects import Object
 from forge.plan.resources import Driver
 from forge.plan.values import Change, Key, Verb
 
@@ -103,6 +105,28 @@ def _unowned_pods(kube: Kube, node: str) -> list[str]:
         if is_unowned_pod({**pod, "kind": "Pod"}) and "deletionTimestamp" not in pod["metadata"]:
             names.append("{namespace}/{name}".format(**pod["metadata"]))
     return sorted(names)
+
+
+def refuse_pods_on_paused_nodes(context: FaultContext, fault: Fault, workload: Object) -> None:
+    """Raise UsageError FG0783 if a pod that the fault must signal is on a node that Forge has paused.
+
+    The signal cannot reach that pod, so the fault would be recorded although it is not in effect.
+    """
+    cluster = fault.target.cluster
+    paused = {
+        one.target.name: one.name
+        for one in node_faults(context.state.faults)
+        if one.mode is FaultMode.PAUSE and one.target.cluster == cluster
+    }
+    if not paused:
+        return
+    for pod in pods_of(workload, context.adapters.kube(cluster)):
+        name = pod["metadata"]["name"]
+        node = pod["spec"].get("nodeName")
+        if node in paused and fault.pod in ("", name):
+            why = f"its pod {name} is on the node {node}, which is paused"
+            hint = f"restore the node first: praxis-forge fault restore {paused[node]}"
+            raise refusal(f"cannot {fault.mode} {fault.name}", why, hint)
 
 
 def restore(fault: Fault, context: RestoreContext) -> None:

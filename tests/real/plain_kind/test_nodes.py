@@ -8,10 +8,11 @@ import pytest
 from forge.api import open_lab
 from forge.errors import UsageError
 from tests.forge.kit.compose import HEAD
+from tests.kit.docker_engine import new_name
 from tests.kit.eventually import eventually
 from tests.real import node_loss
 from tests.real.node_loss import NAMESPACE, PROGRAM, Spread
-from tests.real.plain_kind.cluster import pod_spec, workload
+from tests.real.plain_kind.cluster import UsersCluster, pod_spec, workload
 
 pytestmark = pytest.mark.kind
 
@@ -75,6 +76,33 @@ def test_a_killed_forge_leaves_a_fault_that_can_be_restored(spread, fault):
 @LONG
 def test_detach_restores_a_node_before_its_pods(spread):
     node_loss.check_order_of_restores(spread, "detach")
+
+
+@LONG
+def test_a_pod_on_a_paused_node_is_refused_and_no_fault_is_recorded(spread):
+    forge = spread.forge
+    forge("fault", "pause", spread.target)
+    for fault in ("pause", "kill"):
+        refused = forge("fault", fault, spread.web, check=2)
+        assert f"fault restore {spread.target}" in " ".join(refused.stderr.split())
+    assert spread.faults() == [spread.target]
+    forge("fault", "pause", spread.web, "--pod", spread.pod_on(spread.workers[0]))
+    assert len(spread.faults()) == 2
+
+
+@LONG
+def test_detach_does_not_warn_about_the_pods_of_a_deleted_cluster(kind, tmp_path):
+    doomed = UsersCluster(new_name(), tmp_path, kind)
+    forge = doomed.forge(tmp_path / "project")
+    try:
+        doomed.create()
+        forge("attach", "--kind", doomed.name)
+        forge("fault", "partition", f"{doomed.name}/node/{doomed.workers[0]}")
+    finally:
+        doomed.delete()
+    detached = forge("detach")
+    assert "the cluster no longer exists" in detached.stdout + detached.stderr
+    assert "cannot check" not in detached.stdout + detached.stderr
 
 
 @LONG

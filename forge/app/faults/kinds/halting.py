@@ -111,6 +111,8 @@ class HaltingFault(FaultKind):
             self._require_replaceable(context, target, workload)
             pod = pod or workloads.ANY_POD  # a pod has no replica count, so it is always hit as one pod
         fault = replace(fault, pod=workloads.choose_pod(name, running, pod), had_no_pods=not running)
+        if self.mode is not FaultMode.STOP:
+            nodes.refuse_pods_on_paused_nodes(context, fault, workload)
         return fault, lambda recorded: self.halt_workload(recorded, context.apply_context(name))
 
     def _require_replaceable(self, context: FaultContext, target: FaultTarget, pod: Object) -> None:
