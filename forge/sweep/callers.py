@@ -50,12 +50,14 @@ class CallGraph:
         calls: The calls between two parts, and those from this machine that kept a connection open.
         members: The parts that belong to a replicated store.
         unobserved: Why the calls to a part could not be seen, by its name.
+        listeners: The parts that listen on a TCP port.
     """
 
     parts: Mapping[str, Part] = field(default_factory=dict)
     calls: frozenset[Call] = frozenset()
     members: frozenset[str] = frozenset()
     unobserved: Mapping[str, str] = field(default_factory=dict)
+    listeners: frozenset[str] = frozenset()
 
     def service_of(self, name: str) -> str:
         return self.parts[name].service if name in self.parts else name
@@ -120,7 +122,8 @@ def call_graph(parts: Sequence[Part], first: CallSnapshot, last: CallSnapshot) -
         cluster = name.partition("/")[0]
         if why := last.unobserved.get(name) or last.unobserved.get(cluster):
             unobserved[name] = why
-    return CallGraph(by_name, frozenset(calls), frozenset(members), unobserved)
+    listeners = frozenset(name for name, ports in last.listening.items() if ports)
+    return CallGraph(by_name, frozenset(calls), frozenset(members), unobserved, listeners)
 
 
 def _are_members(caller: Part, callee: Part, port: int, callers_ports: Collection[int]) -> bool:

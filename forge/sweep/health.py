@@ -79,6 +79,16 @@ def completed_services(status: LabStatus) -> set[str]:
     return {row.key.name for row in rows if row.live is not None and row.live.phase is Phase.COMPLETED}
 
 
+def clean_exits(status: LabStatus) -> dict[str, float]:
+    """Return the Unix time at which each service exited with 0, if nothing will restart it."""
+    services = {row.key.name: row.live for row in status.rows if row.key.kind == "service" and row.live}
+    return {
+        name: live.ended_at or 0.0
+        for name, live in services.items()
+        if live.exit_code == 0 and has_exited(live)
+    }
+
+
 def first_start(status: LabStatus, names: Collection[str]) -> float:
     """Return the Unix time at which the oldest of these services started, or 0 if that is unknown."""
     rows = [row for row in status.rows if row.key.kind == "service" and row.key.name in names]

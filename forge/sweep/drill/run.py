@@ -19,6 +19,7 @@ from forge.sweep import health
 from forge.sweep.callers import CallGraph, call_graph
 from forge.sweep.drill import steady
 from forge.sweep.drill.findings import findings_of
+from forge.sweep.drill.jobs import possible_jobs
 from forge.sweep.drill.meter import Meter
 from forge.sweep.drill.outcomes import Finding, TargetResult
 from forge.sweep.drill.steady import Flow
@@ -37,6 +38,14 @@ _LONGEST_REFUSAL_S = 60.0
 """How long a refusal waits for a whole run of a slow `--command`. A longer one could cause failovers."""
 _HOST_IS_OUT_OF_REACH = "FG0990"
 _DECLARE_JOBS = "In forge.yaml, give a job `job: true`, and others `job: false`"
+_ATTACH_AGAIN = (
+    "If that is a job, record it as one and drill again: praxis-forge detach && praxis-forge attach. "
+    "If it should keep running, it has a recovery bug"
+)
+_START_UP_LOOKS_ALIKE = (
+    "It had started only {age_s:.0f} s before. If it has work that ends after a start, such as indexing, "
+    "let that end and repeat the drill."
+)
 _LONGEST_START_UP_S = 180.0
 """An older service is unlikely to finish the work of its start just during a refusal."""
 _LAST_SECONDS = 2 * steady.WINDOW
@@ -74,6 +83,7 @@ class Drill:
         self._judge = Judge(rounds, traffic, timing)
         self._steady: dict[Flow, float] = {}
         self._completed: set[str] = set()
+        self._held_until = 0.0
         self.graph = CallGraph()
         self.problem = ""
         self.unrepaired: Sequence[str] = ()
@@ -151,6 +161,9 @@ class Drill:
         if not after.damage and (ended := self._ended_with_zero()):
             doubt = f"{', '.join(ended)} exited with 0. {_DECLARE_JOBS}"
             return replace(result, outcome=Outcome.NOT_JUDGED).with_notes(doubt)
+        if after.damage and (jobs := self._possible_jobs(target, began)):
+            doubt = f"{', '.join(jobs)} exited with 0, and was not restarted. {_ATTACH_AGAIN}"
+            return replace(result, outcome=Outcome.NOT_JUDGED).with_notes(doubt)
         if after.damage:
             self._rounds.keep_logs(f"refuse:{target.label}", target.part.target)
             result = self._with_findings(result, self._find_culprits(target, began, after))
@@ -184,8 +197,17 @@ class Drill:
         while self._timing.is_serial and not any(one.at >= began for one in self._sender.requests):
             if time.time() > began + longest_s:
                 notes.append(f"no run of the command ended within the refusal's {longest_s:g} s")
-                return
+                break
             time.sleep(_POLL_S)
+        self._held_until = time.time()
+
+    def _possible_jobs(self, target: Target, began: float) -> list[str]:
+        """Return the services of an attachment that count as down, but may just have finished their work."""
+        if self._rounds.system.traits.is_declared:
+            return []
+        down = {one.name for one in self._judge.ailments()}
+        exits = {name: at for name, at in health.clean_exits(self._judge.last_status).items() if name in down}
+        return possible_jobs(exits, self.graph, target.part.name, (began, self._held_until))
 
     def _ended_with_zero(self) -> list[str]:
         """Return the services that have just ended without an error, and are not known to be servers.
@@ -284,16 +306,17 @@ class Drill:
             symptom = steady.describe(still_quiet[0], own[still_quiet[0]], seconds)
             replicas = self.graph.replicas([service])
             logs = self._rounds.logs_since(began, after.restored_at, replicas)
-            doubt = self._why_no_restart(service, found) or self._why_not_stalled(
-                service, own, after.restored_at
-            )
+            age_s = after.restored_at - health.first_start(self._judge.last_status, replicas)
+            doubt = self._why_no_restart(service, found) or self._why_not_stalled(service, own, age_s)
             if doubt:
                 result = result.with_notes(f"warning: {service} may have stalled: {symptom}. {doubt}")
                 self._steady = {flow: rate for flow, rate in self._steady.items() if flow not in own}
             else:
                 errors = tuple(error_lines(logs, (), replicas[:1]))
-                cure = f"Restarting {service} brought the traffic back."
-                result = self._with_findings(result, [Finding(service, symptom, (), errors, (cure,))])
+                notes = [f"Restarting {service} brought the traffic back."]
+                if age_s <= _LONGEST_START_UP_S:
+                    notes.append(_START_UP_LOOKS_ALIKE.format(age_s=age_s))
+                result = self._with_findings(result, [Finding(service, symptom, (), errors, tuple(notes))])
         return result
 
     def _why_no_restart(self, service: str, found: Diagnosis) -> str:
@@ -301,9 +324,8 @@ class Drill:
             return f"It was not restarted: {found.off_limits[service]}"
         return "" if self._may_restart([service]) else "Pass --restart to find out"
 
-    def _why_not_stalled(self, service: str, flows: Mapping[Flow, float], quiet_since: float) -> str:
+    def _why_not_stalled(self, service: str, flows: Mapping[Flow, float], age_s: float) -> str:
         """Restart a quiet service, and return why that does not prove a stall, or an empty string."""
-        started_at = health.first_start(self._judge.last_status, self.graph.replicas([service]))
         restarted_at = 0.0
 
         def remaining_problem() -> str:
@@ -318,7 +340,6 @@ class Drill:
         if not is_back:
             return "A restart did not bring it back"
         # A restart also repeats the work of a start, such as warming a cache. That ends without any fault.
-        age_s = quiet_since - started_at
         if age_s <= _LONGEST_START_UP_S and not self._keeps_sending(service, flows, restarted_at + age_s):
             return "After a restart it went quiet without a fault too, so it may just have finished its work"
         return ""

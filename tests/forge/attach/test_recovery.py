@@ -9,7 +9,7 @@ import pytest
 
 from tests.forge.attach.test_compose_project import Project, sweep
 from tests.forge.kit.compose import compose_environ, write_files
-from tests.forge.kit.drilled import STORE, WARMER, WEB, WORKER, culprits, drill
+from tests.forge.kit.drilled import FINISHER, STORE, WARMER, WEB, WORKER, culprits, drill
 from tests.kit.docker_engine import new_name
 from tests.kit.images import python_image
 
@@ -104,6 +104,7 @@ def test_a_quiet_worker_fails_a_drill_only_if_a_restart_cures_it(attached, field
         output, rows = drill(project, URL, "--recovery=8s", *flags, check=code)
         assert culprits(rows["store"]) == (["worker"] if code else [])
         assert ("warning: worker may have stalled" in output) == (not code)
+        assert ("let that end and repeat the drill" in output) == bool(code)
 
 
 @pytest.mark.long
@@ -160,3 +161,22 @@ def test_a_service_that_finishes_its_start_up_work_has_not_stalled(attached):
     with attached(web=web(), warmer=service(WARMER)) as project:
         output, _ = drill(project, URL, "--recovery=10s", "--restart", check=0)
         assert "it may just have finished its work" in output
+
+
+@pytest.mark.long
+def test_a_job_that_finishes_during_a_drill_is_not_run_again(attached):
+    with attached(web=web(), seed=service(FINISHER)) as project:
+        before = started(project, "seed")
+        output, rows = drill(project, URL, "--restart", "--rest=3s", check=6)
+        assert (rows["store"]["outcome"], started(project, "seed")) == ("not-judged", before)
+        for command in re.search("drill again: (.*?)[.] ", output)[1].split(" && "):
+            project(*command.split()[1:])
+        drill(project, URL, "--restart", check=0)
+        assert started(project, "seed") == before
+
+
+@pytest.mark.long
+def test_a_worker_that_quits_with_zero_at_a_reset_is_a_finding(attached):
+    with attached(web=web(), worker=service(FINISHER, "quits")) as project:
+        _, rows = drill(project, URL, "--restart", check=6)
+        assert culprits(rows["store"]) == ["worker"]

@@ -70,6 +70,24 @@ time.sleep(9999)
 """
 )
 """Its work happens to end with the first refusal. After a restart, the work takes 15 s."""
+FINISHER = (
+    _CLIENT
+    + """
+has_connected = was_refused = False
+while True:
+    try:
+        ask()
+        has_connected = True
+        if was_refused:
+            break
+    except OSError:
+        was_refused = has_connected
+        if was_refused and os.environ["MODE"] == "quits":
+            break
+    time.sleep(0.1)
+"""
+)
+"""It exits with 0 once the store is back after a refusal. With MODE=quits, it does so at the reset."""
 QUICK = ("--hold=1s", "--rest=500ms", "--rate=5", "--request-timeout=10s")
 
 
