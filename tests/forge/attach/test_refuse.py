@@ -131,6 +131,8 @@ def test_a_partition_holds_both_ways_when_a_client_restarts_at_another_address(p
     send_datagram()
     assert received_datagrams() > before
     project.compose("stop", "worker")
+    # The partition hid the end of the worker's first connection, so the sidecar still keeps it open.
+    project.compose("restart", "--no-deps", "sidecar")
     project.compose("start", "first")
     project.compose("start", "worker")
 
