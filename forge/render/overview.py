@@ -92,7 +92,7 @@ def _rows(status: LabStatus) -> Iterator[_Row]:
 
 
 def _node_rows(cluster: str, faults: Sequence[Fault]) -> Iterator[_Row]:
-    """Yield a row for each node of a cluster that has a fault."""
+    """Yield a status row for each active fault on one of this cluster's nodes."""
     for fault in node_faults(faults):
         if fault.target.cluster == cluster:
             yield _with_fault(_Row(f"  {fault.name}", ""), fault)

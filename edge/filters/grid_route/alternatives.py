@@ -34,9 +34,10 @@ def has_alternative_now(exchange: Exchange) -> bool:
 
 
 def has_alternative(exchange: Exchange, routing: RoutingState, snapshot: Snapshot, model: str) -> bool:
-    """Return whether *snapshot* has another candidate for *model* that is open, working and not capped.
+    """Return whether another candidate in *snapshot* could serve this request for *model*.
 
-    One that is only full counts, because a request can queue for it.
+    It must admit new requests, work, and be within its spending cap. One that is only at its concurrency
+    limit counts, because a request can queue for it.
     """
     route = snapshot.routes.get((INFERENCE_MODEL, model))
     if route is None:

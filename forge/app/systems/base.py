@@ -89,7 +89,7 @@ class System(Protocol):
 
 
 class OwnLab:
-    """A lab from forge.yaml. Only Forge changes it, so nothing has to be looked up."""
+    """A lab that Forge creates from forge.yaml, as opposed to an attached project or cluster."""
 
     traits = Traits(is_declared=True, keeps_addresses=True, has_ordered_ports=True)
     wording = Wording(

@@ -69,7 +69,10 @@ class PullHistory:
         return lasting
 
     def _has_failed_again(self, pod: Object, failure: FailedPull) -> bool:
-        """Whether the kubelet's retry has failed too. Without events about the image, time alone decides."""
+        """Whether the kubelet has failed to pull the image more than once, or will never pull it.
+
+        It is also true if the pod has no events about the image, because nothing then shows a retry.
+        """
         if failure.reason in _NEVER_PULLED:
             return True
         events = [line for line in self._events_of(pod) if _is_about(line, failure.image)]

@@ -23,7 +23,7 @@ from forge.plan.pod_refusal import would_drop_resets
 from forge.plan.values import PAUSED, Key, Phase
 
 _ACCEPT_S = 3.0
-"""How long a server gets to accept its waiting connections, which cannot be reset until then."""
+"""Seconds for a server to accept the connections in its listen backlog. Only then can they be reset."""
 _POLL_S = 0.1
 
 
