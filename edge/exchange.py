@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from edge.money.token_usage import UsageReader
+from edge.money.tokens.token_usage import UsageReader
 from edge.request_state import Attempt, NextUpstream, RequestState
 from edge.telemetry.model_calls import runs_model
 from edge.wire.errors import error_response

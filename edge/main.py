@@ -40,7 +40,7 @@ from edge.cli.usage_command import show_usage
 from edge.config.load import load, load_partial
 from edge.config.problems import ConfigRejected
 from edge.keys.key_store import KeysUnchanged
-from edge.money.usage_file import UsageFileError
+from edge.money.storage.usage_file import UsageFileError
 from edge.overlay_reload import count_reload, watch_overlays
 from edge.server.build import build
 from edge.server.config_dump import dump, dump_expansion

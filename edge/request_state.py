@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from edge.money.token_usage import Tokens, UsageReader
-from edge.routing.load import ActiveAttempt
+from edge.money.tokens.token_usage import Tokens, UsageReader
+from edge.routing.balancing.load import ActiveAttempt
 from edge.routing.mcp_message import McpMessage
 from edge.wire.faults import Cause, End, RemoteFault
 from edge.wire.handler import Handler, Peer

@@ -19,8 +19,8 @@ from forge.plan.interfaces.resource_kind import (
 from forge.plan.resources import ClusterResource
 from forge.plan.values import Desired, Key
 from forge.spec.model import Environment
-from forge.stack.dependencies import with_dependencies
-from forge.stack.flatten import flatten
+from forge.stack.order.dependencies import with_dependencies
+from forge.stack.order.flatten import flatten
 from forge.threads import IMPORT_LOCK
 
 _MODULES = {
@@ -36,7 +36,7 @@ _MODULES = {
     "balancer": "forge.kinds.load_balancer",
     "load": "forge.kinds.image_load",
     "certificate-secret": "forge.kinds.certificate_secret",
-    "step": "forge.stack.kind",
+    "step": "forge.stack.step_kind",
     "service": "forge.kinds.service",
     "forward": "forge.kinds.forward",
     "link": "forge.kinds.link",
@@ -81,7 +81,7 @@ if TYPE_CHECKING:  # mypy checks each module against its protocols here; `isinst
         service,
         volume,
     )
-    from forge.stack import kind as step
+    from forge.stack import step_kind as step
 
     _ALL: tuple[ResourceKind, ...] = (
         network,

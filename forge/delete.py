@@ -11,16 +11,16 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 
 from forge.errors import OperationFailed
-from forge.plan import losses
-from forge.plan.deletion_policy import Deletion, DeletionPolicy
+from forge.plan.data_safety import losses
+from forge.plan.data_safety.deletion_policy import Deletion, DeletionPolicy
 from forge.plan.interfaces.files import ANY_ROOT
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
-from forge.plan.live_update import STOP_GRACE_S
 from forge.plan.objects import FOUND_FILE, Object, ObjectRef, StepOutput
 from forge.plan.resources import AuthorityResource, SecretResource
+from forge.plan.restarts.live_update import STOP_GRACE_S
 from forge.plan.shutdown import report_forced_end
 from forge.plan.values import Key, Observed, Owner
 

@@ -15,8 +15,8 @@ from edge.filters.grid_route.filter import GridRoute
 from edge.filters.quota.filter import Quota
 from edge.filters.usage.filter import Usage
 from edge.filters.usage.options import read_budgets
-from edge.money.free_routes import is_free_by_quotas
-from edge.money.tariffs import ANY_EXTERNAL, Tariff
+from edge.money.prices.free_routes import is_free_by_quotas
+from edge.money.prices.tariffs import ANY_EXTERNAL, Tariff
 from edge.routing.snapshot import Snapshot
 from edge.server.runtime_config import RuntimeConfig
 from grid.contract.names import INFERENCE_MODEL

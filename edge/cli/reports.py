@@ -14,7 +14,7 @@ from edge.config.load import load_partial, read_text
 from edge.config.short_form import default_usage_file, is_short_form
 from edge.filters.api_key_auth.options import ApiKey
 from edge.money.bill import Bill
-from edge.money.usage_file import Amounts, UsageFileError, UsageKey
+from edge.money.storage.usage_file import Amounts, UsageFileError, UsageKey
 
 _USAGE_COLUMNS = {
     "tenant": "TENANT",

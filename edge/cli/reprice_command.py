@@ -19,13 +19,13 @@ from edge.filters.context import FilterConfigError
 from edge.filters.usage.options import Options, read_tariffs
 from edge.money.bill import involves_other_gateways, is_shared, last_prefix
 from edge.money.copies import withdraw_copy
-from edge.money.correction import Correction, Rule, at_prices, correct, is_running, to_total
-from edge.money.price_list import PriceList
-from edge.money.shared_correction import SharedDay
+from edge.money.corrections.correction import Correction, Rule, at_prices, correct, is_running, to_total
+from edge.money.corrections.shared_correction import SharedDay
+from edge.money.prices.price_list import PriceList
+from edge.money.prices.tariffs import Payee
 from edge.money.shares import Sharing
-from edge.money.tariffs import Payee
+from edge.money.storage.usage_file import ROUNDING_USD, UsageFileError, writing
 from edge.money.transaction import receive
-from edge.money.usage_file import ROUNDING_USD, UsageFileError, writing
 
 
 def reprice_day(args: argparse.Namespace, config: Path) -> int:

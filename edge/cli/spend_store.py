@@ -18,7 +18,7 @@ from edge.config.load import read_text
 from edge.config.store import StoreOptions
 from edge.filters.context import FilterConfigError, SecretReader
 from edge.money.shares import Breakdown, Share, Sharing
-from edge.money.usage_file import UsageFileError
+from edge.money.storage.usage_file import UsageFileError
 from edge.store.plan import StoreConfigError, plan_store
 
 

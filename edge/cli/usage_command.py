@@ -14,12 +14,12 @@ from edge.cli.output import print_text
 from edge.cli.reports import configured_usage_file, sum_totals, usage_report
 from edge.cli.spend_store import StoreUnusable, configured_store, exchange, store_setting
 from edge.money.bill import is_shared, known_months, last_prefix, read_bill
-from edge.money.connection import reading, scratch_copy
 from edge.money.file_totals import daily_totals
 from edge.money.periods import day_of, month_before
-from edge.money.schema import has_table
+from edge.money.storage.connection import reading, scratch_copy
+from edge.money.storage.schema import has_table
+from edge.money.storage.usage_file import LAST_DAY, UsageFileError, read_totals
 from edge.money.transaction import receive
-from edge.money.usage_file import LAST_DAY, UsageFileError, read_totals
 
 if TYPE_CHECKING:
     import sqlite3

@@ -18,7 +18,7 @@ from pydantic import BaseModel
 from edge.chain import Filter
 from edge.config.snapshot import FileSnapshot
 from edge.money.tenant_spend import SpendCounter
-from edge.routing.health_registry import HealthRegistry
+from edge.routing.health.health_registry import HealthRegistry
 from edge.shared_memory import SharedMemory
 from edge.store.client import Store
 from edge.store.settings import StorePlan

@@ -1,7 +1,7 @@
 """Classify each attempt's outcome as evidence of its server's health. See docs/architecture/server-health.md.
 
-`edge.routing.health` and the circuit breaker both read these results. Whether the failed request itself moves
-to another candidate is decided in `edge.filters.grid_route.failover`.
+`edge.routing.health.server_health` and the circuit breaker both read these results. Whether the failed
+request itself moves to another candidate is decided in `edge.filters.grid_route.failover`.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from email.utils import mktime_tz, parsedate_tz
 from typing import Final, Literal
 
 from edge.chain import Exchange, Reply
-from edge.money.token_usage import UsageReader
-from edge.routing.error_text import event_result, status_result
-from edge.routing.health import BRIEFLY_S, Result
+from edge.money.tokens.token_usage import UsageReader
+from edge.routing.health.error_text import event_result, status_result
+from edge.routing.health.server_health import BRIEFLY_S, Result
 from edge.wire.errors import LONGEST_RETRY_S
 from edge.wire.faults import Cause, End
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
 from edge.chain import Exchange, Traits
-from edge.money.token_usage import Tokens
+from edge.money.tokens.token_usage import Tokens
 from edge.telemetry.metrics import METHODS, EdgeMetrics
 from edge.wire.faults import TIMEOUTS, UNAVAILABLE, Cause, End, RemoteFault
 from grid.telemetry.metrics import Cell, ObservationBuffer

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from edge.filters.context import FilterContext
-from edge.routing.load import MAX_BACKENDS, Backend, Load
+from edge.routing.balancing.load import MAX_BACKENDS, Backend, Load
 from edge.shared_memory import SharedTable
 
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from edge.money.books import read_books
 from edge.money.runs import credit_run
 from edge.money.shares import ESTIMATED, UNPRICED_REQUESTS, Item, ShareTable, Sharing, for_all_gateways
-from edge.money.usage_file import DRIFT_USD, ROUNDING_USD, Amounts
+from edge.money.storage.usage_file import DRIFT_USD, ROUNDING_USD, Amounts
 
 if TYPE_CHECKING:
     import sqlite3

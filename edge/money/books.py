@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from edge.money.caps import Costs, paying_accounts
+from edge.money.prices.tariffs import ANY_EXTERNAL, Payee
 from edge.money.shares import ESTIMATED, UNPRICED_REQUESTS, Item, item_of
-from edge.money.tariffs import ANY_EXTERNAL, Payee
-from edge.money.usage_file import DRIFT_USD, ESTIMATED_BASES
+from edge.money.storage.usage_file import DRIFT_USD, ESTIMATED_BASES
 
 if TYPE_CHECKING:
     import sqlite3

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from edge.money.charges import Basis, Charge, ChargeKey, Entries
 from edge.money.shares import NO_STORE, Breakdown, Item, Share
-from edge.money.usage_file import Amounts, UsageKey
+from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries
+from edge.money.storage.usage_file import Amounts, UsageKey
 
 if TYPE_CHECKING:
     import sqlite3

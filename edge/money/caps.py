@@ -15,9 +15,9 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from edge.config.spending import Caps
-from edge.money.charges import Basis, Charge, ChargeKey, Entries
-from edge.money.tariffs import ANY_EXTERNAL, UNPRICED, Payee, Payer, Scope, Tariff
-from edge.money.usage_file import ROUNDING_USD, Amounts, UsageKey
+from edge.money.prices.tariffs import ANY_EXTERNAL, UNPRICED, Payee, Payer, Scope, Tariff
+from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries
+from edge.money.storage.usage_file import ROUNDING_USD, Amounts, UsageKey
 
 Costs = dict[tuple[str, Scope], float]
 """USD by day and scope."""

@@ -14,9 +14,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from edge.money.schema import UNNAMED
 from edge.money.shares import NO_STORE, Item, Share
-from edge.money.usage_file import ROUNDING_USD
+from edge.money.storage.schema import UNNAMED
+from edge.money.storage.usage_file import ROUNDING_USD
 
 if TYPE_CHECKING:
     import sqlite3

@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from edge.money import breakdowns
 from edge.money.bill import known_months
 from edge.money.books import read_upstream_books
-from edge.money.charges import Charge, Entries
 from edge.money.runs import credit_run
-from edge.money.schema import CORRECTION
 from edge.money.shares import NO_STORE, Breakdown, Share, ShareTable, Sharing
-from edge.money.usage_file import ESTIMATED_BASES, Amounts, UsageFileError, UsageKey, totals_in
+from edge.money.storage.charges import Charge, Entries
+from edge.money.storage.schema import CORRECTION
+from edge.money.storage.usage_file import ESTIMATED_BASES, Amounts, UsageFileError, UsageKey, totals_in
 
 if TYPE_CHECKING:
     import sqlite3

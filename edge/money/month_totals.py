@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Final
 
 from edge.money.books import TENANT_AMOUNTS, upstream_costs
 from edge.money.caps import Costs, Reservation, Spend, matching_payees, settled, spend_by_scope
-from edge.money.schema import CORRECTION, WHOLE_MONTH
+from edge.money.prices.tariffs import UNPRICED, Payee, Payer, Scope
 from edge.money.shares import PAID_THROUGH, for_all_gateways
-from edge.money.tariffs import UNPRICED, Payee, Payer, Scope
-from edge.money.usage_file import ESTIMATED_BASES, ROUNDING_USD
+from edge.money.storage.schema import CORRECTION, WHOLE_MONTH
+from edge.money.storage.usage_file import ESTIMATED_BASES, ROUNDING_USD
 
 if TYPE_CHECKING:
     import sqlite3

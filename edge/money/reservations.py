@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from edge.money.caps import Reservation
 from edge.money.liveness_lock import LivenessLock
-from edge.money.tariffs import Payee, Payer
+from edge.money.prices.tariffs import Payee, Payer
 
 if TYPE_CHECKING:
     import sqlite3

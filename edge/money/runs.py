@@ -14,8 +14,8 @@ import secrets
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from edge.money.schema import UNNAMED
 from edge.money.shares import NO_STORE, Item, ShareTable, Sharing
+from edge.money.storage.schema import UNNAMED
 
 if TYPE_CHECKING:
     import sqlite3

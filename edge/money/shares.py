@@ -23,10 +23,10 @@ from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, TypeVar
 from pydantic import Field, FiniteFloat
 
 from edge.money.caps import Reservation
-from edge.money.charges import Entries
-from edge.money.schema import CORRECTION
-from edge.money.tariffs import Payee, Payer, Scope
-from edge.money.usage_file import ESTIMATED_BASES, ROUNDING_USD
+from edge.money.prices.tariffs import Payee, Payer, Scope
+from edge.money.storage.charges import Entries
+from edge.money.storage.schema import CORRECTION
+from edge.money.storage.usage_file import ESTIMATED_BASES, ROUNDING_USD
 
 if TYPE_CHECKING:
     import sqlite3

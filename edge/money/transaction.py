@@ -17,12 +17,11 @@ from typing import TYPE_CHECKING
 from edge.money import breakdowns, reservations
 from edge.money.books import read_books, read_upstream_books
 from edge.money.caps import Admission, Claim, Costs, Reservation, Spend, decide, spend_by_scope
-from edge.money.charges import Entries, book
-from edge.money.connection import UsageConnection
 from edge.money.copies import EarlierSpend, check_earlier_spend
-from edge.money.earlier_charges import break_down_month
+from edge.money.corrections.earlier_charges import break_down_month
 from edge.money.liveness_lock import LivenessLock
 from edge.money.month_totals import MonthTotals
+from edge.money.prices.tariffs import Payee, Scope
 from edge.money.runs import start_run
 from edge.money.shares import (
     ESTIMATED,
@@ -36,8 +35,9 @@ from edge.money.shares import (
     gains_from,
     paid_through,
 )
-from edge.money.tariffs import Payee, Scope
-from edge.money.usage_file import DRIFT_USD, UsageFileError, writing
+from edge.money.storage.charges import Entries, book
+from edge.money.storage.connection import UsageConnection
+from edge.money.storage.usage_file import DRIFT_USD, UsageFileError, writing
 
 if TYPE_CHECKING:
     import sqlite3

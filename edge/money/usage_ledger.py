@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from edge.money.token_usage import UsageReader
-from edge.money.usage_file import Amounts, UsageKey
+from edge.money.storage.usage_file import Amounts, UsageKey
+from edge.money.tokens.token_usage import UsageReader
 
 OTHER: Final = "*"
 MAX_ROWS: Final = 100_000

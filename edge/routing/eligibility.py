@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from edge.routing.affinity import lp
 from edge.routing.decision import Decision, Reason
+from edge.routing.sessions.affinity import lp
 from grid.contract.overlay import FULL_PERCENT, Admission, Candidate, Tier
 
 Candidates = tuple[Candidate, ...]

@@ -9,10 +9,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-from edge.routing.affinity import AffinitySecret, session_key, tenant_tag
-from edge.routing.bindings import Binding, BindingLimits, BindingOutcome, SessionBindings
 from edge.routing.decision import Decision
 from edge.routing.select import ANYWHERE, RouteQuery, SelectionPolicy, select
+from edge.routing.sessions.affinity import AffinitySecret, session_key, tenant_tag
+from edge.routing.sessions.bindings import Binding, BindingLimits, BindingOutcome, SessionBindings
 from edge.routing.snapshot import Snapshot
 
 _MAX_TAGS: Final = 1_024

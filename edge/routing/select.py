@@ -24,11 +24,11 @@ from enum import StrEnum
 from hashlib import sha256
 from typing import Final
 
-from edge.routing.affinity import rendezvous, weighted_rendezvous
+from edge.routing.balancing.least_request import least_request
+from edge.routing.balancing.load_view import LoadView
 from edge.routing.decision import Decision, Reason
 from edge.routing.eligibility import Choices, choices, is_paid_api, ramped, resident, untried
-from edge.routing.least_request import least_request
-from edge.routing.load_view import LoadView
+from edge.routing.sessions.affinity import rendezvous, weighted_rendezvous
 from edge.routing.snapshot import Route, Snapshot
 from grid.contract.overlay import FULL_PERCENT, Candidate
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 
-from edge.routing.health import ServerHealth, State
-from edge.routing.health_registry import HealthRegistry
+from edge.routing.health.health_registry import HealthRegistry
+from edge.routing.health.server_health import ServerHealth, State
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.connector import Connector
 from edge.wire.load_balancing import panics

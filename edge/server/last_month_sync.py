@@ -12,8 +12,8 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from edge.money.connection import UsageConnection, UsageFileError
 from edge.money.shares import Item, Share, Sharing
+from edge.money.storage.connection import UsageConnection, UsageFileError
 from edge.money.transaction import commit_past_month
 from edge.server.spend_link import SpendLink
 from edge.store.connection import StoreFailure

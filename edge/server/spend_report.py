@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from edge.config.spending import Caps
 from edge.filters.usage.journal import Journal
 from edge.money.caps import Spend, matching_payees
-from edge.money.tariffs import UNPRICED, Payee, Payer, Scope, Tariff
+from edge.money.prices.tariffs import UNPRICED, Payee, Payer, Scope, Tariff
 from edge.money.transaction import CommitResult
 from edge.telemetry.metrics import EdgeMetrics
 

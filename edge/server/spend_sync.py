@@ -17,8 +17,8 @@ from typing import Final
 
 from edge.money.caps import Reservation
 from edge.money.copies import EarlierSpend
+from edge.money.prices.tariffs import Payee
 from edge.money.shares import Item, Share, Sharing
-from edge.money.tariffs import Payee
 from edge.money.transaction import Batch, CommitResult
 from edge.server.spend_link import SpendLink
 from edge.store.client import Store

@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING
 from edge.filters.usage.filter import Usage
 from edge.filters.usage.journal import Journal
 from edge.money.caps import Admission
-from edge.money.connection import UsageConnection
 from edge.money.liveness_lock import LivenessLock
 from edge.money.periods import month_before
+from edge.money.storage.connection import UsageConnection
+from edge.money.storage.usage_file import UsageFileError, read_totals
 from edge.money.transaction import CommitResult, commit
-from edge.money.usage_file import UsageFileError, read_totals
 from edge.money.usage_ledger import UsageLedger
 from edge.server.first_sync import FirstSync
 from edge.server.runtime_config import RuntimeConfig

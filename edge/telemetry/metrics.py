@@ -11,10 +11,10 @@ from collections import defaultdict
 from collections.abc import Callable
 
 from edge.money.usage_ledger import UsageLedger
-from edge.routing.bindings import BindingOutcome as Binding
 from edge.routing.decision import Reason
-from edge.routing.health import State
+from edge.routing.health.server_health import State
 from edge.routing.overlay_store import ReloadOutcome as Reload
+from edge.routing.sessions.bindings import BindingOutcome as Binding
 from edge.telemetry.jwt_refusals import JwtRefusal
 from edge.wire.faults import Cause
 from grid.contract.reasons import RejectReason

@@ -20,7 +20,7 @@ from forge.api.report.drawing import PAGE_STYLE, Lane, TimelineRow, draw_timelin
 from forge.api.traffic import Traffic
 from forge.app.monitor.monitor import Monitor
 from forge.app.monitor.views import Details, Item, ItemHealth, LogTail, Snapshot
-from forge.plan.faults import Fault
+from forge.plan.faults.records import Fault
 from forge.plan.interfaces.host import LogLine
 from forge.plan.reports.run import ActionEvent
 from forge.plan.reports.status import LabStatus, ResourceStatus

@@ -10,8 +10,8 @@ from forge.app.lab import LocatedLab, open_host
 from forge.app.service_ports import published_ports
 from forge.app.systems import system_of
 from forge.errors import UsageError
-from forge.plan.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
-from forge.plan.listeners import main_port
+from forge.plan.network.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
+from forge.plan.network.listeners import main_port
 from forge.plan.resources import PortBinding
 from forge.plan.values import Key
 from forge.spec.services import Service

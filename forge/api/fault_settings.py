@@ -8,7 +8,7 @@ from typing import Any
 
 from forge.api.bounds import invalid, seconds
 from forge.app.faults.network import TrafficOptions
-from forge.plan.faults import Direction
+from forge.plan.faults.records import Direction
 from forge.spec.links import fraction
 
 

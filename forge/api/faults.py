@@ -28,7 +28,7 @@ from forge.app.faults.targets import parse_target
 from forge.app.logs.bundle import workload_logs
 from forge.app.systems import system_of
 from forge.errors import LockHeld, UsageError
-from forge.plan.faults import Fault, FaultMode, matching_faults
+from forge.plan.faults.records import Fault, FaultMode, matching_faults
 
 Way = Literal["both", "out", "in"]
 """The traffic that a fault affects: what its targets send (`out`), what they receive (`in`), or both."""

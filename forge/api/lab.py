@@ -35,7 +35,7 @@ from forge.app.run_options import DEFAULT_PARALLEL, DEFAULTS, RunOptions
 from forge.errors import ForgeError, UsageError
 from forge.host import command
 from forge.host.ignored_folders import make_ignored_folder
-from forge.plan.faults import FaultTarget, TargetType
+from forge.plan.faults.records import FaultTarget, TargetType
 from forge.plan.interfaces.host import LogLine
 from forge.plan.reports.status import LabStatus
 from forge.plan.resources import Driver, ServiceTarget

@@ -8,7 +8,7 @@ from random import Random
 from typing import Any, Final
 
 from forge.app.faults.kinds import KINDS as REGISTRY
-from forge.plan.faults import FaultMode
+from forge.plan.faults.records import FaultMode
 
 KINDS: Final = tuple(mode.value for mode in REGISTRY)
 

@@ -30,9 +30,9 @@ from forge.app.outsiders import OutsiderWatch
 from forge.app.run_options import RunOptions
 from forge.app.services import service_runs
 from forge.errors import ForgeError
-from forge.plan.crashes import ServiceRun, crashes, deaths, unexplained_exits
-from forge.plan.faults import Fault
-from forge.plan.lifetimes import EXITED
+from forge.plan.faults.records import Fault
+from forge.plan.readiness.crashes import ServiceRun, crashes, deaths, unexplained_exits
+from forge.plan.readiness.lifetimes import EXITED
 from forge.state.activity import INJECTED, Activity, ActivityLog, describe
 from forge.state.lock import current_holder
 from forge.threads import in_background

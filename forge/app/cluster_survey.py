@@ -17,11 +17,11 @@ from forge.app.workloads import programs_of
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
-from forge.plan.readiness import Cause, Verdict, not_judged
+from forge.plan.readiness.states import Cause, Verdict, not_judged
 from forge.plan.reports.status import WorkloadStatus
 from forge.plan.step_traits import awaits_readiness
 from forge.plan.values import Desired, Key, Recorded
-from forge.stack.custom_resources import is_custom
+from forge.stack.readiness.custom_resources import is_custom
 from forge.threads import parallel_map
 
 _WORKERS = 16

@@ -17,16 +17,16 @@ from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import ForgeError, NotOurs, ToolMissing, UsageError
 from forge.host.kube import kubeconfig as private_kubeconfig
 from forge.host.kube import user_kubeconfig as files
-from forge.plan.interfaces import resource_kind
-from forge.plan.interfaces.clusters import ClusterAccess
-from forge.plan.interfaces.progress import Cancel
-from forge.plan.kubeconfigs import (
+from forge.plan.clusters.kubeconfigs import (
     KubeconfigDocument,
     combine_kubeconfigs,
     conflicting_entries,
     merge_entries,
     remove_entries,
 )
+from forge.plan.interfaces import resource_kind
+from forge.plan.interfaces.clusters import ClusterAccess
+from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.clusters import ClusterSummary
 from forge.plan.resources import Driver
 from forge.plan.values import Key, Observed, Owner, Recorded

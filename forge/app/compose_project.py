@@ -1,6 +1,6 @@
 """Check that a command selects the same Compose project as the one the lab is running under.
 
-`forge.plan.compose_project` refuses the command if they differ.
+`forge.plan.compose.compose_project` refuses the command if they differ.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from forge.app.lab import LocatedLab
 from forge.errors import UsageError
-from forge.plan.compose_project import require_declared_owners, require_project
+from forge.plan.compose.compose_project import require_declared_owners, require_project
 from forge.plan.values import Plan
 from forge.spec.compose.choice import NO_FLAGS
 from forge.state.overrides import read_overrides

@@ -3,7 +3,7 @@
 Other Compose files or variables can give the same lab volume another Compose name, and then mean other data.
 A new volume has its Compose name as a label. Folders of the embedded runtime, volumes with a `size` and
 volumes of earlier releases lack that label, so the names are also recorded with the lab.
-`forge.plan.compose_volumes` decides when a changed name is refused.
+`forge.plan.compose.compose_volumes` decides when a changed name is refused.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING
 
 from forge.app.lab import LocatedLab
 from forge.errors import ForgeError, UsageError
-from forge.plan.compose_volumes import second_name_refusal, sharing_warning
-from forge.plan.data import UNKNOWN_NAME, is_named_volume
+from forge.plan.compose.compose_volumes import second_name_refusal, sharing_warning
+from forge.plan.services.volumes import UNKNOWN_NAME, is_named_volume
 from forge.plan.values import Key, Observed
 from forge.spec.problems import ConfigErrors
 from forge.state import kept_data

@@ -18,9 +18,9 @@ from forge.errors import ForgeError, ToolMissing
 from forge.host.clusters.kind.preflight import missing_node_images
 from forge.host.embedded.link_tables import why_services_cannot_link
 from forge.host.system import machine
+from forge.plan.faults.links import needed_modules, paths_of
 from forge.plan.impairment import LinkResource
 from forge.plan.interfaces.host import Host
-from forge.plan.links import needed_modules, paths_of
 from forge.plan.reports.doctor import (
     DoctorFinding,
     HostFacts,

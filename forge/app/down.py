@@ -44,19 +44,19 @@ from forge.app.secrets import captured_secrets
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError, UsageError
 from forge.host.files import LabFiles
-from forge.plan.data import is_named_volume
-from forge.plan.deletion_policy import CLUSTER_DELETE, DOWN, DeletionPolicy
+from forge.plan.data_safety.deletion_policy import CLUSTER_DELETE, DOWN, DeletionPolicy
 from forge.plan.diff import removal
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.lifetimes import completed_services
 from forge.plan.order import removal_order
+from forge.plan.readiness.lifetimes import completed_services
 from forge.plan.reports.run import RunOutcome
 from forge.plan.runtimes import traits_of
+from forge.plan.services.volumes import is_named_volume
 from forge.plan.teardown import with_teardown_order
 from forge.plan.values import Change, Key, Observed, Plan, Verb
 from forge.scheduler import SchedulerCallbacks, apply
 from forge.spec.compose.choice import NO_FLAGS, as_arguments
-from forge.stack import undo
+from forge.stack.exec import undo
 from forge.state import location, past_runs, registry
 from forge.state.lock import remove_if_unused
 from forge.state.model import State

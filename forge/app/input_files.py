@@ -12,9 +12,9 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from forge.plan.editor_files import is_editor_file
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.source_files import is_written_by_programs
+from forge.plan.restarts.editor_files import is_editor_file
+from forge.plan.restarts.source_files import is_written_by_programs
 
 _POLL_S = 0.05
 _PAUSE_PER_SECOND_SCANNED = 10

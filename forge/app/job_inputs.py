@@ -6,8 +6,8 @@ from pathlib import Path
 
 from forge.host.data_folders import holds_data
 from forge.host.mount_writes import changed_files
-from forge.plan.editor_files import is_editor_file
-from forge.plan.folders import is_in_state, writable_sources
+from forge.plan.data_safety.folders import is_in_state, writable_sources
+from forge.plan.restarts.editor_files import is_editor_file
 from forge.plan.values import Observed
 from forge.spec.model import Environment
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 
 from forge.errors import OperationFailed
-from forge.plan.faults import Fault, with_fault, without_fault
+from forge.plan.faults.records import Fault, with_fault, without_fault
 from forge.plan.interfaces.resource_kind import ApplyIntent, ApplyResult
 from forge.plan.objects import HelmRelease, ObjectRef
 from forge.plan.values import Allocation, Desired, Key, Recorded, RecordPhase

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from forge.app.lab import LocatedLab
 from forge.app.reconcile.desired import load_desired_state
 from forge.app.run_options import DEFAULTS, RunOptions
+from forge.plan.images.node_images import why_not_cached
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.node_images import why_not_cached
 
 
 @dataclass(frozen=True, slots=True)

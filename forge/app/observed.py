@@ -12,17 +12,17 @@ from dataclasses import dataclass, field, replace
 
 from forge import catalog
 from forge.errors import ForgeError
-from forge.plan import links
-from forge.plan.data import is_named_volume, with_retention
-from forge.plan.faults import Fault
+from forge.plan.faults import links
+from forge.plan.faults.records import Fault
 from forge.plan.fingerprint import has_other_key, keyed
+from forge.plan.images.pushes import pushed_images
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
-from forge.plan.lifetimes import with_exit_judged
 from forge.plan.objects import ObjectRef
-from forge.plan.pushes import pushed_images
+from forge.plan.readiness.lifetimes import with_exit_judged
 from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.runtimes import traits_of
+from forge.plan.services.volumes import is_named_volume, with_retention
 from forge.plan.values import PENDING, Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK, in_background
@@ -224,7 +224,7 @@ def _observe_contents(
     If the cluster is not running, the result is built from the lab's records alone.
     """
     with IMPORT_LOCK:
-        from forge.stack.step_drift import check_drift, with_current_fingerprint
+        from forge.stack.changes.step_drift import check_drift, with_current_fingerprint
 
     name = cluster.key.name
     records: dict[Key, Recorded] = {}

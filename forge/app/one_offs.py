@@ -18,12 +18,12 @@ from forge.app.run_options import RunListener, RunOptions
 from forge.app.up import plan, up
 from forge.errors import ForgeError, UsageError
 from forge.kinds import service as service_kind
-from forge.plan.build_inputs import changed_inputs_text, edited_images_in_use
-from forge.plan.faults import Fault
+from forge.plan.faults.records import Fault
+from forge.plan.images.build_inputs import changed_inputs_text, edited_images_in_use
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.one_offs import OneOff, escape_refusal, escaped_faults, one_off_of
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import ServiceResource
+from forge.plan.services.one_offs import OneOff, escape_refusal, escaped_faults, one_off_of
 from forge.plan.values import Desired, Key, Plan
 
 

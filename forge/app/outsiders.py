@@ -21,7 +21,7 @@ from functools import cache, cached_property
 from forge.app.faults.entrances import Endpoint, SocketTable, read_socket_table
 from forge.app.lab import LocatedLab, open_host
 from forge.errors import ForgeError, Unhealthy
-from forge.plan.listeners import Listener, OutsiderUse, is_test_misled
+from forge.plan.network.listeners import Listener, OutsiderUse, is_test_misled
 from forge.spec.services import Service
 from forge.threads import IMPORT_LOCK
 

@@ -11,22 +11,22 @@ from threading import Event
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.secrets import local_secrets
 from forge.errors import OperationFailed
+from forge.plan.data_safety.ownership import is_owned
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.objects import FIELD_MANAGER, HelmRelease, Object, ObjectRef
-from forge.plan.ownership import is_owned
 from forge.plan.reports.object_diff import ObjectDiff, field_changes, secret_values
 from forge.plan.resources import Driver, StepResource
 from forge.plan.values import Desired, Key, Owner, Phase, Verb
 from forge.spec.stacks import ForEachStep
-from forge.stack.cluster_view import ClusterView
-from forge.stack.handover import HELM_MANAGER, has_forge_fields, release_of
+from forge.stack.changes.step_drift import steps_of
 from forge.stack.helm.crds import chart_crds
 from forge.stack.helm.fields import is_patched
 from forge.stack.helm.handover import ReleaseObjects
-from forge.stack.inventory import Identity, identities
+from forge.stack.objects.cluster_view import ClusterView
+from forge.stack.objects.handover import HELM_MANAGER, has_forge_fields, release_of
+from forge.stack.objects.inventory import Identity, identities
+from forge.stack.objects.string_data import with_data_only
 from forge.stack.recreate import is_immutable_error, is_recreatable
-from forge.stack.step_drift import steps_of
-from forge.stack.string_data import with_data_only
 
 _UNRENDERED = "no preview: it cannot be rendered now; if that lasts, `up` says why"
 

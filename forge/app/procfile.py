@@ -19,7 +19,7 @@ from forge.spec.procfile import (
 )
 from forge.spec.reuse.errors import ReuseError
 from forge.spec.reuse.procfiles import procfile_document
-from forge.stack.service_env import read_text
+from forge.stack.order.service_env import read_text
 
 
 def find_procfile(lab: LocatedLab, note: Callable[[str], None] = lambda _: None) -> str | None:

@@ -10,7 +10,7 @@ from pathlib import Path
 from forge.app.compose_volumes import names_after_down_v
 from forge.app.lab import LocatedLab
 from forge.errors import ForgeError
-from forge.plan.data import KEEP, VolumeClaims, is_named_volume
+from forge.plan.services.volumes import KEEP, VolumeClaims, is_named_volume
 from forge.plan.values import Key, Observed, Plan, Recorded, RecordPhase
 from forge.state import kept_data
 from forge.state.model import State

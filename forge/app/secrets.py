@@ -17,7 +17,7 @@ from forge.plan.resources import ServiceResource
 from forge.plan.values import Desired, Key, Owner
 from forge.spec.load import Loaded
 from forge.spec.redaction.origins import KnownValues, known_values
-from forge.stack.service_env import read_env_file, secret_path
+from forge.stack.order.service_env import read_env_file, secret_path
 from forge.state.model import State
 
 _PUBLIC_ENTRIES = {"ca.crt", "tls.crt", "namespace"}

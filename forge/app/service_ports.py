@@ -7,10 +7,10 @@ from collections.abc import Sequence
 
 from forge.app.lab import LocatedLab, now, open_host
 from forge.errors import UsageError
-from forge.plan.host_ports import port_bindings
-from forge.plan.listeners import reachable_ports
-from forge.plan.patience import PATIENCE_S
-from forge.plan.registries import with_registry_services
+from forge.plan.images.registries import with_registry_services
+from forge.plan.network.host_ports import port_bindings
+from forge.plan.network.listeners import reachable_ports
+from forge.plan.readiness.patience import PATIENCE_S
 from forge.plan.resources import PortBinding
 from forge.plan.values import Key, Phase
 

@@ -21,12 +21,12 @@ from forge.app.run_options import RunListener, RunOptions
 from forge.app.shutdown import Shutdown, service_dependencies
 from forge.app.up import plan, require_applicable, up
 from forge.errors import ForgeError, LockHeld, UsageError
-from forge.plan.crashes import ServiceRun
-from forge.plan.deletion_policy import DeletionPolicy
-from forge.plan.faults import services_with_full_disks
+from forge.plan.data_safety.deletion_policy import DeletionPolicy
+from forge.plan.faults.records import services_with_full_disks
 from forge.plan.interfaces.host import AS_SERVICE, CommandSettings, Host
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.lifetimes import EXITED, with_exit_judged
+from forge.plan.readiness.crashes import ServiceRun
+from forge.plan.readiness.lifetimes import EXITED, with_exit_judged
 from forge.plan.reports.run import RunOutcome
 from forge.plan.runtimes import traits_of
 from forge.plan.shutdown import report_forced_end

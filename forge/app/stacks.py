@@ -18,18 +18,18 @@ from forge.errors import ForgeError, UsageError
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
-from forge.plan.readiness import Verdict, judge
+from forge.plan.readiness.states import Verdict, judge
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Owner, Plan, Recorded
-from forge.stack.deleted_jobs import deleted_job_program
-from forge.stack.readiness import (
+from forge.stack.changes.step_drift import check_drift
+from forge.stack.readiness.deleted_jobs import deleted_job_program
+from forge.stack.readiness.objects import (
     FINISHED_AND_DELETED,
     ObjectStatus,
     Readiness,
     readiness,
     readiness_of,
 )
-from forge.stack.step_drift import check_drift
 from forge.threads import parallel_map
 
 _MAX_WORKERS = 8

@@ -9,7 +9,7 @@ from pathlib import Path, PurePath
 
 from forge import atomic
 from forge.host.embedded.mounted_files import save_mounted_files
-from forge.stack import undo
+from forge.stack.exec import undo
 from forge.state import activity
 from forge.state.overrides import OVERRIDES_FILE, forget_compose_flags
 from forge.state.store import CAPTURES, StateStore

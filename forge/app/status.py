@@ -17,10 +17,10 @@ from forge.app.run_options import DEFAULTS, RunOptions
 from forge.app.systems import system_of
 from forge.app.systems.base import System
 from forge.errors import ForgeError, UsageError
-from forge.plan.faults import faulted_uids
+from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.readiness import Verdict, not_judged
+from forge.plan.readiness.states import Verdict, not_judged
 from forge.plan.reports.status import (
     HealthReport,
     LabStatus,
@@ -30,7 +30,7 @@ from forge.plan.reports.status import (
     with_unfinished_run,
 )
 from forge.plan.resources import ForwardResource
-from forge.plan.restarts import RestartTrigger
+from forge.plan.restarts.planning import RestartTrigger
 from forge.plan.values import Allocation, Desired, Key, Observed, Owner, Phase
 from forge.probes.result import ProbeResult
 from forge.state.lock import current_holder

@@ -22,7 +22,7 @@ from forge.app.reconcile.subnet import with_reserved_subnet
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.user_folders import folder_in_use
 from forge.errors import ForgeError, Unhealthy
-from forge.plan.deletion_policy import TEST, UP, UP_SERVICES, DeletionPolicy
+from forge.plan.data_safety.deletion_policy import TEST, UP, UP_SERVICES, DeletionPolicy
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import RunOutcome
 from forge.plan.runtimes import traits_of
@@ -117,7 +117,7 @@ def _missing_tool(prepared: PreparedPlan) -> ForgeError | None:
     if not spec.spec.clusters:
         return None
     with IMPORT_LOCK:
-        from forge.stack import kind as step
+        from forge.stack import step_kind as step
 
     making = {a.change.key for a in prepared.plan.actions if a.change.verb is not Verb.REMOVE}
     return step.missing_tool(

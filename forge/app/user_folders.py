@@ -16,7 +16,7 @@ from forge.app.live_services import observe_services
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.errors import ForgeError, UsageError
 from forge.host.data_folders import holds_data
-from forge.plan.folders import FolderWriter, is_in_state, overlap, writable_sources
+from forge.plan.data_safety.folders import FolderWriter, is_in_state, overlap, writable_sources
 from forge.plan.values import Key, Verb
 from forge.spec.services import Service
 from forge.state import registry

@@ -17,9 +17,9 @@ from forge.app.run_options import RunListener, RunOptions
 from forge.app.up import up
 from forge.errors import OperationFailed, Unhealthy
 from forge.host.source_folders import source_paths
-from forge.plan.deletion_policy import SAVE, UP
+from forge.plan.data_safety.deletion_policy import SAVE, UP
+from forge.plan.data_safety.losses import list_files
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.losses import list_files
 from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome
 from forge.plan.resources import ImageResource, ServiceResource
 from forge.plan.step_traits import only_waits, waits_for_workloads

@@ -10,8 +10,8 @@ from forge.errors import OperationFailed
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.plan.values import Recorded
-from forge.stack.drift import is_helm_ref
-from forge.stack.rollout import KINDS
+from forge.stack.objects.drift import is_helm_ref
+from forge.stack.readiness.rollout import KINDS
 
 T = TypeVar("T")
 _PROGRAMS = {*(("apps/v1", kind) for kind in (*KINDS, "ReplicaSet")), ("batch/v1", "Job"), ("v1", "Pod")}

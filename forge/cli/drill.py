@@ -9,14 +9,14 @@ from contextlib import ExitStack
 from forge.api.traffic import sender_of
 from forge.cli.console import Console
 from forge.cli.fault_run import FaultRun, Report, RunFlags
-from forge.sweep import probes
-from forge.sweep.drill import report
-from forge.sweep.drill.outcomes import DrillResult, TargetResult
-from forge.sweep.drill.run import Drill
-from forge.sweep.drill.targets import Target, choose_targets
-from forge.sweep.outcomes import Outcome
-from forge.sweep.report import edit_lines
-from forge.sweep.rounds import Rounds
+from forge.drill import report
+from forge.drill.outcomes import DrillResult, TargetResult
+from forge.drill.run import Drill
+from forge.drill.targets import Target, choose_targets
+from forge.fault_run import probes
+from forge.fault_run.outcome import Outcome
+from forge.fault_run.rounds import Rounds
+from forge.fault_run.wording import edit_lines
 
 _FIRST_RUN_S = 600.0
 """The time limit of a `--command` until the baseline has shown how long it takes."""

@@ -25,18 +25,18 @@ from forge.cli.console import Console
 from forge.cli.progress import ProgressDisplay
 from forge.cli.signals import SignalInterrupt, raise_on_signal
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy, UsageError
+from forge.fault_run import probes, wording
+from forge.fault_run.curl_flags import PLAIN_GET, RequestShape
+from forge.fault_run.reset import ResetMethod
+from forge.fault_run.rounds import Rounds
+from forge.fault_run.stale_lab import restarts_for_edits
+from forge.fault_run.waits import Timing, failure_text, require_an_answer
 from forge.host.ignored_folders import make_ignored_folder
 from forge.plan.values import Plan
 from forge.render.edited_code import uptime_note
 from forge.render.plan import plan_lines
-from forge.sweep import probes, report
-from forge.sweep.curl_flags import PLAIN_GET, RequestShape
-from forge.sweep.reset import ResetMethod
-from forge.sweep.rounds import Rounds
 from forge.sweep.selection import select
-from forge.sweep.stale_lab import restarts_for_edits
 from forge.sweep.targets import foresee_experiments
-from forge.sweep.waits import Timing, failure_text, require_an_answer
 from forge.testing.sharing import SharedLab
 
 
@@ -164,7 +164,7 @@ class FaultRun(ABC):
         self.status.close()
         self.landing.is_settled = True
         if self.landing.paths:
-            paths = report.first_few(sorted(self.landing.paths))
+            paths = wording.first_few(sorted(self.landing.paths))
             self.console.note(self.rounds.lab.masker()(f"the request is redirected to {paths}"))
         # A slow service binds its ports some time after it starts. By the end of the baseline it has tried,
         # so a port that another program holds can be detected.
@@ -239,7 +239,9 @@ class FaultRun(ABC):
             if not has_old_code:  # old code may fail the very request that the edit repairs
                 require_an_answer(rounds, probe, self.flags.timing.recovery_s)
             reason = "edited code" if has_old_code else "newer mounted files"
-            self.console.note(f"restarting {', '.join(sorted(restarted))} for {reason}. {report.ENTRYPOINTS}")
+            self.console.note(
+                f"restarting {', '.join(sorted(restarted))} for {reason}. {wording.ENTRYPOINTS}"
+            )
             rounds.restart(sorted(restarted))
 
     def _publish(self, result: Report) -> None:

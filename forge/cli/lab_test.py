@@ -32,9 +32,9 @@ from forge.cli.session import exit_code
 from forge.cli.signals import SignalCancel, cancel_on_signal
 from forge.errors import ForgeError, Unhealthy
 from forge.host import foreground
-from forge.plan.deletion_policy import TEST, UP
-from forge.plan.one_offs import OneOff
+from forge.plan.data_safety.deletion_policy import TEST, UP
 from forge.plan.reports.run import RunOutcome
+from forge.plan.services.one_offs import OneOff
 from forge.plan.values import Plan
 from forge.testing.old_code import old_code_warning
 from forge.testing.processes import await_listening

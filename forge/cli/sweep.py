@@ -6,14 +6,17 @@ from collections.abc import Collection, Sequence
 
 from forge.cli.console import Console
 from forge.cli.fault_run import FaultRun, Report, RunFlags
-from forge.plan.faults import FaultMode
+from forge.fault_run import probes
+from forge.fault_run.outcome import Outcome
+from forge.fault_run.reset import ResetMethod
+from forge.fault_run.rounds import Rounds
+from forge.fault_run.wording import ENTRYPOINTS
+from forge.plan.faults.records import FaultMode
 from forge.spec.lifetime import Lifetime
-from forge.sweep import probes, report
+from forge.sweep import report
 from forge.sweep.estimate import estimate_line, replica_advice
-from forge.sweep.outcomes import Outcome, Row, SweepResult
+from forge.sweep.outcomes import Row, SweepResult
 from forge.sweep.page import opening_html
-from forge.sweep.reset import ResetMethod
-from forge.sweep.rounds import Rounds
 from forge.sweep.run import Sweep
 from forge.sweep.selection import Experiment, pods_left_out, requests_for_more, select
 from forge.sweep.targets import entrance_of, list_experiments, writable_folders
@@ -102,7 +105,7 @@ class SweepRun(FaultRun):
         self.show(report.reset_line(survey))
         has_kills = any(one.fault == FaultMode.KILL and not one.skip_reason for one in experiments)
         if has_kills or survey.repairs or survey.reset_method is not ResetMethod.NONE:
-            self.show(report.ENTRYPOINTS)
+            self.show(ENTRYPOINTS)
         self.show(estimate_line(estimated_s), *replica_advice(experiments, self.rounds.replica_names()))
 
     def _choose_experiments(self) -> list[Experiment]:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 import uvloop
 
 from forge.embedded import jsonlog
-from forge.embedded.process import linux
+from forge.embedded.process.kernel import linux
 from forge.errors import ForgeError, LockHeld, OperationFailed
 
 if TYPE_CHECKING:

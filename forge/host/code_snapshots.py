@@ -20,7 +20,7 @@ from pydantic import BaseModel, ValidationError
 
 from forge.host import cache_files, git_files
 from forge.host.source_folders import changed_at
-from forge.plan.source_files import is_config_file, is_source_file, is_written_by_programs
+from forge.plan.restarts.source_files import is_config_file, is_source_file, is_written_by_programs
 
 
 class _Checkout(BaseModel):

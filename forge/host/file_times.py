@@ -10,7 +10,7 @@ from itertools import chain
 from pathlib import Path
 
 from forge.host import cache_files
-from forge.plan.editor_files import is_editor_file
+from forge.plan.restarts.editor_files import is_editor_file
 
 
 class MountedFiles:

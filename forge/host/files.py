@@ -16,9 +16,9 @@ from typing import TypeVar
 from forge import atomic
 from forge.errors import OperationFailed
 from forge.host.digest_cache import DigestCache
-from forge.plan.editor_files import is_editor_file
-from forge.plan.ignore import DockerIgnore
+from forge.plan.build_context.ignore import DockerIgnore
 from forge.plan.interfaces.files import EXECUTABLE
+from forge.plan.restarts.editor_files import is_editor_file
 from forge.spec.files import resolve
 
 MAX_BYTES = 64 * 1024 * 1024

@@ -16,7 +16,7 @@ from forge.host.engine.disks import EngineDisks
 from forge.host.engine.errors import operation_failed
 from forge.host.engine.labels import MANAGED, ONE_OFF, key_of, owner_of
 from forge.host.engine.models import ContainerInfo, NetworkInfo
-from forge.plan.data import is_named_volume
+from forge.plan.services.volumes import is_named_volume
 from forge.plan.values import Owner
 
 _MANAGED = ("label", f"{MANAGED}=true")

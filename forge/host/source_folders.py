@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from forge.host import cache_files, git_files
-from forge.plan.source_files import DATABASE_MARKERS, is_written_by_programs
+from forge.plan.restarts.source_files import DATABASE_MARKERS, is_written_by_programs
 
 
 class SourceFolders:

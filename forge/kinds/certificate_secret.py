@@ -14,12 +14,12 @@ from typing import Final
 from forge import delete
 from forge.errors import NotOurs, OperationFailed, UsageError
 from forge.plan.certificates import destination_conflicts
+from forge.plan.data_safety.ownership import ENVIRONMENT_ID
 from forge.plan.facts import RuntimeFacts
 from forge.plan.fingerprint import LENGTH, fingerprint
 from forge.plan.interfaces.kube import Kube, read_namespace
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent, ApplyResult, PlanContext
 from forge.plan.objects import Object, ObjectRef
-from forge.plan.ownership import ENVIRONMENT_ID
 from forge.plan.resources import LeafSecretResource
 from forge.plan.values import Change, Desired, Key, Need, Observed
 from forge.spec.certificates import Certificates

@@ -11,9 +11,9 @@ from typing import Final
 
 from forge import delete
 from forge.errors import OperationFailed, Unhealthy, UsageError
+from forge.plan.clusters.kind_config import kind_config, with_absolute_mounts, with_ranges
 from forge.plan.fingerprint import fingerprint
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
-from forge.plan.kind_config import kind_config, with_absolute_mounts, with_ranges
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Change, Desired, Key, Need, Observed, Verb

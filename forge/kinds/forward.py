@@ -9,13 +9,13 @@ from typing import Final
 
 from forge import delete
 from forge.plan.fingerprint import fingerprint
-from forge.plan.host_ports import forward_binding
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
+from forge.plan.network.host_ports import forward_binding
 from forge.plan.resources import ForwardResource, ServiceTarget
 from forge.plan.values import Change, Desired, Key, Need, Observed
 from forge.spec.forwards import Forward
 from forge.spec.model import Environment
-from forge.stack.flatten import flatten
+from forge.stack.order.flatten import flatten
 
 KIND: Final = "forward"
 

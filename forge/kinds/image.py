@@ -2,7 +2,7 @@
 
 An image is rebuilt when its Containerfile, arguments, target or context files (after .dockerignore) change,
 or an additional context or an image that it is built from, and when its tag no longer names what this lab
-built. Files under `liveUpdate` are added as a layer instead (see forge/plan/live_update.py).
+built. Files under `liveUpdate` are added as a layer instead (see forge/plan/restarts/live_update.py).
 The embedded runtime maps images to commands instead (see service.py).
 """
 
@@ -17,12 +17,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from forge.errors import OperationFailed
+from forge.plan.build_context.ignore import DockerIgnore
 from forge.plan.fingerprint import LENGTH, fingerprint, keyed_hash
-from forge.plan.ignore import DockerIgnore
+from forge.plan.images.platforms import platform_of
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
-from forge.plan.live_update import EVERYTHING, rules_for
-from forge.plan.platforms import platform_of
 from forge.plan.resources import (
     BuildCredential,
     BuildRecipe,
@@ -32,6 +31,7 @@ from forge.plan.resources import (
     PullPolicy,
     Secret,
 )
+from forge.plan.restarts.live_update import EVERYTHING, rules_for
 from forge.plan.values import Change, Desired, Key, Need, Observed
 from forge.spec.build_sources import BuildContext
 from forge.spec.images import Build, Image, LiveUpdateRule, declared_name, qualify
@@ -39,7 +39,7 @@ from forge.spec.model import Environment
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:
-    from forge.plan.build_file import BuildFile
+    from forge.plan.build_context.build_file import BuildFile
 
 KIND: Final = "image"
 _OLDER_IMAGE_HINT = "to use the older image, pass --no-build to `up`, `run` or `test`"
@@ -166,7 +166,7 @@ def _parents(build: Build, build_file: BuildFile) -> list[str]:
 
 def _build_file(build: Build, files: Files) -> BuildFile:
     with IMPORT_LOCK:
-        from forge.plan.build_file import BuildFile, read_build_file
+        from forge.plan.build_context.build_file import BuildFile, read_build_file
 
     defaults = [posixpath.join(build.context, name) for name in _DEFAULT_FILES]
     for path in [build.file] if build.file else defaults:

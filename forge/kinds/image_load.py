@@ -10,8 +10,8 @@ from typing import Final
 
 from forge.errors import UsageError
 from forge.plan.fingerprint import fingerprint
+from forge.plan.images.registries import local_registry
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
-from forge.plan.registries import local_registry
 from forge.plan.resources import ClusterResource, Driver, LoadResource
 from forge.plan.values import Change, Condition, Desired, Key, Need, Observed
 from forge.spec.images import Image

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from forge.durations import seconds
 from forge.errors import ToolMissing
-from forge.plan import links
+from forge.plan.faults import links
 from forge.plan.fingerprint import fingerprint
 from forge.plan.impairment import CLEAR, Impairment, LinkResource
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext

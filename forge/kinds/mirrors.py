@@ -9,9 +9,9 @@ from typing import Final
 
 from forge import delete
 from forge.plan.fingerprint import fingerprint
+from forge.plan.images.registries import local_registry, node_hosts
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, PlanContext
 from forge.plan.objects import ObjectRef
-from forge.plan.registries import local_registry, node_hosts
 from forge.plan.resources import ClusterResource, Driver, MirrorsResource
 from forge.plan.values import Change, Condition, Desired, Key, Need, Observed
 from forge.spec.model import Environment

@@ -10,10 +10,10 @@ from dataclasses import replace
 from typing import Final
 
 from forge import delete
-from forge.plan.allocate import dynamic_range
+from forge.plan.clusters.kind_config import needs_ipv6
 from forge.plan.fingerprint import fingerprint
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
-from forge.plan.kind_config import needs_ipv6
+from forge.plan.network.allocate import dynamic_range
 from forge.plan.resources import NetworkResource
 from forge.plan.values import Change, Desired, Key, Observed, Verb
 from forge.spec.model import Environment

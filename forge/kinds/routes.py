@@ -9,10 +9,10 @@ from ipaddress import IPv4Network
 from typing import Final
 
 from forge.errors import UsageError
+from forge.plan.clusters.kind_config import has_custom_cni
 from forge.plan.fingerprint import fingerprint
-from forge.plan.flat_network import ranges_of
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAdapters, PlanContext
-from forge.plan.kind_config import has_custom_cni
+from forge.plan.network.flat_network import ranges_of
 from forge.plan.resources import FlatMember, RoutesResource
 from forge.plan.values import Change, Desired, Key, Need, Observed
 from forge.spec.fields import DEFAULT_ZONE

@@ -9,14 +9,12 @@ from typing import Final
 
 from forge import delete
 from forge.errors import ForgeError, UsageError
-from forge.plan.container_flags import container_flags
-from forge.plan.data import volume_location
 from forge.plan.fingerprint import fingerprint
-from forge.plan.host_ports import port_bindings
+from forge.plan.images.platforms import platform_of
+from forge.plan.images.registries import CacheVolume
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
-from forge.plan.no_proxy import lab_hosts
-from forge.plan.platforms import platform_of
-from forge.plan.registries import CacheVolume
+from forge.plan.network.host_ports import port_bindings
+from forge.plan.network.no_proxy import lab_hosts
 from forge.plan.resources import (
     CopiedFile,
     HealthCheck,
@@ -30,6 +28,8 @@ from forge.plan.resources import (
     ServiceResource,
 )
 from forge.plan.runtimes import traits_of
+from forge.plan.services.container_flags import container_flags
+from forge.plan.services.volumes import volume_location
 from forge.plan.shutdown import report_forced_end
 from forge.plan.values import Change, Condition, Desired, Key, Need, Observed, Verb
 from forge.spec.container_settings import InlineFile
@@ -38,8 +38,8 @@ from forge.spec.lifetime import Lifetime
 from forge.spec.model import Environment
 from forge.spec.services import HealthCheck as HealthCheckSpec
 from forge.spec.services import Service, Volume
-from forge.stack.dependencies import reads_runtime_values
-from forge.stack.service_env import env_sources, service_env
+from forge.stack.order.dependencies import reads_runtime_values
+from forge.stack.order.service_env import env_sources, service_env
 from forge.stack.template import TemplateFailed, render_service
 
 KIND: Final = "service"

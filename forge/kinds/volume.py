@@ -1,7 +1,7 @@
 """The resource kind for the named volumes of spec.volumes.
 
-Volumes that images declare are managed by the host adapter instead. forge/plan/data.py decides which volumes
-are kept.
+Volumes that images declare are managed by the host adapter instead. forge/plan/services/volumes.py
+decides which volumes are kept.
 """
 
 from __future__ import annotations
@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import Final
 
 from forge import delete
-from forge.plan.data import DISPOSABLE, KEEP, declared_size, volume_location
 from forge.plan.interfaces.resource_kind import ApplyContext, PlanContext
 from forge.plan.resources import DiskResource
+from forge.plan.services.volumes import DISPOSABLE, KEEP, declared_size, volume_location
 from forge.plan.values import Change, Desired, Key, Observed
 from forge.spec.model import Environment
 

@@ -11,12 +11,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from forge.errors import NotOurs, UsageError
-from forge.plan.build_inputs import changed_inputs_text
-from forge.plan.data import CACHE_VOLUMES, declared_size, is_named_volume, is_resized
+from forge.plan.images.build_inputs import changed_inputs_text
 from forge.plan.kinds import TRAITS
-from forge.plan.lifetimes import EXITED, REPEAT_FAILED
+from forge.plan.readiness.lifetimes import EXITED, REPEAT_FAILED
 from forge.plan.resources import ServiceResource
-from forge.plan.restarts import RestartTrigger, with_causes, with_restarts
+from forge.plan.restarts.planning import RestartTrigger, with_causes, with_restarts
+from forge.plan.services.volumes import CACHE_VOLUMES, declared_size, is_named_volume, is_resized
 from forge.plan.values import (
     UNREACHABLE,
     Change,

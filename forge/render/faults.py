@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from forge.plan.faults import Fault, FaultMode, TargetType
+from forge.plan.faults.records import Fault, FaultMode, TargetType
 from forge.render.style import Style
 from forge.render.style import seconds as duration
 

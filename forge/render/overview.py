@@ -9,10 +9,10 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from forge.plan.faults import Fault, FaultMode, FaultTarget, TargetType
-from forge.plan.kind_config import published_ports
-from forge.plan.node_faults import node_faults
-from forge.plan.readiness import Cause, State
+from forge.plan.clusters.kind_config import published_ports
+from forge.plan.faults.node_faults import node_faults
+from forge.plan.faults.records import Fault, FaultMode, FaultTarget, TargetType
+from forge.plan.readiness.states import Cause, State
 from forge.plan.reports.status import Health, LabStatus, ResourceStatus, WorkloadStatus
 from forge.plan.resources import ClusterResource, Driver, ServiceResource
 from forge.plan.values import PAUSED, UNREACHABLE, Phase

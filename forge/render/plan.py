@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from forge.plan.lifetimes import EXITED
+from forge.plan.readiness.lifetimes import EXITED
 from forge.plan.reports.text import need_text
 from forge.plan.values import Change, Desired, Plan, Verb
 from forge.render.style import Style

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from forge.render.status import table
 from forge.render.style import Style
-from forge.stack.readiness import FINISHED_AND_DELETED, ObjectStatus, Readiness
+from forge.stack.readiness.objects import FINISHED_AND_DELETED, ObjectStatus, Readiness
 
 _COLOURS: Final = {
     Readiness.READY: "green",

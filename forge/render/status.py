@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from forge.plan.lifetimes import EXITED
+from forge.plan.readiness.lifetimes import EXITED
 from forge.plan.reports.status import Health, LabStatus, ResourceStatus
 from forge.plan.values import Observed, Phase
 from forge.render.faults import ending, fault_json

@@ -11,28 +11,28 @@ from operator import not_
 from pydantic import Field
 
 from forge.errors import ForgeError, NotOurs, OperationFailed
+from forge.plan.data_safety.ownership import APPLIED_BY, is_owned
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyIntent
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef, StepOutput
-from forge.plan.ownership import APPLIED_BY, is_owned
 from forge.spec.kustomize import ImageOverride, Patch
 from forge.spec.object_metadata import ObjectMetadata
 from forge.spec.parser.nodes import Path
 from forge.spec.problems import Problem
 from forge.spec.source import Source
 from forge.stack.directories import list_manifests
-from forge.stack.drift import in_parallel, tracked_ref
 from forge.stack.embedded_limits import unserved_kinds
-from forge.stack.handover import with_metadata
 from forge.stack.helm.handover import take_from_chart
-from forge.stack.ignored_fields import DriftCheckedStep, may_have_placeholders
 from forge.stack.inputs import File, StepInput
-from forge.stack.kustomized import build_kustomized, images_in, unused_images
 from forge.stack.manifests import ManifestDocument, read
-from forge.stack.other_labs import other_lab, taken
+from forge.stack.objects.drift import in_parallel, tracked_ref
+from forge.stack.objects.handover import with_metadata
+from forge.stack.objects.ignored_fields import DriftCheckedStep, may_have_placeholders
+from forge.stack.objects.kustomized import build_kustomized, images_in, unused_images
+from forge.stack.objects.other_labs import other_lab, taken
+from forge.stack.objects.string_data import data_claim, with_data_only, without_quoted_secrets
 from forge.stack.recreate import delete_for_recreation
 from forge.stack.step import StepSources
-from forge.stack.string_data import data_claim, with_data_only, without_quoted_secrets
 from forge.stack.task import RunnableStep, StepResult, StepTask
 
 

@@ -16,9 +16,9 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import ObjectRef
 from forge.retry import Deadline, poll_until
-from forge.stack.conditions import WaitState, parse_condition
 from forge.stack.corefile import without_zone
-from forge.stack.pod_status import ConditionCheck
+from forge.stack.readiness.conditions import WaitState, parse_condition
+from forge.stack.readiness.pod_status import ConditionCheck
 
 _KEY = "Corefile"
 _RESTART_ANNOTATION = "dev.praxis.forge/corefile"

@@ -10,8 +10,8 @@ import posixpath
 from collections.abc import Callable, Iterator
 
 from forge.errors import OperationFailed
-from forge.plan.editor_files import is_editor_file
 from forge.plan.interfaces.files import Files
+from forge.plan.restarts.editor_files import is_editor_file
 from forge.stack.manifests import is_manifest
 
 MAX_FILES = 20_000

@@ -12,8 +12,8 @@ from forge.plan.values import Key
 from forge.spec.model import Environment
 from forge.spec.stacks import ForEachStep, Step
 from forge.stack.expand import RenderedStep, expand_step
-from forge.stack.flatten import flatten
 from forge.stack.manifests import read
+from forge.stack.order.flatten import flatten
 from forge.stack.template import Scope, TemplateFailed, scope
 
 

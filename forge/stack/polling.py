@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from forge.plan.objects import ObjectRef, StepOutput
 from forge.retry import poll_until
-from forge.stack.conditions import WaitState
+from forge.stack.readiness.conditions import WaitState
 from forge.stack.step import StepSources
 from forge.stack.task import RunnableStep, StepTask
 

@@ -9,19 +9,19 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from forge import delete
+from forge.plan.data_safety.ownership import APPLIED_BY, annotation, is_owned
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
 from forge.plan.objects import HelmRelease, ObjectRef, StepOutput
-from forge.plan.ownership import APPLIED_BY, annotation, is_owned
 from forge.plan.resources import StepResource
 from forge.plan.values import Key, RecordPhase
-from forge.stack.cluster_view import ClusterView
 from forge.stack.coredns import remove_zone
-from forge.stack.handover import without_forge_marks
+from forge.stack.exec.undo import run_undos
 from forge.stack.helm.client import uninstall
 from forge.stack.helm.handover import ReleaseObjects
-from forge.stack.other_labs import lab_of, other_lab, others_in
-from forge.stack.undo import run_undos
+from forge.stack.objects.cluster_view import ClusterView
+from forge.stack.objects.handover import without_forge_marks
+from forge.stack.objects.other_labs import lab_of, other_lab, others_in
 
 
 def prune(

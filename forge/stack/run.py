@@ -13,9 +13,9 @@ from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
 from forge.plan.resources import Driver, StepResource
 from forge.retry import Deadline, retry
 from forge.spec import steps
-from forge.stack.cluster_view import ClusterView
 from forge.stack.embedded_limits import embedded_limit
 from forge.stack.expand import RenderedStep, expand_step
+from forge.stack.objects.cluster_view import ClusterView
 from forge.stack.recreate import is_immutable_error
 from forge.stack.task import RunnableStep, StepResult, StepTask
 from forge.stack.template import Scope

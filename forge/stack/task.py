@@ -14,9 +14,9 @@ from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
 from forge.plan.objects import FILE, FOUND_FILE, HelmRelease, ObjectRef, StepOutput
 from forge.plan.resources import StepResource
 from forge.retry import Deadline
-from forge.stack.cluster_view import ClusterView
 from forge.stack.expand import RenderedStep
 from forge.stack.file_ownership import has_content, is_foreign, is_users
+from forge.stack.objects.cluster_view import ClusterView
 from forge.stack.step import StepSources, StepType
 
 

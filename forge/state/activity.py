@@ -16,7 +16,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from forge import atomic
-from forge.plan.faults import Fault
+from forge.plan.faults.records import Fault
 from forge.plan.reports.run import ActionEvent, ActionEventType, RunOutcome
 
 FILE = "activity.log"

@@ -8,9 +8,9 @@ from dataclasses import astuple
 from ipaddress import ip_address, ip_network
 from typing import Any
 
-from forge.plan import links
-from forge.plan.faults import ContainerRun, Direction, Fault, FaultMode, Traffic, parse
-from forge.plan.pod_traffic import PodPlace, PodTraffic
+from forge.plan.faults import links
+from forge.plan.faults.pod_traffic import PodPlace, PodTraffic
+from forge.plan.faults.records import ContainerRun, Direction, Fault, FaultMode, Traffic, parse
 from forge.plan.values import Key
 
 

@@ -12,8 +12,8 @@ from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_network
 from typing import Any
 
-from forge.plan import links
-from forge.plan.faults import Fault
+from forge.plan.faults import links
+from forge.plan.faults.records import Fault
 from forge.plan.fingerprint import keyed
 from forge.plan.objects import CommandEdit, HelmRelease, ObjectRef, StepOutput
 from forge.plan.values import Allocation, Key, Owner, Phase, Recorded, RecordPhase

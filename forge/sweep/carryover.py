@@ -12,10 +12,11 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from forge.fault_run.outcome import Outcome
+from forge.fault_run.parts import executable_of
+from forge.fault_run.reset import LabSurvey
 from forge.spec.services import Service
-from forge.sweep.outcomes import Outcome, Row
-from forge.sweep.parts import executable_of
-from forge.sweep.reset import LabSurvey
+from forge.sweep.outcomes import Row
 from forge.sweep.selection import Experiment
 
 

@@ -6,12 +6,13 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from forge.fault_run.outcome import Outcome
 from forge.sweep.carryover import Layout, round_to_wait_out
-from forge.sweep.outcomes import Outcome, Row
+from forge.sweep.outcomes import Row
 from forge.sweep.selection import Experiment
 
 if TYPE_CHECKING:
-    from forge.sweep.waits import Timing
+    from forge.fault_run.waits import Timing
 
 _OVERHEAD_S = 3.0
 """A typical time to inject and restore a fault, and to let its last requests finish."""

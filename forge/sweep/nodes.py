@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from forge.api import Lab
-from forge.plan.faults import FaultMode, FaultTarget, TargetType
+from forge.fault_run.workloads import loss_with_memory
+from forge.plan.faults.records import FaultMode, FaultTarget, TargetType
 from forge.plan.objects import Object
 from forge.sweep.probe_times import ProbeHold
 from forge.sweep.selection import Experiment, OptIn
-from forge.sweep.workloads import loss_with_memory
 
 _CONTROL_PLANE: Final = "node-role.kubernetes.io/control-plane"
 _HOLD_S: Final = 75.0

@@ -10,29 +10,18 @@ import re
 import statistics
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from enum import StrEnum
 
 from forge.api import verdicts
 from forge.api.evidence import Recording, missed_rate, missing_evidence
 from forge.api.observations import FaultSpan, Request
 from forge.app.systems.base import OWN_LAB, System
+from forge.fault_run.outcome import Outcome
+from forge.fault_run.reset import LabSurvey, ResetMethod
 from forge.sweep.intervals import Interval
-from forge.sweep.reset import LabSurvey, ResetMethod
 from forge.sweep.selection import Experiment
 
 _WHOLE_OUTAGE = 0.8
 _EXIT = re.compile(r"service (\S+ (?:exited|stopped running).*) without a fault")
-
-
-class Outcome(StrEnum):
-    """What a fault did to the requests, as `sweep.json` spells it."""
-
-    UNAFFECTED = "unaffected"
-    RECOVERED = "recovered"
-    DOWN = "down"
-    BROKEN = "broken"
-    SKIPPED = "skipped"
-    NOT_JUDGED = "not-judged"
 
 
 @dataclass(frozen=True, slots=True)

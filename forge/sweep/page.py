@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from html import escape
 
-from forge.sweep.outcomes import Outcome, Row, SweepResult
+from forge.fault_run.outcome import Outcome
+from forge.sweep.outcomes import Row, SweepResult
 from forge.sweep.report import failed_text, findings, latency_text, reset_line, result_text
 
 _HEADING = "<tr><th>Fault<th>Result<th>Failed<th>Median<th>Slowest<th>Notes</tr>"

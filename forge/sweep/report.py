@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from forge import api
-from forge.app.systems.base import System
-from forge.plan.lifetimes import command_to_run
-from forge.render.edited_code import edit_warning
+from forge.fault_run.outcome import Outcome
+from forge.fault_run.reset import LabSurvey, ResetMethod
+from forge.fault_run.wording import edit_lines, printable
+from forge.plan.readiness.lifetimes import command_to_run
 from forge.render.style import Style
-from forge.sweep.outcomes import Outcome, Row, SweepResult
-from forge.sweep.reset import LabSurvey, ResetMethod
+from forge.sweep.outcomes import Row, SweepResult
 from forge.sweep.selection import Experiment
 
 _RESULTS = {
@@ -23,8 +23,6 @@ _RESULTS = {
     Outcome.NOT_JUDGED: "not judged",
 }
 _EXPECTED = "down until restored, expected"
-ENTRYPOINTS = "A killed or restarted service runs its entrypoint again, with any migration or reset in it."
-_NAMES_SHOWN = 3
 _RESULT_WIDTH = max(map(len, _RESULTS.values()))
 
 
@@ -102,12 +100,6 @@ def reset_line(survey: LabSurvey) -> str:
     if survey.repairs:
         return f"{start} restarts only what a fault has left broken."
     return f"{start} restarts nothing between rounds, because {survey.reason}."
-
-
-def first_few(names: Sequence[str]) -> str:
-    shown = printable(", ".join(names[:_NAMES_SHOWN]))
-    others = len(names) - _NAMES_SHOWN
-    return f"{shown} and {others} more" if others > 0 else shown
 
 
 def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
@@ -189,19 +181,6 @@ def _differences_from_a_fresh_lab(result: SweepResult) -> Iterator[str]:
     yield from edit_lines(result.unread_edits, result.edited_code, result.system)
 
 
-def edit_lines(
-    unread: Sequence[tuple[str, Sequence[str]]], edited_code: Mapping[str, Sequence[str]], system: System
-) -> Iterator[str]:
-    """Yield a sentence for each service that may not have read its mounted files or its edited code."""
-    for service, files in unread:
-        yield (
-            f"{first_few(files)} had changed since {service} started. "
-            f"If that is an edit that it must read, run {system.restart_command([service])}."
-        )
-    if edited_code:
-        yield f"Warning: {edit_warning(edited_code)}."
-
-
 def summary_lines(result: SweepResult, hold_s: float) -> Iterator[str]:
     """Yield the lines that the terminal shows below the table: the findings, and suggested commands."""
     yield from findings(result, hold_s)
@@ -277,11 +256,3 @@ def _colour(row: Row) -> str:
 
 def latency_text(seconds: float | None) -> str:
     return "-" if seconds is None else f"{seconds * 1000:.0f} ms"
-
-
-def printable(text: str) -> str:
-    """Replace control characters with spaces.
-
-    A command's output may have control characters, which a terminal obeys.
-    """
-    return "".join(character if character.isprintable() else " " for character in text)

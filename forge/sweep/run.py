@@ -16,9 +16,15 @@ from forge.api.observations import NOTE
 from forge.api.traffic import recording_since, sender_of
 from forge.app.faults.kinds import KINDS
 from forge.errors import ForgeError, ToolMissing, UsageError
-from forge.plan.faults import FaultMode
+from forge.fault_run.callers import CallGraph, call_graph
+from forge.fault_run.error_lines import erring_services, error_lines
+from forge.fault_run.outcome import DOES_NOT_APPLY, Outcome
+from forge.fault_run.repair import Repairer
+from forge.fault_run.reset import ResetMethod
+from forge.fault_run.rounds import Rounds
+from forge.fault_run.waits import Aftermath, Judge, Timing, failure_text, hold
+from forge.plan.faults.records import FaultMode
 from forge.plan.values import Phase
-from forge.sweep.callers import CallGraph, call_graph
 from forge.sweep.carryover import (
     Layout,
     may_have_a_replica,
@@ -26,17 +32,10 @@ from forge.sweep.carryover import (
     round_to_wait_out,
     with_carryover_judged,
 )
-from forge.sweep.error_lines import erring_services, error_lines
 from forge.sweep.estimate import estimated_s
 from forge.sweep.intervals import Interval, Period, count_intervals
-from forge.sweep.outcomes import Outcome, Row, judge, of_both_tries, with_remarks
-from forge.sweep.repair import Repairer
-from forge.sweep.reset import ResetMethod
-from forge.sweep.rounds import Rounds
+from forge.sweep.outcomes import Row, judge, of_both_tries, with_remarks
 from forge.sweep.selection import Experiment
-from forge.sweep.waits import Aftermath, Judge, Timing, failure_text, hold
-
-DOES_NOT_APPLY = "FG0783"
 
 
 class _LabDoesNotWork(Exception):

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from fnmatch import fnmatchcase
 
 from forge.api import fault_kinds
 from forge.errors import UsageError
-from forge.plan.faults import FaultMode, TargetType
+from forge.fault_run import patterns
+from forge.plan.faults.records import FaultMode, TargetType
 from forge.sweep.probe_times import ProbeHold
 
 
@@ -74,12 +74,7 @@ class Experiment:
     @property
     def names(self) -> set[str]:
         """The names by which a command-line argument can refer to the target."""
-        parts = self.target.split("/")
-        names = {self.target, self.label, parts[-1]}
-        if len(parts) == 4:
-            cluster, _namespace, kind, name = parts
-            names.add(f"{cluster}/{kind}/{name}")
-        return names
+        return patterns.names_of(self.target, self.label)
 
     @property
     def is_unrequested(self) -> bool:
@@ -130,14 +125,8 @@ class Experiment:
         return True
 
     def matches(self, pattern: str) -> bool:
-        """Return True if the pattern `[FAULT:]TARGET` selects this experiment.
-
-        Both parts may have wildcards.
-        """
-        fault, _, target = pattern.rpartition(":")
-        # Every Compose service has an alias that starts with the project's name, so aliases match exactly.
-        is_target = target in self.aliases or any(fnmatchcase(name, target) for name in self.names)
-        return is_target and fnmatchcase(self.fault, fault or "*")
+        """Return True if the pattern `[FAULT:]TARGET` selects this experiment."""
+        return patterns.matches(pattern, self.fault, self.names, self.aliases)
 
 
 def select(

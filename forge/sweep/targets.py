@@ -11,16 +11,8 @@ from forge.app.faults.kind import FaultKind
 from forge.app.faults.workloads import ANY_POD, replicas
 from forge.app.systems.base import OWN_LAB, Traits
 from forge.app.user_folders import user_folders
-from forge.plan.faults import KINDS, POD, FaultMode, TargetType
-from forge.plan.values import Phase
-from forge.spec.lifetime import Lifetime
-from forge.spec.model import Cluster
-from forge.spec.services import NamedVolume, Service
-from forge.sweep.nodes import of_nodes
-from forge.sweep.probe_times import probe_hold
-from forge.sweep.selection import Experiment, OptIn
-from forge.sweep.survey import data_in_memory
-from forge.sweep.workloads import (
+from forge.fault_run.survey import data_in_memory
+from forge.fault_run.workloads import (
     Workload,
     list_items,
     lone_pods,
@@ -30,6 +22,14 @@ from forge.sweep.workloads import (
     pod_spec,
     running_workloads,
 )
+from forge.plan.faults.records import KINDS, POD, FaultMode, TargetType
+from forge.plan.values import Phase
+from forge.spec.lifetime import Lifetime
+from forge.spec.model import Cluster
+from forge.spec.services import NamedVolume, Service
+from forge.sweep.nodes import of_nodes
+from forge.sweep.probe_times import probe_hold
+from forge.sweep.selection import Experiment, OptIn
 
 _SHARED_CLUSTER = "Forge did not create its cluster, which others may use"
 _CUTS_OFF_MEMBERS = OptIn("it cuts a pod off from its siblings", has_row=False, own_target="*/statefulset/*")

@@ -15,8 +15,8 @@ from forge.app.outsiders import refuse_held_ports
 from forge.errors import Unhealthy
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.listeners import unpublished
-from forge.plan.patience import PATIENCE_S
+from forge.plan.network.listeners import unpublished
+from forge.plan.readiness.patience import PATIENCE_S
 from forge.plan.resources import PortBinding
 from forge.plan.values import Key, Observed, Phase
 from forge.spec.procfile import runs_a_server

@@ -15,9 +15,9 @@ from forge.api.addresses import Address, address_of
 from forge.app import clusters
 from forge.app.lab import TESTED_LAB, LocatedLab
 from forge.app.systems import system_of
-from forge.plan.host_ports import host_ports
-from forge.plan.kubeconfigs import combine_kubeconfigs
-from forge.plan.listeners import main_port
+from forge.plan.clusters.kubeconfigs import combine_kubeconfigs
+from forge.plan.network.host_ports import host_ports
+from forge.plan.network.listeners import main_port
 from forge.plan.values import Key
 from forge.spec.model import EnvironmentSpec
 from forge.testing.processes import process_ports

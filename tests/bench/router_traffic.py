@@ -1,4 +1,4 @@
-"""The workloads and servers of `tests.edge.routing.prefill_scenes`, over HTTP and in real time."""
+"""The workloads and servers of `tests.edge.routing.balancing.prefill_scenes`, over HTTP and in real time."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import aiohttp
 import msgspec
 from aiohttp import web
 
-from tests.edge.routing.prefill_scenes import TRAFFIC, WARM_S, Ask, Scene, Server, prompt_blocks
+from tests.edge.routing.balancing.prefill_scenes import TRAFFIC, WARM_S, Ask, Scene, Server, prompt_blocks
 
 MODEL = "m"
 _START_TIMEOUT_S = 180

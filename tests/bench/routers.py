@@ -27,7 +27,7 @@ import uvloop
 
 from tests.bench.edge_peers import NotHere, tool, wheel
 from tests.bench.router_traffic import MODEL, HttpServer, Outcome, play, wait_until_serving
-from tests.edge.routing.prefill_scenes import TRAFFIC, Scene
+from tests.edge.routing.balancing.prefill_scenes import TRAFFIC, Scene
 from tests.kit.ports import free_port
 
 GATEWAY = "gateway"

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from packaging.version import Version
 
+import edge.moved
 import forge
 from forge import moved
 from forge.errors import OperationFailed
@@ -155,7 +156,7 @@ def test_a_removed_name_or_changed_parameter_is_noticed(old: str) -> None:
     assert len(list(breaks(ast.parse(old), release, "release"))) == 1
 
 
-@pytest.mark.parametrize(("old", "new"), moved.MOVED.items())
+@pytest.mark.parametrize(("old", "new"), (moved.MOVED | edge.moved.MOVED).items())
 def test_a_moved_module_has_its_released_name_too(old: str, new: str) -> None:
     package, _, name = old.rpartition(".")
     assert importlib.import_module(old) is importlib.import_module(new)

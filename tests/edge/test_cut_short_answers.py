@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from edge.keys.key_store import create_key
-from edge.money.usage_file import Amounts, read_totals
+from edge.money.storage.usage_file import Amounts, read_totals
 from tests.edge.kit.in_process_gateway import edge
 from tests.edge.kit.model_servers import STREAM_END, STREAM_HEAD, USAGE, chunk, now
 from tests.edge.kit.short_form_gateway import Office, in_virtual_time

@@ -9,13 +9,13 @@ from dataclasses import replace
 import pytest
 
 from edge.money.bill import read_bill
-from edge.money.charges import Basis, Charge, ChargeKey, Entries, book
-from edge.money.correction import to_total
+from edge.money.corrections.correction import to_total
+from edge.money.corrections.shared_correction import SharedDay
 from edge.money.liveness_lock import LivenessLock
-from edge.money.shared_correction import SharedDay
 from edge.money.shares import Share, Sharing
+from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries, book
+from edge.money.storage.usage_file import Amounts, UsageFileError, UsageKey, writing
 from edge.money.transaction import Batch, commit, receive
-from edge.money.usage_file import Amounts, UsageFileError, UsageKey, writing
 
 DAY = "2027-01-15"
 MONTH = DAY[:7]

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from edge.money.usage_file import read_totals
+from edge.money.storage.usage_file import read_totals
 from tests.edge.kit.in_process_gateway import edge
 from tests.edge.kit.model_servers import USAGE, now
 from tests.edge.kit.short_form_gateway import Office, in_virtual_time

@@ -8,7 +8,7 @@ from contextlib import suppress
 import pytest
 
 from edge.config.problems import ConfigRejected
-from edge.money.usage_file import read_totals
+from edge.money.storage.usage_file import read_totals
 from grid.contract.topology import TOPOLOGY_V1ALPHA1, Topology, Upstream, write_topology
 from tests.edge.kit import raw_http
 from tests.edge.kit.in_process_gateway import built, write

@@ -2,7 +2,7 @@
 
 import pytest
 
-from edge.routing.error_text import says_prompt_is_too_long
+from edge.routing.health.error_text import says_prompt_is_too_long
 from tests.edge.kit.model_servers import STREAM_END, STREAM_HEAD, chunk, error, refusal
 from tests.edge.kit.short_form_gateway import EACH_PACE, Office, in_virtual_time, prompts
 from tests.kit.backends import OK, backend

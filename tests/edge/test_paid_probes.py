@@ -6,8 +6,8 @@ from contextlib import suppress
 
 import pytest
 
-from edge.money.tariffs import PROBES
-from edge.money.usage_file import read_totals
+from edge.money.prices.tariffs import PROBES
+from edge.money.storage.usage_file import read_totals
 from tests.edge.kit.model_servers import USAGE, refusal
 from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts
 from tests.kit.backends import backend

@@ -10,10 +10,10 @@ import pytest
 
 from edge.keys.key_store import create_key
 from edge.main import main
-from edge.money.charges import Basis, Charge, ChargeKey, Entries, book
-from edge.money.correction import correct, to_total
+from edge.money.corrections.correction import correct, to_total
 from edge.money.periods import day_of
-from edge.money.usage_file import UsageKey, read_totals, writing
+from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries, book
+from edge.money.storage.usage_file import UsageKey, read_totals, writing
 from tests.edge.kit.in_process_gateway import write
 from tests.edge.kit.short_form_gateway import Office, in_virtual_time
 from tests.edge.kit.two_hops import response

@@ -10,7 +10,7 @@ from edge.config.expand import LoadContext
 from edge.config.load import parse
 from edge.main import main
 from edge.money.periods import day_of
-from edge.money.usage_file import read_totals
+from edge.money.storage.usage_file import read_totals
 from grid.contract.inference import INFERENCE_PATHS
 from tests.edge.kit.model_servers import STREAM_HEAD
 from tests.edge.kit.short_form_gateway import Office, in_virtual_time

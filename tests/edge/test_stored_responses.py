@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.filters.grid_route.response_id_rewriter import MAX_BUFFERED_BYTES, ResponseIdRewriter
-from edge.routing.affinity import AffinitySecret
-from edge.routing.response_ids import PREFIX, ResponseIdCodec, StoredResponse
+from edge.routing.sessions.affinity import AffinitySecret
+from edge.routing.sessions.response_ids import PREFIX, ResponseIdCodec, StoredResponse
 from edge.wire.messages import Reply
 from tests.edge.kit.two_hops import TwoHops, response
 from tests.kit.overlays import candidate

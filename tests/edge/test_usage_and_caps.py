@@ -13,12 +13,12 @@ from edge.config.spending import Spending
 from edge.keys.key_store import create_key, list_keys, revoke_keys
 from edge.main import main
 from edge.money.caps import Admission, Claim
-from edge.money.charges import Charge, Entries
 from edge.money.liveness_lock import LivenessLock
-from edge.money.price_list import PriceList
-from edge.money.tariffs import Payee, Tariff
+from edge.money.prices.price_list import PriceList
+from edge.money.prices.tariffs import Payee, Tariff
+from edge.money.storage.charges import Charge, Entries
+from edge.money.storage.usage_file import Amounts, UsageKey, add_usage, read_totals
 from edge.money.transaction import Batch, commit
-from edge.money.usage_file import Amounts, UsageKey, add_usage, read_totals
 from tests.edge.kit.in_process_gateway import built, write
 from tests.edge.kit.model_servers import ModelServer
 from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from edge.main import main
-from edge.money.usage_file import Amounts, UsageKey, add_usage
+from edge.money.storage.usage_file import Amounts, UsageKey, add_usage
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import anthropic
 import openai
 import pytest
 
-from edge.money.usage_file import read_totals
+from edge.money.storage.usage_file import read_totals
 from tests.edge.kit.gateway_process import gateway_process
 from tests.edge.kit.in_process_gateway import write
 from tests.edge.kit.vendor import DOCUMENT, PRICES, Vendor

@@ -8,13 +8,16 @@ import pytest
 import forge
 from forge.delete import with_data
 from forge.errors import ForgeError, OperationFailed
-from forge.plan.deletion_policy import Deletion, DeletionPolicy
+from forge.plan.data_safety.deletion_policy import Deletion, DeletionPolicy
 from forge.plan.interfaces.kube import FORBIDDEN
 from forge.plan.objects import ObjectRef
 from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube, kube_with, manifest
 
 ROOT = Path(forge.__file__).parent
-ABOVE_THE_ADAPTERS = ("api", "app", "cli", "kinds", "plan", "render", "spec", "stack", "sweep", "ui")
+ABOVE_THE_ADAPTERS = (
+    *("api", "app", "cli", "drill", "fault_run", "kinds"),
+    *("plan", "render", "spec", "stack", "sweep", "ui"),
+)
 DELETING = {"remove", "delete", "rmtree", "unlink", "power_switch"} | {
     f"remove_{x}" for x in ("service", "volume", "network", "one_off")
 }
@@ -29,7 +32,7 @@ EXEMPT = {
     "app/reconcile/executor.py:_remove": "a kind's `remove`, which this test covers",
     "cli/fault_run.py:_clear_report": "the files of an earlier sweep or drill",
     "spec/schema.py": "a list",
-    "stack/dependencies.py": "a list",
+    "stack/order/dependencies.py": "a list",
 }
 WITHOUT_DATA = {"forward", "empty_namespace", "pods", "broken_pods", "saved_undo"}
 

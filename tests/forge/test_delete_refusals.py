@@ -7,7 +7,7 @@ import pytest
 
 from forge import delete
 from forge.errors import ForgeError
-from forge.plan.deletion_policy import DeletionPolicy
+from forge.plan.data_safety.deletion_policy import DeletionPolicy
 from forge.plan.objects import FILE, FOUND_FILE, UNDO, ObjectRef, StepOutput
 from forge.plan.values import Key, Observed, Owner, Phase
 

@@ -11,7 +11,7 @@ import yaml
 from edge.cli.arguments import build_parser
 from edge.cli.reprice_command import reprice_day
 from edge.keys.key_store import create_key
-from edge.money.usage_file import read_totals
+from edge.money.storage.usage_file import read_totals
 from tests.edge.kit.in_process_gateway import edge, write
 from tests.edge.kit.vendor import PRICES, Vendor
 from tests.grid.kit.chart_sites import admin, render

@@ -8,8 +8,8 @@ import pytest
 
 from forge.host.engine.kernel import PROBE
 from forge.host.links import tc
+from forge.plan.faults.links import MODULES
 from forge.plan.impairment import CUT, Impairment
-from forge.plan.links import MODULES
 from tests.forge.host.tc_bench import AT, BALANCER, DB, EAST, NORTH, POD, WEB, WEST, Bench, results
 from tests.kind import fetch
 from tests.real import vm

@@ -18,7 +18,7 @@ from edge.chain import Exchange, Traits
 from edge.config.networks import anonymize
 from edge.filters.access_log.options import Options
 from edge.filters.context import FilterContext
-from edge.money.token_usage import Tokens
+from edge.money.tokens.token_usage import Tokens
 from edge.telemetry.log_writer import AccessLogSink
 from edge.wire.faults import End, RemoteFault
 

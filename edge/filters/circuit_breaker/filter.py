@@ -19,7 +19,7 @@ from edge.filters.circuit_breaker.options import Options
 from edge.filters.circuit_breaker.state import BreakerSettings, BreakerState, admit, forget_probe, record
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.failure_policy import BY_CAUSE, final_result, has_begun_well
-from edge.routing.health import Result
+from edge.routing.health.server_health import Result
 from edge.wire.faults import Cause
 from grid.contract.names import is_api_cluster, site_cluster
 from grid.contract.overlay import MAX_ALL_CANDIDATES

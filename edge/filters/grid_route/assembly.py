@@ -15,12 +15,12 @@ from edge.filters.grid_route.sources import read_secrets, server_ceilings
 from edge.filters.grid_route.state import Balancing, RoutingState
 from edge.filters.shared_load import load_of
 from edge.routing.attempts import RetryBudget
-from edge.routing.bindings import BindingLimits, SessionBindings
 from edge.routing.overlay_store import OverlayStore, OverlayView
 from edge.routing.placement import PlacementRules
-from edge.routing.prefix_index import PrefixIndex
+from edge.routing.prompts.prefix_index import PrefixIndex
 from edge.routing.restrictions import Restrictions
 from edge.routing.select import SelectionPolicy, Spread
+from edge.routing.sessions.bindings import BindingLimits, SessionBindings
 
 
 def build_state(

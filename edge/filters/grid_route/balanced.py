@@ -11,15 +11,15 @@ from edge.filters.grid_route.failover import RequestFailover
 from edge.filters.grid_route.refusals import refusal
 from edge.filters.grid_route.state import Balancing, RoutingState
 from edge.filters.grid_route.targets import CEILING, RouteTarget
-from edge.routing.bindings import BindingOutcome
+from edge.routing.balancing.load import ActiveAttempt
+from edge.routing.balancing.load_view import LoadView
+from edge.routing.balancing.queue import FlowKey
 from edge.routing.decision import Reason
-from edge.routing.load import ActiveAttempt
-from edge.routing.load_view import LoadView
 from edge.routing.placement import Session
-from edge.routing.prefix import read_prompt
-from edge.routing.prompt_estimate import PrefixEstimate, PromptEstimate
-from edge.routing.queue import FlowKey
+from edge.routing.prompts.prefix import read_prompt
+from edge.routing.prompts.prompt_estimate import PrefixEstimate, PromptEstimate
 from edge.routing.select import RouteQuery
+from edge.routing.sessions.bindings import BindingOutcome
 from edge.routing.snapshot import Snapshot
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.pool import Cluster

@@ -1,6 +1,6 @@
 """Restrict a tenant to free candidates once Grid reports that its budget is used up.
 
-`edge.money.free_routes` decides which candidates are free.
+`edge.money.prices.free_routes` decides which candidates are free.
 """
 
 from __future__ import annotations
@@ -9,8 +9,8 @@ from dataclasses import replace
 
 from edge.chain import Chain, Exchange, Response, refuse
 from edge.filters.metering.meter import TokenMeter
-from edge.money.free_routes import is_free_by_quotas
 from edge.money.periods import format_time
+from edge.money.prices.free_routes import is_free_by_quotas
 from edge.routing.snapshot import Snapshot, build_route
 from edge.telemetry.model_calls import runs_model
 from grid.contract.names import INFERENCE_MODEL

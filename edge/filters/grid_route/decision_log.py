@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from edge.chain import Attempt
 from edge.filters.grid_route.targets import RouteTarget
-from edge.routing.bindings import BindingOutcome
+from edge.routing.sessions.bindings import BindingOutcome
 from edge.routing.snapshot import Snapshot
 from grid.contract.overlay import Candidate
 

@@ -20,12 +20,12 @@ from edge.filters.grid_route.unserved import as_response, is_too_long, is_unserv
 from edge.filters.hop_headers import HAS_ALTERNATIVE, KEEP, NAME_BACKEND, ROUTING_PREFIX, keep_list
 from edge.filters.model_field import replace_model
 from edge.routing.attempts import AttemptBudget
-from edge.routing.avoidance import dead_ends
-from edge.routing.bindings import BindingOutcome
 from edge.routing.decision import Reason
-from edge.routing.health import Result
+from edge.routing.health.avoidance import dead_ends
+from edge.routing.health.server_health import Result
 from edge.routing.placement import Session
 from edge.routing.select import RouteQuery, select
+from edge.routing.sessions.bindings import BindingOutcome
 from edge.routing.snapshot import Snapshot
 from edge.wire.faults import Cause, RemoteFault
 from edge.wire.pool import Cluster

@@ -34,15 +34,15 @@ from edge.filters.grid_route.stored_responses import StoredResponses
 from edge.filters.grid_route.targets import RouteTarget
 from edge.filters.model_field import replace_model_or_refuse
 from edge.overlay_reload import OverlayFile
-from edge.routing.affinity import InvalidSessionId, read_session
 from edge.routing.coverage import routable
 from edge.routing.decision import Reason
-from edge.routing.first_check import awaits_first_check
-from edge.routing.moved_providers import ProviderMarks
+from edge.routing.health.first_check import awaits_first_check
 from edge.routing.overlay_store import OverlayStore, OverlayView
 from edge.routing.placement import Session
-from edge.routing.response_ids import ResponseIdCodec
 from edge.routing.restrictions import Restrictions
+from edge.routing.sessions.affinity import InvalidSessionId, read_session
+from edge.routing.sessions.moved_providers import ProviderMarks
+from edge.routing.sessions.response_ids import ResponseIdCodec
 from edge.routing.snapshot import Snapshot
 from grid.contract.names import INFERENCE_MODEL, MCP_TOOL
 from grid.contract.probe_ticket import HEADER as PROBE_HEADER

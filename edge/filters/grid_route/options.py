@@ -10,12 +10,12 @@ from pydantic import Field, model_validator
 from edge.config.expand import FilePath, Identity
 from edge.config.headers import HeaderName
 from edge.config.strict import StrictModel
-from edge.routing.affinity import MAX_SESSION_BYTES
 from edge.routing.attempts import MAX_ATTEMPTS
-from edge.routing.binding_rate import BindingRate
-from edge.routing.bindings import BindingLimits
 from edge.routing.freshness import AgePolicy, HardExpiry
 from edge.routing.restrictions import LogicalModel, Regions, Restrictions, RouteClass
+from edge.routing.sessions.affinity import MAX_SESSION_BYTES
+from edge.routing.sessions.binding_rate import BindingRate
+from edge.routing.sessions.bindings import BindingLimits
 from grid.contract.overlay import MAX_CONCURRENCY, MAX_WEIGHT, Tier
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]

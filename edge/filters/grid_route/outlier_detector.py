@@ -10,21 +10,21 @@ from edge.filters.failure_policy import BY_CAUSE, final_result, has_begun_well, 
 from edge.filters.grid_route.probe_request import ProbeTarget, api_of
 from edge.filters.grid_route.prober import Prober
 from edge.filters.metering.meter import TokenMeter
-from edge.money.token_usage import read_answer
-from edge.routing.avoidance import is_own
-from edge.routing.error_text import (
+from edge.money.tokens.token_usage import read_answer
+from edge.routing.balancing.load import Load
+from edge.routing.health.avoidance import is_own
+from edge.routing.health.error_text import (
     event_result,
     may_lack_path,
     says_model_is_gone,
     says_prompt_is_too_long,
     status_result,
 )
-from edge.routing.health import AttemptReport, Result, State
-from edge.routing.health_registry import HealthRegistry
-from edge.routing.load import Load
+from edge.routing.health.health_registry import HealthRegistry
+from edge.routing.health.recent_outcomes import ANY_MODEL, RecentOutcomes
+from edge.routing.health.refusals import wording
+from edge.routing.health.server_health import AttemptReport, Result, State
 from edge.routing.overlay_store import OverlayStore, OverlayView
-from edge.routing.recent_outcomes import ANY_MODEL, RecentOutcomes
-from edge.routing.refusals import wording
 from edge.routing.restrictions import Restrictions
 from edge.telemetry.model_calls import is_free, runs_model
 from edge.wire.faults import Cause, End, RemoteFault

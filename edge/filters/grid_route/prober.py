@@ -17,12 +17,19 @@ from edge.chain import Chain
 from edge.filters.failure_policy import BY_CAUSE
 from edge.filters.grid_route.probe_attempt import ProbeAttempt
 from edge.filters.grid_route.probe_request import NO_SUCH_PATH, Input, ProbeTarget, all_routes, build_probe
-from edge.money.token_usage import read_answer
-from edge.routing.error_text import event_result, status_result
-from edge.routing.health import BRIEFLY_S, TO_A_PROBE, AttemptReport, Result, ServerHealth, State
-from edge.routing.health_registry import HealthRegistry
-from edge.routing.load import Load
-from edge.routing.refusals import wording
+from edge.money.tokens.token_usage import read_answer
+from edge.routing.balancing.load import Load
+from edge.routing.health.error_text import event_result, status_result
+from edge.routing.health.health_registry import HealthRegistry
+from edge.routing.health.refusals import wording
+from edge.routing.health.server_health import (
+    BRIEFLY_S,
+    TO_A_PROBE,
+    AttemptReport,
+    Result,
+    ServerHealth,
+    State,
+)
 from edge.wire.faults import Cause
 from edge.wire.own_request import Outbound
 

@@ -7,8 +7,8 @@ import math
 from collections.abc import Callable
 from typing import Final
 
-from edge.routing.load import Load
-from edge.routing.queue import FairQueue
+from edge.routing.balancing.load import Load
+from edge.routing.balancing.queue import FairQueue
 
 # Nothing reports a slot that another worker or edge frees, or a new overlay.
 _POLL_S: Final = 0.05

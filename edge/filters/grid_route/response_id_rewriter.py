@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from edge.filters.json_object import Members, encoded, read_elements, read_members
-from edge.routing.response_ids import ITEM_ID_FIELDS, is_path_safe
+from edge.routing.sessions.response_ids import ITEM_ID_FIELDS, is_path_safe
 from edge.wire.messages import Reply
 from edge.wire.sse import is_event_stream
 

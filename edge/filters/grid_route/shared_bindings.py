@@ -16,9 +16,9 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from edge.routing.affinity import session_key
-from edge.routing.bindings import NEVER_SHARED, Binding, BindingOutcome, SessionBindings
 from edge.routing.placement import PlacementRules, Session
+from edge.routing.sessions.affinity import session_key
+from edge.routing.sessions.bindings import NEVER_SHARED, Binding, BindingOutcome, SessionBindings
 from edge.store.client import Store, Waiter
 from edge.store.settings import Command, StorePlan
 

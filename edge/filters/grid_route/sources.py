@@ -11,8 +11,8 @@ from typing import Final
 from edge.filters.context import FilterConfigError, FilterContext
 from edge.filters.grid_route.options import Options, OverlayScope, StaticCandidate
 from edge.overlay_reload import OverlayFile, count_reload, register_labels
-from edge.routing.affinity import AffinitySecret
 from edge.routing.overlay_store import OverlayStore
+from edge.routing.sessions.affinity import AffinitySecret
 from edge.routing.snapshot import Snapshot, index
 from grid.contract.accepted_keys import MIN_KEY_BYTES, SUFFIX, parse_accepted
 from grid.contract.digest import stable_id

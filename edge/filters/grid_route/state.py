@@ -11,16 +11,16 @@ from edge.filters.grid_route.queue_scheduler import QueueScheduler
 from edge.filters.grid_route.shared_bindings import SharedBindings
 from edge.filters.grid_route.targets import ModelTargets, RouteTarget, TargetCache, build_target
 from edge.routing.attempts import RetryBudget
-from edge.routing.avoidance import exclusions, suspects
-from edge.routing.bindings import BindingOutcome, SessionBindings
+from edge.routing.balancing.load import Load
 from edge.routing.decision import Reason
 from edge.routing.freshness import AgePolicy, may_serve
-from edge.routing.load import Load
+from edge.routing.health.avoidance import exclusions, suspects
 from edge.routing.overlay_store import OverlayStore, OverlayView
 from edge.routing.placement import Placement, PlacementRules, Session, place
-from edge.routing.prefix_index import PrefixIndex
+from edge.routing.prompts.prefix_index import PrefixIndex
 from edge.routing.restrictions import Restrictions
 from edge.routing.select import RouteQuery, Spread
+from edge.routing.sessions.bindings import BindingOutcome, SessionBindings
 from edge.routing.snapshot import Snapshot
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.pool import Cluster

@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from edge.filters.json_object import Members, encoded, read_elements, read_members, read_value
-from edge.routing.response_ids import ITEM_ID_FIELDS, ITEM_MARK, StoredResponse, is_item_id
+from edge.routing.sessions.response_ids import ITEM_ID_FIELDS, ITEM_MARK, StoredResponse, is_item_id
 
 _MARK: Final = ITEM_MARK.encode()
 _MAX_FOREIGN_ID: Final = 48  # OpenAI refuses more than 64 characters

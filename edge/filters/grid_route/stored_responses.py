@@ -20,9 +20,9 @@ from edge.filters.grid_route.stored_items import NamedItems, NotFound, resolve_i
 from edge.filters.json_object import encoded, read_members, read_value
 from edge.routing.decision import Reason
 from edge.routing.eligibility import open_to_existing, resident
-from edge.routing.moved_providers import ProviderMarks
 from edge.routing.placement import Session
-from edge.routing.response_ids import (
+from edge.routing.sessions.moved_providers import ProviderMarks
+from edge.routing.sessions.response_ids import (
     PREFIX,
     ResponseIdCodec,
     StoredResponse,

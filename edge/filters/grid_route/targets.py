@@ -8,7 +8,7 @@ from typing import Final
 from urllib.parse import quote
 
 from edge.filters.hop_headers import FORMER_CANDIDATE, OWN_SERVER
-from edge.routing.bindings import BindingOutcome
+from edge.routing.sessions.bindings import BindingOutcome
 from edge.routing.snapshot import Snapshot
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.messages import check_field

@@ -7,8 +7,8 @@ from typing import Final
 
 from edge.chain import Exchange, Reply, Response
 from edge.exchange import ERROR_STATUSES, REFUSAL_STATUSES
-from edge.money.token_usage import read_answer
-from edge.routing.error_text import says_prompt_is_too_long
+from edge.money.tokens.token_usage import read_answer
+from edge.routing.health.error_text import says_prompt_is_too_long
 from edge.wire.errors import error_response
 from edge.wire.forwarder import EXCERPT_BYTES
 from edge.wire.key_mask import KeyMask

@@ -29,7 +29,7 @@ from edge.filters.json_body_field.other_models import (
 from edge.filters.json_size import check_member_count, without_long_strings
 from edge.filters.model_field import replace_model
 from edge.filters.multipart import find_field, is_multipart
-from edge.routing.response_ids import match_path
+from edge.routing.sessions.response_ids import match_path
 from edge.wire.faults import too_large
 
 _MAX_VALUE: Final = 256  # bytes; model names are an index key and a header here

@@ -9,8 +9,8 @@ import msgspec
 from edge.config.params import OUTPUT_LIMITS
 from edge.filters.json_object import Members, encoded, read_members
 from edge.filters.json_size import without_long_strings
-from edge.money.model_text import text_tokens
-from edge.money.usage_fields import INVALID, read_json
+from edge.money.tokens.model_text import text_tokens
+from edge.money.tokens.usage_fields import INVALID, read_json
 
 _CHOICES: Final = ("n", "n_cmpl")  # the second is llama.cpp's own name
 _TRUE: Final = ("true", "1", "1.0", "yes", "on", "t", "y")  # as pydantic, and so vLLM, reads a boolean

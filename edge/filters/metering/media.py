@@ -7,7 +7,7 @@ import re
 from typing import Final
 
 from edge.filters.metering.request_cost import RequestCost
-from edge.money.units import Units
+from edge.money.prices.units import Units
 
 SPEECH: Final = b"/audio/speech"
 RECORDINGS: Final = (b"/audio/transcriptions", b"/audio/translations")

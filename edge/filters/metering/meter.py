@@ -16,9 +16,9 @@ from edge.filters.default_params import missing_defaults
 from edge.filters.metering.fields import Decoded, count_of, decode_request, read_request
 from edge.filters.metering.request_cost import RequestCost, read_form_cost, read_json_cost
 from edge.filters.multipart import is_multipart
-from edge.money.model_prices import ModelPrices
-from edge.money.tariffs import Tariff
-from edge.money.token_usage import Tokens, UsageReader
+from edge.money.prices.model_prices import ModelPrices
+from edge.money.prices.tariffs import Tariff
+from edge.money.tokens.token_usage import Tokens, UsageReader
 from edge.telemetry.model_calls import MODEL_APIS, NO_TEXT_OUTPUT, api_path, output_limit_names
 from edge.wire.faults import Cause, End
 

@@ -22,11 +22,11 @@ from edge.filters.metering.media import (
     with_media_parts,
 )
 from edge.filters.metering.meter import TokenMeter
-from edge.money.charges import Basis, Charge
-from edge.money.price_list import SPECIAL_TIERS, TEXT_UNITS, PriceList
+from edge.money.prices.price_list import SPECIAL_TIERS, TEXT_UNITS, PriceList
+from edge.money.prices.units import TOOL_CALLS, Tier, Units, read_report, within_totals
+from edge.money.storage.charges import Basis, Charge
 from edge.money.tenant_spend import SpendCounter
-from edge.money.token_usage import Tokens
-from edge.money.units import TOOL_CALLS, Tier, Units, read_report, within_totals
+from edge.money.tokens.token_usage import Tokens
 
 _LARGEST_CONTEXT: Final = 1_000_000
 _TEXT_INPUTS: Final = ("input_tokens", "cache_write_tokens", "cache_write_1h_tokens")

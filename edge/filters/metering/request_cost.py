@@ -15,8 +15,8 @@ from typing import Final
 from edge.config.params import SEARCH_PARAMS, TIER_PARAMS
 from edge.filters.metering.fields import count_of
 from edge.filters.multipart import form_fields
-from edge.money.model_text import message_parts, text_tokens
-from edge.money.units import Tier
+from edge.money.prices.units import Tier
+from edge.money.tokens.model_text import message_parts, text_tokens
 
 _DENSE_BYTES_PER_TOKEN: Final = 2  # digits and base64; prose has about four
 _IMAGE_TOKENS: Final = 50_000  # gpt-4o-mini's count for a large image, which is the highest

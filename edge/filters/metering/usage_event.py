@@ -7,8 +7,8 @@ from typing import Any, Final
 import msgspec
 
 from edge.chain import Reply
-from edge.money.token_usage import USAGE_HINT
-from edge.money.usage_fields import read_event
+from edge.money.tokens.token_usage import USAGE_HINT
+from edge.money.tokens.usage_fields import read_event
 from edge.wire.sse import is_event_stream
 
 _TIMINGS: Final = b'"timings"'

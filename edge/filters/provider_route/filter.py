@@ -34,8 +34,8 @@ from edge.filters.provider_route.access import AllowedCallers, restricted_backen
 from edge.filters.provider_route.options import CredentialRef, Options
 from edge.filters.provider_route.tool_list import ToolListFilter
 from edge.filters.shared_load import load_of
-from edge.routing.load import ActiveAttempt, Load
-from edge.routing.response_ids import match_path
+from edge.routing.balancing.load import ActiveAttempt, Load
+from edge.routing.sessions.response_ids import match_path
 from edge.wire.faults import Cause
 from grid.contract.names import MCP_TOOL
 from grid.contract.topology import SHARED_ROUTE

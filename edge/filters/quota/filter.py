@@ -24,9 +24,9 @@ from edge.filters.quota.options import Limits, Options
 from edge.filters.quota.state import UNLIMITED, Allowance, Usage, WindowCounts
 from edge.filters.quota.sync import QuotaSync, probe
 from edge.filters.quota.worker_counts import WorkerCounts
-from edge.money.model_prices import ModelPrices, last_prices
+from edge.money.prices.model_prices import ModelPrices, last_prices
 from edge.money.tenant_spend import SpendCounter
-from edge.money.token_usage import Tokens
+from edge.money.tokens.token_usage import Tokens
 from edge.telemetry.metrics import EdgeMetrics
 from edge.telemetry.model_calls import is_free, runs_model
 from edge.wire.messages import HeaderPrefixCache

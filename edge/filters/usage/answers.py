@@ -12,7 +12,7 @@ from edge.chain import Request, Response
 from edge.config.spending import Caps
 from edge.money.caps import Admission, Claim, Spend, reached_caps
 from edge.money.periods import end_of_day, end_of_month, format_time
-from edge.money.tariffs import Payer, Scope
+from edge.money.prices.tariffs import Payer, Scope
 from edge.money.transaction import CommitResult
 from edge.wire.errors import MESSAGES
 from edge.wire.faults import LocalFault

@@ -36,15 +36,15 @@ from edge.filters.usage.recent_prompts import prompt_blocks
 from edge.filters.usage.transcript import PlainTranscript, ask_for_json
 from edge.filters.usage.usage_requests import AttemptsRemover
 from edge.money.caps import Admission, Claim, reached_caps
-from edge.money.charges import Basis, Charge
-from edge.money.free_routes import is_free_by_tariff
-from edge.money.model_prices import last_prices
 from edge.money.periods import day_of, first_of_month
-from edge.money.price_list import PriceList
-from edge.money.tariffs import ANY_EXTERNAL, PROBES, UNPRICED, Tariff, upstream_name
+from edge.money.prices.free_routes import is_free_by_tariff
+from edge.money.prices.model_prices import last_prices
+from edge.money.prices.price_list import PriceList
+from edge.money.prices.tariffs import ANY_EXTERNAL, PROBES, UNPRICED, Tariff, upstream_name
+from edge.money.storage.charges import Basis, Charge
+from edge.money.storage.usage_file import Amounts, UsageFileError, UsageKey, is_writable, read_spent
 from edge.money.tenant_spend import SpendCounter
 from edge.money.transaction import CommitResult
-from edge.money.usage_file import Amounts, UsageFileError, UsageKey, is_writable, read_spent
 from edge.routing.decision import Reason
 from edge.telemetry.model_calls import runs_model
 from edge.wire.faults import Cause

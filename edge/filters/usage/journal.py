@@ -11,11 +11,11 @@ from edge.chain import Exchange
 from edge.filters.usage.recent_prompts import RecentPrompts
 from edge.filters.usage.usage_requests import UsageRequests
 from edge.money.caps import Admission, Claim, Reservation, reached_caps
-from edge.money.charges import Basis, Charge, ChargeKey, Entries
 from edge.money.periods import day_of
-from edge.money.tariffs import ANY_EXTERNAL, Payee, Scope, Tariff
+from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Scope, Tariff
+from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries
+from edge.money.storage.usage_file import Amounts, UsageKey
 from edge.money.transaction import Batch, CommitResult
-from edge.money.usage_file import Amounts, UsageKey
 
 _MAX_UNSAVED_ROWS: Final = 100_000
 _OTHER: Final = "*"

@@ -12,8 +12,8 @@ from edge.config.spending import Billing, Budgets, Caps, Spending
 from edge.config.strict import StrictModel, rule
 from edge.config.values import Name
 from edge.filters.context import FilterConfigError
-from edge.money.price_list import PriceList, UnknownPrice, find_prices
-from edge.money.tariffs import ANY_EXTERNAL, Payee, Tariff, TenantBudgets, upstream_name
+from edge.money.prices.price_list import PriceList, UnknownPrice, find_prices
+from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Tariff, TenantBudgets, upstream_name
 
 Text = Annotated[str, Field(min_length=1, max_length=256)]
 

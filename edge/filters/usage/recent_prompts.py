@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from edge.money.tariffs import Payee
+from edge.money.prices.tariffs import Payee
 
 Blocks = tuple[int, ...]
 """The checksums of a prompt's consecutive blocks."""

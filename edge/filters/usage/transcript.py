@@ -9,7 +9,7 @@ from typing import Final
 
 from edge.chain import Reply, Request
 from edge.filters.multipart import find_field
-from edge.money.usage_fields import INVALID, read_json
+from edge.money.tokens.usage_fields import INVALID, read_json
 
 _MAX_TRANSCRIPT_BYTES: Final = 16 * 1024 * 1024
 

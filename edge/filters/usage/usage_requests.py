@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from edge.chain import Exchange, Reply
 from edge.filters.metering.fields import member_names, with_usage, without_usage
 from edge.filters.metering.usage_event import UsageEventRemover
-from edge.routing.error_text import blames_a_field, says_prompt_is_too_long
+from edge.routing.health.error_text import blames_a_field, says_prompt_is_too_long
 
 log = logging.getLogger("edge.usage")
 

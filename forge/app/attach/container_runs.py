@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from forge.host.engine.models import ContainerInfo
-from forge.plan.faults import ContainerRun, Fault, FaultMode
+from forge.plan.faults.records import ContainerRun, Fault, FaultMode
 from forge.plan.values import Key
 
 

@@ -131,7 +131,7 @@ def _users_workloads(kube: Kube) -> Iterator[ObjectRef]:
     namespaces are left out.
     """
     with IMPORT_LOCK:
-        from forge.stack.pod_containers import SYSTEM_NAMESPACES
+        from forge.stack.pods.pod_containers import SYSTEM_NAMESPACES
 
     found: list[Object] = []
     for resource in _WORKLOADS:

@@ -19,7 +19,7 @@ from forge.host.engine.attached_host import AttachedHost, is_healthy
 from forge.host.engine.models import ContainerInfo
 from forge.plan.attached_lab import desired_resources
 from forge.plan.attachment import Attachment, address_changes
-from forge.plan.faults import Fault
+from forge.plan.faults.records import Fault
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.values import Change, Condition, Key, Verb
 

@@ -12,9 +12,9 @@ from forge.app.faults.pod_network import network_of
 from forge.app.lab import LocatedLab, require_running
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.errors import ForgeError
-from forge.plan.calls import CallSnapshot, combined
+from forge.plan.faults.calls import CallSnapshot, combined
+from forge.plan.faults.links import topology
 from forge.plan.interfaces.calls import CallWatch
-from forge.plan.links import topology
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,7 +14,7 @@ from forge.app.faults.view import LabView
 from forge.app.lab import LocatedLab
 from forge.app.run_options import DEFAULTS, RunOptions
 from forge.app.systems import system_of
-from forge.plan.faults import HOST, Fault
+from forge.plan.faults.records import HOST, Fault
 
 
 def lapses(lab: LocatedLab, request: RunOptions = DEFAULTS) -> dict[str, str]:

@@ -11,9 +11,9 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 
-from forge.plan.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
 from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.listeners import Listener
+from forge.plan.network.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
+from forge.plan.network.listeners import Listener
 from forge.plan.values import Key
 from forge.spec.model import EnvironmentSpec
 from forge.state.model import State

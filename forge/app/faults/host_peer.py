@@ -11,8 +11,8 @@ from collections.abc import Iterable, Sequence
 from forge.app.faults.targets import FaultContext, recorded_key
 from forge.app.reconcile.link_sync import LinkSync
 from forge.errors import ToolMissing, UsageError
-from forge.plan import links
-from forge.plan.faults import HOST, Direction, Fault, FaultMode
+from forge.plan.faults import links
+from forge.plan.faults.records import HOST, Direction, Fault, FaultMode
 from forge.plan.values import Key
 
 

@@ -23,7 +23,8 @@ from forge.app.reconcile.link_sync import LinkSync
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.systems import system_of
 from forge.errors import ForgeError, UsageError
-from forge.plan.faults import (
+from forge.plan.faults.node_faults import node_faults
+from forge.plan.faults.records import (
     Fault,
     FaultMode,
     TargetType,
@@ -31,7 +32,6 @@ from forge.plan.faults import (
 )
 from forge.plan.interfaces.clusters import NODE_IS_PAUSED
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.node_faults import node_faults
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Observed, Plan
 from forge.retry import Deadline

@@ -13,7 +13,7 @@ from forge.app.faults.view import LabView
 from forge.app.journal import Journal
 from forge.app.lab import LocatedLab
 from forge.app.reconcile.link_sync import LinkSync
-from forge.plan.faults import Fault, FaultMode, TargetType
+from forge.plan.faults.records import Fault, FaultMode, TargetType
 from forge.plan.interfaces.resource_kind import ApplyContext
 
 Injection = tuple[Fault, Callable[[Fault], None]]

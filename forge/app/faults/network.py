@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from forge.app.faults.targets import FaultContext
 from forge.errors import UsageError
 from forge.plan.attachment import Attachment, why_no_network_fault
-from forge.plan.faults import HOST, Direction, Fault, FaultMode, Traffic
-from forge.plan.links import short_name
+from forge.plan.faults.links import short_name
+from forge.plan.faults.records import HOST, Direction, Fault, FaultMode, Traffic
 from forge.plan.resources import Driver
 from forge.plan.values import Key
 

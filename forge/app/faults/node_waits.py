@@ -9,7 +9,7 @@ from forge.app.faults.workloads import READY_S, UNREADY_S
 from forge.app.lab import LocatedLab
 from forge.errors import ForgeError, Interrupted, Unhealthy
 from forge.host.clusters.kind import node_recovery
-from forge.plan.faults import ContainerRun, Fault
+from forge.plan.faults.records import ContainerRun, Fault
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import LabAdapters

@@ -19,10 +19,10 @@ from forge.app.faults.view import LabView
 from forge.app.faults.workloads import is_unowned_pod, pods_of
 from forge.app.lab import now
 from forge.errors import ForgeError, Unhealthy, UsageError
-from forge.plan.faults import Fault, FaultMode, FaultTarget
+from forge.plan.faults.node_faults import node_faults
+from forge.plan.faults.records import Fault, FaultMode, FaultTarget
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.node_control import NodeContainer, NodeControl
-from forge.plan.node_faults import node_faults
 from forge.plan.objects import Object
 from forge.plan.resources import Driver
 from forge.plan.values import Change, Key, Verb

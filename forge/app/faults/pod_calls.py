@@ -6,15 +6,16 @@ from collections.abc import Collection, Mapping, Sequence
 
 from forge.app.faults.pod_network import place_of, with_addresses
 from forge.errors import ForgeError
-from forge.plan import pod_calls, sockets
-from forge.plan.calls import CallLog, CallSnapshot, Sighting
+from forge.plan.faults import pod_calls
+from forge.plan.faults.calls import CallLog, CallSnapshot, Sighting
+from forge.plan.faults.pod_calls import Endpoint
+from forge.plan.faults.pod_traffic import PodPlace
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.pod_network import PodSockets
+from forge.plan.network import sockets
+from forge.plan.network.sockets import TcpSocket
 from forge.plan.objects import Object
-from forge.plan.pod_calls import Endpoint
-from forge.plan.pod_traffic import PodPlace
-from forge.plan.sockets import TcpSocket
-from forge.stack.pod_containers import SYSTEM_NAMESPACES
+from forge.stack.pods.pod_containers import SYSTEM_NAMESPACES
 
 
 class PodCallWatch:

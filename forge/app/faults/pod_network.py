@@ -14,12 +14,7 @@ from forge.app.faults.targets import FaultContext, find_workload, not_running, p
 from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.errors import ForgeError
-from forge.plan.faults import HOST, Direction, Fault, FaultMode, FaultTarget, TargetType, parse
-from forge.plan.interfaces.kube import Kube
-from forge.plan.interfaces.pod_network import NodeRoutes, PodNetwork
-from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.objects import Object
-from forge.plan.pod_traffic import (
+from forge.plan.faults.pod_traffic import (
     API_SERVER,
     PodPlace,
     PodTraffic,
@@ -27,6 +22,11 @@ from forge.plan.pod_traffic import (
     pod_change,
     why_unsupported_proxy,
 )
+from forge.plan.faults.records import HOST, Direction, Fault, FaultMode, FaultTarget, TargetType, parse
+from forge.plan.interfaces.kube import Kube
+from forge.plan.interfaces.pod_network import NodeRoutes, PodNetwork
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.objects import Object
 from forge.plan.resources import Driver
 from forge.plan.values import Key
 from forge.threads import IMPORT_LOCK

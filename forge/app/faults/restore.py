@@ -23,11 +23,11 @@ from forge.app.up import up
 from forge.app.user_folders import FOLDER_IN_USE
 from forge.errors import ForgeError, Interrupted, LockHeld, OperationFailed
 from forge.plan.facts import RuntimeFacts
-from forge.plan.faults import KIND as FAULT
-from forge.plan.faults import Fault, services_with_full_disks
+from forge.plan.faults.node_faults import needed_nodes, node_faults
+from forge.plan.faults.records import KIND as FAULT
+from forge.plan.faults.records import Fault, services_with_full_disks
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext
-from forge.plan.node_faults import needed_nodes, node_faults
 from forge.plan.reports.run import ActionEvent, RunOutcome
 from forge.plan.resources import ClusterResource
 from forge.plan.values import Action, Change, Key, Need, Observed, Phase, Plan, Verb

@@ -9,7 +9,7 @@ from forge.app.journal import Journal
 from forge.app.systems.base import OWN_LAB, System
 from forge.errors import UsageError
 from forge.plan.facts import RuntimeFacts
-from forge.plan.faults import (
+from forge.plan.faults.records import (
     POD,
     FaultMode,
     FaultTarget,

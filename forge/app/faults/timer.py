@@ -23,7 +23,7 @@ from forge.app.faults.restore import end_faults
 from forge.app.lab import LabOptions, LocatedLab, now
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.errors import ForgeError, OperationFailed
-from forge.plan.faults import Fault
+from forge.plan.faults.records import Fault
 
 LOG: Final = "runtime/.fault-timer.log"
 _POLL_S: Final = 0.5

@@ -9,7 +9,7 @@ from functools import cached_property
 from forge.app.faults.entrances import OwnConnections, reaches
 from forge.app.lab import LocatedLab
 from forge.app.reconcile.desired import RuntimeFactories
-from forge.plan import links
+from forge.plan.faults import links
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.values import Key, Observed
 from forge.state.model import State

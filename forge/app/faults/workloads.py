@@ -1,4 +1,4 @@
-"""Stop, kill, pause and restore workloads for the `fault` commands (see forge/plan/faults.py).
+"""Stop, kill, pause and restore workloads for the `fault` commands (see forge/plan/faults/records.py).
 
 A pause sends SIGSTOP to the current pods, behind the back of Kubernetes, whose probes then see a hang.
 
@@ -20,13 +20,13 @@ from typing import Final
 from forge import delete
 from forge.app.faults.targets import not_running
 from forge.errors import Interrupted, OperationFailed, Unhealthy, UsageError
-from forge.plan.faults import API_VERSION, POD, Fault, FaultTarget
+from forge.plan.faults.records import API_VERSION, POD, Fault, FaultTarget
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import Driver
-from forge.stack.conditions import WaitState, evaluate_condition, parse_condition
-from forge.stack.workloads import managers_before_scaling, pod_selector
+from forge.stack.pods.workload_fields import managers_before_scaling, pod_selector
+from forge.stack.readiness.conditions import WaitState, evaluate_condition, parse_condition
 
 KILL_ANNOTATION: Final = "dev.praxis.forge/kill"
 """Pod annotation that makes the embedded kubelet skip SIGTERM and send SIGKILL on deletion."""

@@ -21,7 +21,7 @@ from forge.app.status import status
 from forge.app.systems import system_of
 from forge.errors import ForgeError, OperationFailed, UsageError
 from forge.host.ignored_folders import make_ignored_folder
-from forge.plan.faults import POD, FaultTarget, parse
+from forge.plan.faults.records import POD, FaultTarget, parse
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.reports.status import ResourceStatus
@@ -33,7 +33,7 @@ from forge.render.style import Style
 from forge.spec.redaction.origins import KnownValues
 from forge.spec.redaction.values import without_secrets
 from forge.spec.show import config
-from forge.stack.pod_containers import workload_of
+from forge.stack.pods.pod_containers import workload_of
 from forge.state.model import State, to_json
 from forge.threads import parallel_map
 

@@ -22,7 +22,7 @@ from forge.errors import ForgeError
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object
-from forge.stack.pod_containers import PodContainer, containers_of, is_selected, workload_of
+from forge.stack.pods.pod_containers import PodContainer, containers_of, is_selected, workload_of
 
 
 @dataclass(frozen=True, slots=True)

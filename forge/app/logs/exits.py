@@ -12,8 +12,8 @@ from forge.app import lab as labs
 from forge.app.lab import LocatedLab
 from forge.app.live_services import LiveServices, observe_services
 from forge.errors import ForgeError
-from forge.plan.exits import exits
 from forge.plan.interfaces.progress import Cancel
+from forge.plan.readiness.exits import exits
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Observed, RecordPhase
 

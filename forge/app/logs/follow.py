@@ -27,7 +27,7 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object
 from forge.plan.values import Key, Recorded, RecordPhase
-from forge.stack.pod_containers import (
+from forge.stack.pods.pod_containers import (
     WITH_PODS,
     containers_of,
     is_selected,

@@ -11,7 +11,7 @@ from forge.errors import ForgeError
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube, LogQuery
 from forge.plan.interfaces.progress import Cancel
-from forge.stack.pod_containers import PodContainer
+from forge.stack.pods.pod_containers import PodContainer
 
 MAX_FAILURES = 5
 """The number of consecutive read errors after which a followed log is reported as unreadable.

@@ -24,13 +24,13 @@ from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
-from forge.plan.readiness import Verdict
+from forge.plan.readiness.states import Verdict
 from forge.plan.resources import Driver
 from forge.plan.values import Desired, Key
 from forge.spec.redaction.origins import KnownValues
-from forge.stack.pod_containers import containers_of, is_selected, workload_of
-from forge.stack.readiness import Readiness, program_of, readiness, readiness_of
-from forge.stack.workloads import pod_selector
+from forge.stack.pods.pod_containers import containers_of, is_selected, workload_of
+from forge.stack.pods.workload_fields import pod_selector
+from forge.stack.readiness.objects import Readiness, program_of, readiness, readiness_of
 from forge.state.model import State
 from forge.threads import parallel_map
 

@@ -11,12 +11,12 @@ from forge.app.lab import LocatedLab
 from forge.app.monitor.clusters import KINDS
 from forge.app.run_options import RunOptions
 from forge.app.status import status
-from forge.plan.faults import faulted_uids
+from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
 from forge.plan.reports.status import Health, LabStatus
 from forge.plan.values import Desired, Key, Phase
-from forge.stack.drift import observe_objects
+from forge.stack.objects.drift import observe_objects
 from forge.state.model import State
 
 Edit = tuple[str, ObjectRef, Key, bool]

@@ -11,7 +11,7 @@ from forge.app.lab import LocatedLab
 from forge.app.masker import Masker
 from forge.app.secrets import lab_secrets
 from forge.errors import ForgeError
-from forge.plan.registries import with_registry_services
+from forge.plan.images.registries import with_registry_services
 from forge.plan.values import Owner
 from forge.spec.load import Loaded
 from forge.spec.model import EnvironmentSpec

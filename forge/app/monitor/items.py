@@ -13,13 +13,13 @@ from forge.app.monitor.drift import Drift, item_of
 from forge.app.monitor.polled_value import Result
 from forge.app.monitor.services import LiveService
 from forge.app.monitor.views import Item, ItemHealth, Run
-from forge.plan.faults import POD, FaultMode, FaultTarget, TargetType
-from forge.plan.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
-from forge.plan.lifetimes import EXITED
+from forge.plan.faults.records import POD, FaultMode, FaultTarget, TargetType
+from forge.plan.network.host_ports import ALL_ADDRESSES, forward_binding, port_bindings
 from forge.plan.objects import ObjectRef
+from forge.plan.readiness.lifetimes import EXITED
 from forge.plan.values import Key, Phase, Recorded, RecordPhase
 from forge.spec.model import EnvironmentSpec
-from forge.stack.pod_containers import SYSTEM_NAMESPACES
+from forge.stack.pods.pod_containers import SYSTEM_NAMESPACES
 from forge.state.model import State
 
 Verdict = tuple[ItemHealth, str, str]

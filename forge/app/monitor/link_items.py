@@ -9,8 +9,8 @@ from collections.abc import Iterator
 
 from forge.app.monitor.items import LabObservations
 from forge.app.monitor.views import Item, ItemHealth
-from forge.plan import links
-from forge.plan.faults import HOST, FaultMode
+from forge.plan.faults import links
+from forge.plan.faults.records import HOST, FaultMode
 from forge.plan.impairment import CLEAR, CUT, Impairment, LinkResource
 from forge.plan.values import Key
 

@@ -17,10 +17,10 @@ from forge.app.workloads import unless_refused
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
-from forge.plan.readiness import Verdict
+from forge.plan.readiness.states import Verdict
 from forge.plan.values import Desired, Key
-from forge.stack.custom_resources import judge_resource
-from forge.stack.owned_runs import has_succeeded
+from forge.stack.readiness.custom_resources import judge_resource
+from forge.stack.readiness.owned_runs import has_succeeded
 from forge.state.model import State
 
 

@@ -15,7 +15,7 @@ from forge.app.readiness.single_look import Look, faults_ended_at
 from forge.app.secrets import add_service_values
 from forge.plan.fingerprint import keyed
 from forge.plan.interfaces.host import Host, LogLine
-from forge.plan.lifetimes import with_exit_judged
+from forge.plan.readiness.lifetimes import with_exit_judged
 from forge.plan.reports.status import why_down
 from forge.plan.values import Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from forge.app.monitor.views import Item, ItemEvent, ItemHealth, Run, RunningAction, TimelineEntry
-from forge.plan.faults import Fault
+from forge.plan.faults.records import Fault
 from forge.state.activity import Activity, describe
 from forge.state.lock import LockHolder
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from forge.app.workloads import unless_refused
-from forge.plan.build_inputs import is_build_skipped
+from forge.plan.images.build_inputs import is_build_skipped
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object
 from forge.plan.resources import ClusterResource, Driver, ImageResource
 from forge.plan.values import Desired, Key, Recorded
-from forge.stack.pod_containers import workload_of
-from forge.stack.pod_inputs import short_reference
+from forge.stack.pods.pod_containers import workload_of
+from forge.stack.pods.pod_inputs import short_reference
 
 PULL_POLICY_HINT = (
     "set `imagePullPolicy: IfNotPresent`: with `Always`, the default for the tag `latest`, "

@@ -16,10 +16,10 @@ from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import Driver
 from forge.plan.values import Key, Recorded
-from forge.stack.conditions import WaitState
-from forge.stack.custom_resources import is_custom
-from forge.stack.jobs import outcome
-from forge.stack.owned_runs import created_at, has_succeeded
+from forge.stack.readiness.conditions import WaitState
+from forge.stack.readiness.custom_resources import is_custom
+from forge.stack.readiness.jobs import outcome
+from forge.stack.readiness.owned_runs import created_at, has_succeeded
 from forge.threads import parallel_map
 
 _ON_EMBEDDED = ("deployments.apps", "replicasets.apps", "pods")

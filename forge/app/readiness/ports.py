@@ -7,8 +7,8 @@ from collections.abc import Collection
 
 from forge.errors import Unhealthy
 from forge.plan.interfaces.host import Host
-from forge.plan.listeners import DOES_NOT_LISTEN, Listener, mix_up, unserved
-from forge.plan.readiness import Cause, Program, Verdict
+from forge.plan.network.listeners import DOES_NOT_LISTEN, Listener, mix_up, unserved
+from forge.plan.readiness.states import Cause, Program, Verdict
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Key
 

@@ -13,18 +13,18 @@ from forge.errors import Unhealthy
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
-from forge.plan.readiness import Cause, Program, Verdict, not_judged
+from forge.plan.readiness.states import Cause, Program, Verdict, not_judged
 from forge.plan.values import Key, Recorded
-from forge.stack.custom_resources import (
+from forge.stack.objects.inventory import Identity
+from forge.stack.readiness.custom_resources import (
     is_custom,
     judge_by_wait,
     judge_resource,
     reports_generation,
     says_ready,
 )
-from forge.stack.inventory import Identity
-from forge.stack.pod_status import diagnostics
-from forge.stack.readiness import has_own_status, readiness
+from forge.stack.readiness.objects import has_own_status, readiness
+from forge.stack.readiness.pod_status import diagnostics
 
 
 def resources_of(record: Recorded) -> list[ObjectRef]:

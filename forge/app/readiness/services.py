@@ -14,10 +14,10 @@ from forge.app.readiness.waits import Awaited, Waits, is_uptime_configured
 from forge.errors import ForgeError, Unhealthy
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Progress
-from forge.plan.lifetimes import IF_A_JOB, with_exit_judged
-from forge.plan.listeners import mix_up, working_ports
-from forge.plan.patience import Decision, Expectation
-from forge.plan.readiness import (
+from forge.plan.network.listeners import mix_up, working_ports
+from forge.plan.readiness.lifetimes import IF_A_JOB, with_exit_judged
+from forge.plan.readiness.patience import Decision, Expectation
+from forge.plan.readiness.states import (
     MAX_RESTARTS,
     SETTLE_S,
     Cause,

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from forge.app.readiness.waits import configured_uptime_s
-from forge.plan.readiness import Program, Verdict, judge
+from forge.plan.readiness.states import Program, Verdict, judge
 from forge.state.activity import ActivityLog
 from forge.state.model import State
 

@@ -17,13 +17,13 @@ from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
 from forge.plan.resources import StepResource
 from forge.plan.values import Desired, Key, Recorded
-from forge.stack.cluster_view import ClusterView
-from forge.stack.conditions import InvalidCondition, parse_condition
-from forge.stack.custom_resources import AwaitedState
+from forge.stack.changes.step_drift import steps_of
 from forge.stack.expand import rendered_so_far
-from forge.stack.inventory import Identity
+from forge.stack.objects.cluster_view import ClusterView
+from forge.stack.objects.inventory import Identity
+from forge.stack.readiness.conditions import InvalidCondition, parse_condition
+from forge.stack.readiness.custom_resources import AwaitedState
 from forge.stack.step import StepType
-from forge.stack.step_drift import steps_of
 
 
 @dataclass(frozen=True, slots=True)

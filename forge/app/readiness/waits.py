@@ -21,8 +21,8 @@ from typing import Protocol
 from forge.durations import duration_in
 from forge.errors import ForgeError, Interrupted, OperationFailed, UsageError
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.patience import PATIENCE_S, Clock, Decision, Expectation, decide, may_still_start
-from forge.plan.readiness import MIN_UPTIME_S, Cause, Probe, Program, Verdict, judge
+from forge.plan.readiness.patience import PATIENCE_S, Clock, Decision, Expectation, decide, may_still_start
+from forge.plan.readiness.states import MIN_UPTIME_S, Cause, Probe, Program, Verdict, judge
 from forge.plan.values import Key, Phase
 from forge.retry import poll_until
 from forge.threads import parallel_map

@@ -14,17 +14,17 @@ from forge.errors import Unhealthy
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import Object, ObjectRef
-from forge.plan.readiness import Cause, Program, Verdict, judge
+from forge.plan.readiness.states import Cause, Program, Verdict, judge
 from forge.plan.reports.status import WorkloadStatus
 from forge.plan.resources import ForwardResource
 from forge.plan.values import Key
-from forge.stack.custom_resources import is_custom
-from forge.stack.deleted_jobs import deleted_job_program, finished_job
-from forge.stack.owned_runs import is_run, judge_run
-from forge.stack.pod_status import creation_refusal, diagnostics, pods_of
-from forge.stack.readiness import program_of
-from forge.stack.rollout import KINDS
-from forge.stack.workload_status import workload_status
+from forge.stack.pods.workload_status import workload_status
+from forge.stack.readiness.custom_resources import is_custom
+from forge.stack.readiness.deleted_jobs import deleted_job_program, finished_job
+from forge.stack.readiness.objects import program_of
+from forge.stack.readiness.owned_runs import is_run, judge_run
+from forge.stack.readiness.pod_status import creation_refusal, diagnostics, pods_of
+from forge.stack.readiness.rollout import KINDS
 
 _EVENT_DELAY_S = 2.0
 """How long after a Job's deletion its last status or Event may still arrive."""

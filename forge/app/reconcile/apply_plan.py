@@ -29,11 +29,11 @@ from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.restarts.code_recorder import CodeRecorder
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError
-from forge.plan.build_inputs import is_build_skipped
-from forge.plan.deletion_policy import SAVE, DeletionPolicy
+from forge.plan.data_safety.deletion_policy import SAVE, DeletionPolicy
 from forge.plan.facts import RuntimeFacts
-from forge.plan.faults import KIND as FAULT
+from forge.plan.faults.records import KIND as FAULT
 from forge.plan.fingerprint import has_other_key
+from forge.plan.images.build_inputs import is_build_skipped
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult

@@ -24,18 +24,18 @@ from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.reconcile.service_waits import ServiceWaits
 from forge.app.workloads import programs_of
 from forge.errors import ForgeError, OperationFailed, Unhealthy
-from forge.plan.faults import faulted_uids
+from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.progress import Progress
 from forge.plan.objects import ObjectRef
-from forge.plan.patience import SHORT_PATIENCE_S, Decision, Expectation
-from forge.plan.readiness import Cause, are_judged
+from forge.plan.readiness.patience import SHORT_PATIENCE_S, Decision, Expectation
+from forge.plan.readiness.states import Cause, are_judged
 from forge.plan.reports.run import ActionEventType
 from forge.plan.resources import ForwardResource
 from forge.plan.schedule import Task
 from forge.plan.step_traits import awaits_readiness, has_passed, runs_a_command
 from forge.plan.values import Condition, Desired, Key, Phase, Recorded
-from forge.stack.command_edits import awaiting_edits
-from forge.stack.drift import is_foreign_ref
+from forge.stack.changes.command_edits import awaiting_edits
+from forge.stack.objects.drift import is_foreign_ref
 from forge.threads import IMPORT_LOCK
 
 if TYPE_CHECKING:

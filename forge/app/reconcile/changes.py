@@ -14,12 +14,12 @@ from forge.app.reconcile.restart_steps import restart_steps
 from forge.errors import UsageError
 from forge.plan.diff import diff
 from forge.plan.resources import ClusterResource, Driver
-from forge.plan.restarts import RestartTrigger
+from forge.plan.restarts.planning import RestartTrigger
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Verb
-from forge.stack.cluster_view import ClusterView
-from forge.stack.overlaps import StepOverlaps
-from forge.stack.step_drift import steps_of
+from forge.stack.changes.overlaps import StepOverlaps
+from forge.stack.changes.step_drift import steps_of
+from forge.stack.objects.cluster_view import ClusterView
 
 _REQUESTED = "requested with --replace"
 

@@ -14,16 +14,16 @@ from forge.app.runtime_choice import choose_runtime
 from forge.errors import UsageError
 from forge.host.system.host_network import udp_port_in_use
 from forge.kinds.service import services_with_address
-from forge.plan.allocate import AllocationRequest, allocate, is_allocated
-from forge.plan.compose_volumes import with_compose_names
+from forge.plan.compose.compose_volumes import with_compose_names
 from forge.plan.facts import RuntimeFacts
-from forge.plan.flat_network import allocate_ranges, needs_ranges, reserved_ranges
-from forge.plan.host_ports import allocate_ports
+from forge.plan.images.registries import with_registry_services
 from forge.plan.interfaces import resource_kind
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import PlanContext
-from forge.plan.registries import with_registry_services
+from forge.plan.network.allocate import AllocationRequest, allocate, is_allocated
+from forge.plan.network.flat_network import allocate_ranges, needs_ranges, reserved_ranges
+from forge.plan.network.host_ports import allocate_ports
 from forge.plan.resources import ClusterResource, Driver, PortBinding, StepResource
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Allocation, Desired, Key
@@ -32,7 +32,7 @@ from forge.spec.flat_network import all_ranges
 from forge.spec.images import DEFAULT_PLATFORM_VARIABLE
 from forge.spec.load import Loaded
 from forge.spec.model import Environment
-from forge.stack.summary import summary
+from forge.stack.changes.summary import summary
 from forge.state.model import State
 
 Note = Callable[[str], None]

@@ -12,14 +12,14 @@ from forge import catalog
 from forge.app.journal import Journal
 from forge.app.shutdown import Shutdown
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
-from forge.plan.deletion_policy import DeletionPolicy, NotAnnounced
+from forge.plan.data_safety.deletion_policy import DeletionPolicy, NotAnnounced
 from forge.plan.facts import RuntimeFacts
-from forge.plan.faults import faulted_uids
+from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult, LabAdapters, SequenceKind
-from forge.plan.live_update import STOP_GRACE_S
 from forge.plan.reports.run import UNCHANGED
+from forge.plan.restarts.live_update import STOP_GRACE_S
 from forge.plan.shutdown import Dependencies, report_forced_end
 from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Verb
 from forge.retry import Deadline, retry

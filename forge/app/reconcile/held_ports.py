@@ -6,8 +6,8 @@ from collections.abc import Collection
 
 from forge.app.reconcile.desired import DesiredState, RuntimeFactories
 from forge.host.system.host_network import udp_port_in_use
-from forge.plan.host_ports import host_ports
 from forge.plan.interfaces.host import PortHolder
+from forge.plan.network.host_ports import host_ports
 from forge.plan.resources import Driver, PortBinding
 from forge.plan.values import Key, Phase
 from forge.state.model import State

@@ -8,8 +8,8 @@ from collections.abc import Collection, Mapping
 from forge.app.adapters import tool_images
 from forge.app.journal import Journal
 from forge.errors import ForgeError
-from forge.plan import links
-from forge.plan.faults import Fault
+from forge.plan.faults import links
+from forge.plan.faults.records import Fault
 from forge.plan.impairment import LinkResource
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.resource_kind import LabAdapters

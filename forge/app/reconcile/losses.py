@@ -9,13 +9,13 @@ from functools import cached_property
 from threading import Event
 
 from forge.app.observed import ObservedState
-from forge.plan import losses
-from forge.plan.losses import Loss
+from forge.plan.data_safety import losses
+from forge.plan.data_safety.losses import Loss
 from forge.plan.objects import StepOutput
 from forge.plan.resources import AuthorityResource, SecretResource, StepResource
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
-from forge.stack import losses as step_losses
-from forge.stack.cluster_view import ClusterView
+from forge.stack.changes import losses as step_losses
+from forge.stack.objects.cluster_view import ClusterView
 
 _MAY_DELETE = (Verb.UPDATE, Verb.REPLACE, Verb.REMOVE)
 

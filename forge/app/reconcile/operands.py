@@ -16,7 +16,7 @@ from forge.app.restarts.once_ready import OnceReady
 from forge.errors import OperationFailed
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
-from forge.plan.patience import Expectation
+from forge.plan.readiness.patience import Expectation
 from forge.plan.values import Desired, Key, Recorded
 from forge.threads import parallel_map
 

@@ -10,21 +10,21 @@ from pydantic.alias_generators import to_camel
 
 from forge.errors import OperationFailed, UsageError
 from forge.kinds.image import sends_state
+from forge.plan.data_safety.ownership import is_owned
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import LabAdapters
 from forge.plan.objects import ObjectRef
-from forge.plan.ownership import is_owned
 from forge.plan.resources import ClusterResource, Driver, ServiceResource, StepResource
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Key, Observed, Owner, Phase, Plan, Verb
 from forge.spec.container_settings import ContainerSettings
 from forge.spec.model import Environment
 from forge.spec.stacks import StepType
-from forge.stack.cluster_view import ClusterView
 from forge.stack.embedded_limits import embedded_limit
-from forge.stack.inventory import identities
 from forge.stack.lint import lint_steps
-from forge.stack.other_labs import other_lab
+from forge.stack.objects.cluster_view import ClusterView
+from forge.stack.objects.inventory import identities
+from forge.stack.objects.other_labs import other_lab
 from forge.state.model import State
 from forge.threads import IMPORT_LOCK
 

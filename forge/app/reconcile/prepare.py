@@ -18,9 +18,11 @@ from forge.app.reconcile.resume import with_left_alone, with_resumed, without_re
 from forge.app.restarts.live_updates import LiveUpdates, with_rebuilds
 from forge.app.restarts.tracker import RestartTracker
 from forge.errors import UsageError
-from forge.plan.build_inputs import builds_to_skip
-from forge.plan.faults import KIND as FAULT
-from forge.plan.faults import (
+from forge.plan.compose.replicas import surplus_replicas
+from forge.plan.faults.links import with_link_causes
+from forge.plan.faults.node_faults import with_nodes_first
+from forge.plan.faults.records import KIND as FAULT
+from forge.plan.faults.records import (
     Fault,
     faulted_uids,
     with_fault_causes,
@@ -28,15 +30,13 @@ from forge.plan.faults import (
     with_other_faults_kept,
 )
 from forge.plan.fingerprint import has_other_key
-from forge.plan.flat_network import with_routes
+from forge.plan.images.build_inputs import builds_to_skip
+from forge.plan.images.node_images import only_with_loads
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
-from forge.plan.lifetimes import is_repeat, with_due_services
-from forge.plan.links import with_link_causes
-from forge.plan.node_faults import with_nodes_first
-from forge.plan.node_images import only_with_loads
+from forge.plan.network.flat_network import with_routes
 from forge.plan.order import order
-from forge.plan.replicas import surplus_replicas
+from forge.plan.readiness.lifetimes import is_repeat, with_due_services
 from forge.plan.schedule import schedule
 from forge.plan.selection import WHOLE_REACH, Reach, select
 from forge.plan.shutdown import with_images_first
@@ -58,7 +58,7 @@ class PreparedPlan:
         named: The resources that the user has named in the command.
         repeats: The run-once services, such as migrations, that have succeeded before and run again.
         is_whole_up: True for an `up` of the whole lab, which repeats the finished Compose services. See
-            forge/plan/lifetimes.py.
+            forge/plan/readiness/lifetimes.py.
     """
 
     lab: LocatedLab

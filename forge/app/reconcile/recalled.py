@@ -7,9 +7,9 @@ from dataclasses import replace
 
 from forge.app.observed import ObservedState, from_record
 from forge.plan.fingerprint import keyed
-from forge.plan.lifetimes import with_exit_judged
-from forge.plan.live_update import pending_update
+from forge.plan.readiness.lifetimes import with_exit_judged
 from forge.plan.resources import ImageResource
+from forge.plan.restarts.live_update import pending_update
 from forge.plan.values import Desired, Key, Observed, Phase, RecordPhase
 from forge.threads import parallel_map
 

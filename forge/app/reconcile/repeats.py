@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from forge.app.readiness.services import ServiceTarget
-from forge.plan.readiness import Cause, Program, judge
+from forge.plan.readiness.states import Cause, Program, judge
 
 
 class RepeatTarget(ServiceTarget):

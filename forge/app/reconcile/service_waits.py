@@ -15,9 +15,9 @@ from forge.app.readiness.waits import Awaited
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.reconcile.repeats import RepeatTarget
 from forge.errors import ForgeError
-from forge.plan.lifetimes import EXITED, IF_ONCE, REPEAT_FAILED, left_out
-from forge.plan.listeners import port_warnings, working_ports
-from forge.plan.patience import PATIENCE_S, SHORT_PATIENCE_S, Expectation
+from forge.plan.network.listeners import port_warnings, working_ports
+from forge.plan.readiness.lifetimes import EXITED, IF_ONCE, REPEAT_FAILED, left_out
+from forge.plan.readiness.patience import PATIENCE_S, SHORT_PATIENCE_S, Expectation
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Condition, Desired, Key, Need, Observed, Phase, Recorded, Verb
@@ -200,7 +200,7 @@ class ServiceWaits:
     def _record_phases(self, note: Callable[[str], None]) -> None:
         """Record whether each service that is not declared a job or a server is running or has completed.
 
-        The next run decides from that whether to start the service again (see forge/plan/lifetimes.py).
+        The next run decides from that whether to start the service again (see plan/readiness/lifetimes.py).
         """
         state = self._journal.state
         names = {}

@@ -20,7 +20,12 @@ from forge.app.restarts.service_code import folder_of, is_known_server, named_fi
 from forge.host import git_files
 from forge.host.code_snapshots import Edit, RepositoryEdits
 from forge.host.source_folders import SourceFolders, is_in_a_database
-from forge.plan.source_files import is_config_file, is_source_file, is_written_by_programs, may_be_code
+from forge.plan.restarts.source_files import (
+    is_config_file,
+    is_source_file,
+    is_written_by_programs,
+    may_be_code,
+)
 from forge.plan.values import Observed, Phase
 from forge.spec.lifetime import Lifetime
 from forge.spec.procfile import PROCFILES, is_named_like_a_server

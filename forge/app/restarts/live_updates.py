@@ -8,10 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from forge.plan.context_copies import later_runs
+from forge.plan.build_context.context_copies import later_runs
 from forge.plan.diff import change_of
 from forge.plan.interfaces.resource_kind import LabAdapters
-from forge.plan.live_update import (
+from forge.plan.resources import ImageResource, LiveRule, LiveSources
+from forge.plan.restarts.live_update import (
     EVERYTHING,
     ImageHistory,
     LiveUpdate,
@@ -21,9 +22,8 @@ from forge.plan.live_update import (
     reload_signals,
     rules_for,
 )
-from forge.plan.resources import ImageResource, LiveRule, LiveSources
 from forge.plan.values import Change, Desired, Key, Observed, Phase, Recorded, Verb
-from forge.stack.pod_inputs import short_reference
+from forge.stack.pods.pod_inputs import short_reference
 
 
 class LiveUpdates:

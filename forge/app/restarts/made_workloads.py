@@ -10,8 +10,8 @@ from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import ObjectRef
 from forge.plan.values import Key, Recorded
-from forge.stack.pod_containers import SYSTEM_NAMESPACES
-from forge.stack.rollout import KINDS
+from forge.stack.pods.pod_containers import SYSTEM_NAMESPACES
+from forge.stack.readiness.rollout import KINDS
 
 _ENTRY = "made by commands"
 """The key in the cluster's digest store for the workloads that command steps have created.

@@ -9,7 +9,7 @@ from typing import Final
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.values import Recorded
-from forge.stack.pod_inputs import PodInput
+from forge.stack.pods.pod_inputs import PodInput
 
 _ROLLING: Final = "rolling"
 """A marker key among a workload's stored input digests, set while its rollout is unfinished.

@@ -6,9 +6,9 @@ from collections.abc import Iterable
 
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.objects import Object
-from forge.plan.readiness import Cause
-from forge.stack.readiness import program_of
-from forge.stack.rollout import KINDS
+from forge.plan.readiness.states import Cause
+from forge.stack.readiness.objects import program_of
+from forge.stack.readiness.rollout import KINDS
 
 _ENTRY = "owned and ready"
 """The key in the cluster's digest store for the operator-owned workloads that have been ready.

@@ -13,10 +13,10 @@ from forge.app.workloads import unless_refused
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.interfaces.containers import Container
 from forge.plan.interfaces.kube import Kube
-from forge.plan.restarts import RestartKind, choose_restart
-from forge.stack import in_place
-from forge.stack.pod_inputs import IMAGE, PodInput, short_reference
-from forge.stack.pod_status import pods_of
+from forge.plan.restarts.planning import RestartKind, choose_restart
+from forge.stack.pods import in_place
+from forge.stack.pods.pod_inputs import IMAGE, PodInput, short_reference
+from forge.stack.readiness.pod_status import pods_of
 
 
 class PodUpdates:

@@ -13,8 +13,8 @@ from pathlib import PurePosixPath
 from forge.app.observed import ObservedState
 from forge.plan.interfaces.containers import Container
 from forge.plan.interfaces.progress import Progress
-from forge.plan.patch_layer import LayerEntry, NeedsBuild
 from forge.plan.resources import ImageResource
+from forge.plan.restarts.patch_layer import LayerEntry, NeedsBuild
 from forge.threads import parallel_map
 
 _WORKERS = 8

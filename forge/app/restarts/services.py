@@ -14,7 +14,7 @@ from forge.host.file_times import MountedFiles
 from forge.host.source_folders import SourceFolders
 from forge.plan.interfaces.containers import Container
 from forge.plan.resources import ServiceResource
-from forge.plan.restarts import RestartTrigger
+from forge.plan.restarts.planning import RestartTrigger
 from forge.plan.values import Desired, Key, Need, Observed, Phase
 
 _FILE_WRITERS = ("authority", "certificate", "secret", "step")

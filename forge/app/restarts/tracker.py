@@ -30,7 +30,7 @@ from forge.plan.resources import (
     ImageResource,
     LoadResource,
 )
-from forge.plan.restarts import RestartTrigger
+from forge.plan.restarts.planning import RestartTrigger
 from forge.plan.step_traits import runs_a_command
 from forge.plan.values import Action, Change, Desired, Key, Need, Observed, Phase, Recorded, Verb
 from forge.threads import IMPORT_LOCK, in_background

@@ -15,7 +15,7 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import ObjectRef
 from forge.plan.values import Recorded
 from forge.stack.helm.storage import hook_programs, last_revisions
-from forge.stack.pod_inputs import IMAGE, pod_inputs
+from forge.stack.pods.pod_inputs import IMAGE, pod_inputs
 
 _KINDS = {("batch/v1", "Job"), ("v1", "Pod"), ("apps/v1", "ReplicaSet"), ("v1", "ReplicationController")}
 

@@ -23,17 +23,17 @@ from forge.plan.interfaces.containers import Container
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
-from forge.plan.readiness import Cause, judge
-from forge.plan.restarts import RestartKind, RestartTrigger
+from forge.plan.readiness.states import Cause, judge
+from forge.plan.restarts.planning import RestartKind, RestartTrigger
 from forge.plan.values import Key, Recorded
-from forge.stack import in_place
-from forge.stack.drift import is_foreign_ref
-from forge.stack.in_place import RESTARTED_AT
-from forge.stack.pod_inputs import IMAGE, PodInput, pod_inputs, short_reference
-from forge.stack.pod_states import has_probe
-from forge.stack.readiness import program_of
-from forge.stack.unblock import RolloutUnblocker
-from forge.stack.workloads import pod_selector
+from forge.stack.objects.drift import is_foreign_ref
+from forge.stack.pods import in_place
+from forge.stack.pods.in_place import RESTARTED_AT
+from forge.stack.pods.pod_inputs import IMAGE, PodInput, pod_inputs, short_reference
+from forge.stack.pods.pod_states import has_probe
+from forge.stack.pods.workload_fields import pod_selector
+from forge.stack.readiness.objects import program_of
+from forge.stack.readiness.unblock import RolloutUnblocker
 
 
 class WorkloadRestarts:

@@ -18,7 +18,7 @@ from forge.host.engine import Engine, compose_containers
 from forge.host.engine.models import ContainerInfo
 from forge.plan.attached_lab import desired_resources
 from forge.plan.attachment import PROJECT_VARIABLE, Attachment, why_no_network_fault
-from forge.plan.faults import Fault
+from forge.plan.faults.records import Fault
 from forge.plan.values import Desired, Key
 from forge.spec.redaction.origins import is_harmless_setting
 

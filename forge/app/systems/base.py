@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
-from forge.plan.faults import Fault
+from forge.plan.faults.records import Fault
 from forge.plan.values import Desired, Key
 
 if TYPE_CHECKING:

@@ -182,7 +182,7 @@ def _up(
     from forge.cli.lab_output import LabOutput
     from forge.cli.progress import Detail
     from forge.cli.runner import run_plan
-    from forge.plan.deletion_policy import UP_SERVICES
+    from forge.plan.data_safety.deletion_policy import UP_SERVICES
 
     if flags.dry_run:
         _show_plan(flags, request, names)

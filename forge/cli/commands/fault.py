@@ -38,7 +38,7 @@ class FaultCommands(TyperGroup):
     """
 
     def list_commands(self, ctx: Any) -> list[str]:
-        from forge.plan.faults import FaultMode
+        from forge.plan.faults.records import FaultMode
 
         return list(dict.fromkeys((*super().list_commands(ctx), *(mode.value for mode in FaultMode))))
 
@@ -354,7 +354,7 @@ def _plain_command(name: str) -> Any:
     The help text is the docstring of the fault's class.
     """
     from forge.app.faults.kinds import KINDS
-    from forge.plan.faults import FaultMode
+    from forge.plan.faults.records import FaultMode
 
     def command(
         flags: GlobalFlags, *, names: Targets, duration: Duration = None, timeout: Timeout = TIMEOUT_S
@@ -369,7 +369,7 @@ def _plain_command(name: str) -> Any:
 
 def _traffic(peers: list[str] | None, direction: str, **values: float) -> TrafficOptions:
     from forge.app.faults.network import TrafficOptions
-    from forge.plan.faults import Direction
+    from forge.plan.faults.records import Direction
 
     return TrafficOptions(tuple(peers or ()), Direction(direction), **values)
 
@@ -390,7 +390,7 @@ def _inject(
     from forge.app.faults.network import ALL_TRAFFIC
     from forge.app.run_options import RunListener
     from forge.cli.signals import cancel_on_signal
-    from forge.plan.faults import FaultMode
+    from forge.plan.faults.records import FaultMode
     from forge.render.faults import faults_json, injected_lines
 
     with session(flags) as (lab, console), cancel_on_signal(console.note_from_signal) as cancel:

@@ -88,7 +88,7 @@ def run_test(
     read_ahead(flags)
     from forge.app.run_options import RunOptions
     from forge.cli.lab_test import LabTest
-    from forge.plan.one_offs import OneOff
+    from forge.plan.services.one_offs import OneOff
 
     words = tuple(argv or ())
     command = OneOff(service, words, tty=_has_terminal()) if service else words
@@ -135,8 +135,8 @@ def run(
     from forge.app.run_options import RunOptions
     from forge.cli.progress import Detail
     from forge.cli.runner import run_plan
-    from forge.plan.one_offs import OneOff
     from forge.plan.selection import Reach
+    from forge.plan.services.one_offs import OneOff
 
     try:
         program = None if entrypoint is None else tuple(shlex.split(entrypoint))

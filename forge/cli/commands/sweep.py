@@ -14,7 +14,7 @@ from forge.cli.session import session
 
 if TYPE_CHECKING:
     from forge.app.lab import LocatedLab
-    from forge.sweep.rounds import Rounds
+    from forge.fault_run.rounds import Rounds
 
 _DAY_S = 86_400
 _HOLD_S = 5.0
@@ -121,8 +121,8 @@ def sweep(
     """
     from forge.cli.fault_run import RunFlags
     from forge.cli.sweep import SweepRun
-    from forge.sweep.curl_flags import request_shape
-    from forge.sweep.waits import Timing
+    from forge.fault_run.curl_flags import request_shape
+    from forge.fault_run.waits import Timing
 
     with session(flags) as (located, console):
         timing = Timing(
@@ -211,8 +211,8 @@ def drill(
     """
     from forge.cli.drill import DrillRun
     from forge.cli.fault_run import RunFlags
-    from forge.sweep.curl_flags import request_shape
-    from forge.sweep.waits import Timing
+    from forge.fault_run.curl_flags import request_shape
+    from forge.fault_run.waits import Timing
 
     with session(flags) as (located, console):
         given = {"--hold": hold if hold != _HOLD_S else None, "--request-timeout": request_timeout}
@@ -262,8 +262,8 @@ def _repeated(
 
 def _rounds(located: LocatedLab, timeout_s: float, command: str, *, may_restart: bool) -> Rounds:
     from forge.app.run_options import RunOptions
-    from forge.sweep.attached_rounds import AttachedRounds
-    from forge.sweep.rounds import Rounds
+    from forge.fault_run.attached_rounds import AttachedRounds
+    from forge.fault_run.rounds import Rounds
 
     rounds_type = AttachedRounds if located.is_attached else Rounds
     return rounds_type(located, RunOptions(timeout_s=timeout_s), may_restart=may_restart, command=command)

@@ -16,9 +16,9 @@ from pathlib import Path
 
 from forge.embedded.lb import encounters
 from forge.embedded.lb.partition import confirm
-from forge.embedded.process import record
-from forge.embedded.process.sessions import OwnedSockets
-from forge.embedded.process.shapers import DIRECT, Route, Shaper
+from forge.embedded.process.faults.sessions import OwnedSockets
+from forge.embedded.process.lifecycle import record
+from forge.embedded.process.relays.shapers import DIRECT, Route, Shaper
 
 log = logging.getLogger(__name__)
 WANTED, APPLIED = "links.json", "links.applied"

@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from forge.embedded.lb import encounters
-from forge.embedded.process import record
-from forge.embedded.process.sessions import OwnedSockets
+from forge.embedded.process.faults.sessions import OwnedSockets
+from forge.embedded.process.lifecycle import record
 from forge.embedded.process.spec import ProcessStatus
 
 WANTED, APPLIED = "partition.json", "partition.applied"

@@ -20,9 +20,9 @@ from forge.embedded.lb.interface import NetworkInterface
 from forge.embedded.lb.partition import Partition
 from forge.embedded.node.objects import SERVICES, SLICES, ObjectClient, name_of
 from forge.embedded.node.recorder import EventRecorder
-from forge.embedded.process.relay import TcpRelay
-from forge.embedded.process.shapers import BLOCKED, DIRECT, Route
-from forge.embedded.process.udp_relay import UdpRelay
+from forge.embedded.process.relays.relay import TcpRelay
+from forge.embedded.process.relays.shapers import BLOCKED, DIRECT, Route
+from forge.embedded.process.relays.udp_relay import UdpRelay
 
 log = logging.getLogger(__name__)
 _RETRY_S = 2.0

@@ -23,8 +23,8 @@ from forge.embedded.node.kubelet.manager import Kubelet, KubeletConfig
 from forge.embedded.node.kubelet.pod_logs import PodLogs
 from forge.embedded.node.names import ClusterNames
 from forge.embedded.node.objects import ObjectClient
-from forge.embedded.process import descriptors
-from forge.embedded.process.network import Network
+from forge.embedded.process.kernel import descriptors
+from forge.embedded.process.network.lab_network import Network
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
 

@@ -9,8 +9,8 @@ from pathlib import Path
 from forge.embedded.api.machinery.values import Json, dig
 from forge.embedded.lb.frontends import SERVICE
 from forge.embedded.node.objects import SERVICES, SLICES, ObjectClient, name_of, namespace_of
-from forge.embedded.process import record
 from forge.embedded.process.hosts import Host, Names, service_names
+from forge.embedded.process.lifecycle import record
 
 
 @dataclass(frozen=True, slots=True)

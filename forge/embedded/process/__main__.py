@@ -21,8 +21,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 from forge import atomic
-from forge.embedded.process import descriptors, linux, orphans, predecessor, wire
+from forge.embedded.process import predecessor, wire
 from forge.embedded.process.daemon import SupervisorDaemon
+from forge.embedded.process.kernel import descriptors, linux, orphans
 from forge.errors import ToolMissing
 
 _LOCK_S = 30.0

@@ -20,8 +20,10 @@ from pathlib import Path
 from typing import Any
 
 import forge
-from forge.embedded.process import linux, record, wire
-from forge.embedded.process.procfs import MARKER
+from forge.embedded.process import wire
+from forge.embedded.process.kernel import linux
+from forge.embedded.process.kernel.procfs import MARKER
+from forge.embedded.process.lifecycle import record
 from forge.embedded.process.spec import ProcessSpec, ProcessStatus, to_json
 from forge.errors import OperationFailed
 

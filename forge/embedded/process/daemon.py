@@ -19,14 +19,15 @@ from dataclasses import asdict
 from functools import partial
 from typing import Any
 
-from forge.embedded.process import exec_server, members, orphans, wire
+from forge.embedded.process import exec_server, wire
+from forge.embedded.process.faults.switch import Switch
 from forge.embedded.process.hosts import Host, Names, service_names
-from forge.embedded.process.network import Network, Role
-from forge.embedded.process.reservation import Reservation
-from forge.embedded.process.socket_calls import take_descriptor
+from forge.embedded.process.kernel import members, orphans
+from forge.embedded.process.kernel.socket_calls import take_descriptor
+from forge.embedded.process.network.lab_network import Network, Role
+from forge.embedded.process.network.reservation import Reservation
 from forge.embedded.process.spec import ProcessSpec, ProcessStatus, to_json
 from forge.embedded.process.supervisor import Supervisor, unknown_process
-from forge.embedded.process.switch import Switch
 from forge.errors import ForgeError, NotOurs, OperationFailed
 
 log = logging.getLogger(__name__)

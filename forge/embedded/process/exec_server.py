@@ -17,8 +17,9 @@ import termios
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from forge.embedded.process import linux, members, orphans, seccomp
-from forge.embedded.process.socket_calls import take_descriptor
+from forge.embedded.process import seccomp
+from forge.embedded.process.kernel import linux, members, orphans
+from forge.embedded.process.kernel.socket_calls import take_descriptor
 
 
 async def run(

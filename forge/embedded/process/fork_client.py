@@ -24,7 +24,9 @@ from dataclasses import astuple, dataclass
 from functools import cache
 from pathlib import Path
 
-from forge.embedded.process import environ, linux, seccomp, wire
+from forge.embedded.process import seccomp, wire
+from forge.embedded.process.kernel import linux
+from forge.embedded.process.surroundings import environ
 
 _SERVER = Path(__file__).with_name("fork_server.py")
 _READ_AT_START = ("PYTHON", "LD_", "GLIBC_", "LOCPATH", "TZ", "OPENSSL_")

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from forge.embedded.process.hosts import LOCALHOST, Host
-from forge.embedded.process.sockaddr import Address
+from forge.embedded.process.kernel.sockaddr import Address
 
 LOCALHOST_6 = "::1"
 _WILDCARDS = {"0.0.0.0": LOCALHOST, "::": LOCALHOST_6}  # noqa: S104 - compared, not bound

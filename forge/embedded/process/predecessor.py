@@ -12,7 +12,7 @@ import signal
 from contextlib import suppress
 from pathlib import Path
 
-from forge.embedded.process import linux
+from forge.embedded.process.kernel import linux
 
 _PROC = Path("/proc")
 

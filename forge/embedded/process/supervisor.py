@@ -15,11 +15,13 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from forge.embedded.process import execute, mounts, procfs, record, spawn
 from forge.embedded.process.fork_client import Fork, ForkServer, find_server
-from forge.embedded.process.network import Network, Role
+from forge.embedded.process.kernel import procfs
+from forge.embedded.process.lifecycle import execute, record, spawn
+from forge.embedded.process.lifecycle.supervised import ResolvedCommand, SupervisedProcess, resolve
+from forge.embedded.process.network.lab_network import Network, Role
 from forge.embedded.process.spec import ProcessPhase, ProcessSpec, ProcessStatus
-from forge.embedded.process.supervised import ResolvedCommand, SupervisedProcess, resolve
+from forge.embedded.process.surroundings import mounts
 from forge.errors import OperationFailed
 
 _UNUSED_FORK_S = 30.0

@@ -21,8 +21,8 @@ from pathlib import Path
 
 import forge
 from forge.embedded import cel_support
-from forge.embedded.process import environ, follow, linux
 from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.kernel import linux
 from forge.embedded.process.spec import (
     Backoff,
     ProcessPhase,
@@ -30,6 +30,7 @@ from forge.embedded.process.spec import (
     ProcessSpec,
     ProcessStatus,
 )
+from forge.embedded.process.surroundings import environ, follow
 from forge.embedded.process.wire import SupervisorPaths
 from forge.errors import ForgeError, OperationFailed
 from forge.host.clusters import owner_marker, readiness, restart, targets
@@ -37,8 +38,8 @@ from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
 from forge.host.clusters.state_files import ClusterDirectory, ClusterMetadata
 from forge.host.clusters.targets import ClusterTarget
 from forge.host.kube import kubeconfig
-from forge.plan.allocate import BlockLayout, block_layout
 from forge.plan.interfaces.progress import Cancel, Progress
+from forge.plan.network.allocate import BlockLayout, block_layout
 from forge.plan.resources import ClusterResource
 from forge.plan.values import UNREACHABLE, Key, Observed, Owner, Phase
 

@@ -10,8 +10,8 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from forge.embedded.lb import encounters, partition
-from forge.embedded.process import sessions
 from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.faults import sessions
 from forge.embedded.process.spec import ProcessPhase
 from forge.errors import OperationFailed
 from forge.host.clusters.state_files import ClusterDirectory, cluster_names

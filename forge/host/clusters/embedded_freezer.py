@@ -9,8 +9,8 @@ import json
 from pathlib import Path
 
 from forge.embedded.lb import partition
-from forge.embedded.process import sessions
 from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.faults import sessions
 from forge.embedded.process.spec import ProcessPhase, ProcessStatus
 from forge.host.clusters.embedded_faults import data_folder
 from forge.host.clusters.state_files import ClusterDirectory

@@ -13,7 +13,7 @@ from pathlib import Path
 from forge.host.clusters.state_files import ClusterDirectory
 from forge.plan.interfaces.jobs import SeenJob
 from forge.plan.objects import Object, ObjectRef, has_ttl
-from forge.stack.jobs import has_finished
+from forge.stack.readiness.jobs import has_finished
 
 _FILE = "jobs.json"
 _METADATA = ("name", "namespace", "uid", "creationTimestamp", "labels", "ownerReferences")

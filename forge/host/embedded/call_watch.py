@@ -13,12 +13,12 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from forge.embedded.process.client import SupervisorClient
-from forge.embedded.process.service_sockets import Ends, ServiceSockets, is_inbound, socket_descriptors
-from forge.embedded.process.sockaddr import Address
-from forge.embedded.process.socket_inodes import socket_table
+from forge.embedded.process.faults.service_sockets import Ends, ServiceSockets, is_inbound, socket_descriptors
+from forge.embedded.process.kernel.sockaddr import Address
+from forge.embedded.process.kernel.socket_inodes import socket_table
 from forge.errors import ToolMissing
-from forge.plan import links
-from forge.plan.calls import HOST, Call, CallLog, CallSnapshot, Sighting
+from forge.plan.faults import links
+from forge.plan.faults.calls import HOST, Call, CallLog, CallSnapshot, Sighting
 from forge.plan.values import Key
 
 

@@ -12,7 +12,8 @@ from dataclasses import replace
 from ipaddress import ip_network
 from pathlib import Path
 
-from forge.embedded.process import spawn, wire
+from forge.embedded.process import wire
+from forge.embedded.process.lifecycle import spawn
 from forge.errors import OperationFailed
 from forge.host import foreground
 from forge.plan.interfaces.host import ServiceCommand

@@ -8,9 +8,9 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
 from forge import borrowed_ports
-from forge.embedded.process import sessions
 from forge.embedded.process.client import SupervisorClient
-from forge.embedded.process.reservation import reserved_subnets
+from forge.embedded.process.faults import sessions
+from forge.embedded.process.network.reservation import reserved_subnets
 from forge.embedded.process.spec import ProcessStatus
 from forge.errors import ForgeError, OperationFailed
 from forge.host.embedded import processes, subnet_claims, subnet_notices

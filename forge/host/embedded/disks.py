@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from forge.embedded.process import nested_mounts
+from forge.embedded.process.surroundings import nested_mounts
 from forge.errors import OperationFailed
 from forge.host.disks import extents, loop
 from forge.plan.values import Key, Observed, Owner, Phase

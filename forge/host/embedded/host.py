@@ -25,10 +25,12 @@ from threading import Event
 from typing import Any
 
 from forge import atomic
-from forge.embedded.process import environ, linux, nested_mounts, sessions
-from forge.embedded.process import follow as log_files
 from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.faults import sessions
+from forge.embedded.process.kernel import linux
 from forge.embedded.process.spec import Conduct, ProcessPhase, ProcessStatus
+from forge.embedded.process.surroundings import environ, nested_mounts
+from forge.embedded.process.surroundings import follow as log_files
 from forge.errors import ForgeError, OperationFailed, ToolMissing
 from forge.host import written_files
 from forge.host.embedded import commands, conflicts, processes, subnet_claims
@@ -49,9 +51,9 @@ from forge.plan.interfaces.host import (
     ServiceCommand,
 )
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.listeners import Listener
-from forge.plan.one_offs import KIND as ONE_OFF
+from forge.plan.network.listeners import Listener
 from forge.plan.resources import HealthCheck, ImageResource, NetworkResource, ProbeType, ServiceResource
+from forge.plan.services.one_offs import KIND as ONE_OFF
 from forge.plan.values import PAUSED, Key, Observed, Owner, Phase
 from forge.probes.exemption import mark_as_lab
 from forge.probes.result import ProbeResult

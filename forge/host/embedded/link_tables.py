@@ -14,19 +14,19 @@ from typing import Any
 
 from forge import atomic
 from forge.embedded.lb import encounters, impairments, partition
-from forge.embedded.process import host_link
 from forge.embedded.process.client import SupervisorClient
-from forge.embedded.process.socket_calls import FOREIGN_LISTENER, why_unsupported
+from forge.embedded.process.faults import host_link
+from forge.embedded.process.kernel.socket_calls import FOREIGN_LISTENER, why_unsupported
 from forge.embedded.process.spec import OPT_OUT
 from forge.embedded.process.wire import SupervisorPaths
 from forge.errors import OperationFailed, ToolMissing
 from forge.host.clusters import embedded_faults
 from forge.host.embedded import host_peer, refusals
 from forge.host.embedded.call_watch import EmbeddedCallWatch
-from forge.plan.faults import HOST
+from forge.plan.faults.links import END_KINDS, Paths, Refusal, Topology
+from forge.plan.faults.records import HOST
 from forge.plan.impairment import CLEAR
 from forge.plan.interfaces.calls import CallWatch
-from forge.plan.links import END_KINDS, Paths, Refusal, Topology
 from forge.plan.values import Key
 from forge.spec.model import Environment
 

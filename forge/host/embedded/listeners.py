@@ -14,11 +14,11 @@ from typing import Any
 
 from forge import atomic, borrowed_ports
 from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.kernel.sockaddr import Address
+from forge.embedded.process.kernel.socket_inodes import listening_addresses
 from forge.embedded.process.listeners import loopback_of
-from forge.embedded.process.sockaddr import Address
-from forge.embedded.process.socket_inodes import listening_addresses
 from forge.host.system import host_network
-from forge.plan.listeners import Listener
+from forge.plan.network.listeners import Listener
 
 
 def find_listeners(supervisor: SupervisorClient, name: str) -> list[Listener] | None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from forge.embedded.process import nested_mounts
+from forge.embedded.process.surroundings import nested_mounts
 from forge.errors import OperationFailed
 
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from pathlib import Path
 
-from forge.embedded.process import machine_resolver
 from forge.embedded.process.client import SupervisorClient
-from forge.embedded.process.socket_calls import why_unsupported
+from forge.embedded.process.kernel.socket_calls import why_unsupported
+from forge.embedded.process.network import machine_resolver
 from forge.embedded.process.spec import OPT_OUT
 from forge.errors import OperationFailed
 from forge.spec.model import Environment

@@ -16,7 +16,7 @@ from forge.embedded.process.spec import (
     ProcessStatus,
 )
 from forge.errors import OperationFailed, UsageError
-from forge.plan.no_proxy import exemptions
+from forge.plan.network.no_proxy import exemptions
 from forge.plan.resources import NetworkMode, PortBinding, ServiceResource
 from forge.plan.values import EndedRun, Key, Observed, Owner, Phase
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from forge.plan.faults import HOST
-from forge.plan.links import Refusal
+from forge.plan.faults.links import Refusal
+from forge.plan.faults.records import HOST
 
 
 def callers(refusal: Refusal) -> list[str]:

@@ -6,7 +6,7 @@
 A claim is valid while both files exist. Deleting an environment's directory therefore frees its subnet,
 and a new environment there inherits nothing. Labs that use another registry, such as another user's, learn of
 the subnet from a link in a shared folder (subnet_notices.py). While the lab runs, they also see its
-supervisor's reservation (forge/embedded/process/reservation.py).
+supervisor's reservation (forge/embedded/process/network/reservation.py).
 """
 
 from __future__ import annotations

@@ -23,8 +23,8 @@ from forge.host.engine.errors import EngineError
 from forge.host.engine.inline_files import copy_files
 from forge.host.engine.observed import observe_service
 from forge.plan.interfaces.host import CommandSettings
-from forge.plan.one_offs import KIND
 from forge.plan.resources import ServiceResource
+from forge.plan.services.one_offs import KIND
 from forge.plan.values import Key, Observed, Owner
 
 

@@ -14,7 +14,7 @@ from pathlib import PurePosixPath
 from forge.host.engine.client import Engine
 from forge.host.engine.labels import ENVIRONMENT_ID, compose_project, owner_of
 from forge.host.engine.models import ContainerInfo
-from forge.plan.folders import FolderWriter
+from forge.plan.data_safety.folders import FolderWriter
 from forge.spec.compose.project import ProjectIdentity
 
 _PROJECT = "com.docker.compose.project"

@@ -57,7 +57,7 @@ from forge.probes.result import ProbeResult
 from forge.threads import IMPORT_LOCK, in_background
 
 if TYPE_CHECKING:
-    from forge.plan.folders import FolderWriter
+    from forge.plan.data_safety.folders import FolderWriter
     from forge.spec.compose.project import ProjectIdentity
 
 _FRESH_S = 1.0

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from forge.host.engine.client import Engine
 from forge.host.engine.errors import EngineError
-from forge.plan.links import MODULES
+from forge.plan.faults.links import MODULES
 
 PROBE = """
 command -v tc >/dev/null && command -v ip >/dev/null && tc qdisc replace dev lo root pfifo || exit 1

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from forge.host.engine.client import Engine
 from forge.host.system.cpu_waits import is_in_container
-from forge.plan import sockets
+from forge.plan.network import sockets
 from forge.plan.values import Observed
 
 _TABLES = ("net/tcp", "net/tcp6")

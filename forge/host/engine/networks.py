@@ -19,7 +19,7 @@ from forge.host.engine.errors import EngineError
 from forge.host.engine.labels import SPEC_HASH, belongs_to, owner_of, resource_labels
 from forge.host.engine.models import NetworkInfo
 from forge.host.system import host_network
-from forge.plan.kind_config import needs_ipv6
+from forge.plan.clusters.kind_config import needs_ipv6
 from forge.plan.resources import ClusterResource, NetworkResource
 from forge.plan.values import Key, Observed, Owner
 

@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from forge.host.engine.client import Engine
-from forge.plan.no_proxy import exemptions
+from forge.plan.network.no_proxy import exemptions
 from forge.plan.resources import ServiceResource
 
 _VARIABLES = {

@@ -36,8 +36,8 @@ from forge.host.engine.labels import (
     resource_labels,
 )
 from forge.host.engine.models import ContainerInfo
-from forge.plan.data import image_volume_key, is_named_volume
 from forge.plan.resources import Mount, ServiceResource
+from forge.plan.services.volumes import image_volume_key, is_named_volume
 from forge.plan.values import Key, Observed, Owner, Phase
 
 _ANONYMOUS = re.compile(r"[0-9a-f]{64}")

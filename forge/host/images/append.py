@@ -17,7 +17,7 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from forge.host.images.archive import Descriptor, blob_path
-from forge.plan.patch_layer import LayerEntry
+from forge.plan.restarts.patch_layer import LayerEntry
 from forge.spec.images import qualify
 
 

@@ -13,9 +13,15 @@ from forge.host.images.archive import Descriptor, SavedImage
 from forge.host.images.build import build_image
 from forge.host.images.records import ImageRecords
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.live_update import EVERYTHING, ImageHistory, ImageVersion, changed_files, pending_update
-from forge.plan.patch_layer import LayerEntry, NeedsBuild
 from forge.plan.resources import ImageResource
+from forge.plan.restarts.live_update import (
+    EVERYTHING,
+    ImageHistory,
+    ImageVersion,
+    changed_files,
+    pending_update,
+)
+from forge.plan.restarts.patch_layer import LayerEntry, NeedsBuild
 from forge.plan.values import Owner
 
 Save = Callable[[str, str, Progress, Cancel], SavedImage]

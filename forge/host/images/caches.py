@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from forge.errors import OperationFailed, UsageError
 from forge.host.engine import Engine, labels, volumes
 from forge.host.images.node_image import COMMENT
-from forge.plan.data import CACHE_VOLUMES
-from forge.plan.node_images import REPOSITORY
-from forge.plan.registries import cached_host
+from forge.plan.images.node_images import REPOSITORY
+from forge.plan.images.registries import cached_host
+from forge.plan.services.volumes import CACHE_VOLUMES
 
 
 @dataclass(frozen=True, slots=True)

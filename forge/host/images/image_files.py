@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from forge.host import command
 from forge.host.engine import Engine, EngineError, containers, labels
-from forge.plan.patch_layer import ImageFile, parents
+from forge.plan.restarts.patch_layer import ImageFile, parents
 from forge.plan.values import Key, Owner
 
 _MISSING = ("Could not find the file", "No such container:path")

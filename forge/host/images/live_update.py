@@ -16,9 +16,16 @@ from forge.host.images import image_files
 from forge.host.images.append import AppendedImage, append_layer
 from forge.host.images.archive import Descriptor
 from forge.plan.interfaces.files import EXECUTABLE
-from forge.plan.live_update import rules_for, target_of
-from forge.plan.patch_layer import FileChange, ImageFile, LayerEntry, NeedsBuild, layer_entries, with_layer
 from forge.plan.resources import LiveRule
+from forge.plan.restarts.live_update import rules_for, target_of
+from forge.plan.restarts.patch_layer import (
+    FileChange,
+    ImageFile,
+    LayerEntry,
+    NeedsBuild,
+    layer_entries,
+    with_layer,
+)
 from forge.plan.values import Owner
 
 MOST_BYTES = 256 * 2**20

@@ -35,12 +35,12 @@ from forge.host.images.builder import ImageBuilder
 from forge.host.images.kind_nodes import NodeStore
 from forge.host.images.push import push_image
 from forge.host.images.records import ImageRecords
+from forge.plan.images.node_images import tag_for
 from forge.plan.interfaces.clusters import Images
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.live_update import ImageHistory
-from forge.plan.node_images import tag_for
-from forge.plan.patch_layer import LayerEntry, NeedsBuild
 from forge.plan.resources import ClusterResource, Driver, ImageResource, RegistryRoute
+from forge.plan.restarts.live_update import ImageHistory
+from forge.plan.restarts.patch_layer import LayerEntry, NeedsBuild
 from forge.plan.values import Owner
 from forge.spec.images import qualify
 from forge.threads import SharedCalls

@@ -19,8 +19,8 @@ from forge.errors import Interrupted, OperationFailed
 from forge.host.clusters.kind import kind_cli, preflight
 from forge.host.engine import Engine, EngineError, containers, labels
 from forge.host.images import kind_nodes
+from forge.plan.images.node_images import STORE, tag_for, why_not_cached
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.node_images import STORE, tag_for, why_not_cached
 from forge.plan.resources import ClusterResource
 
 COMMENT: Final = "cached node image with "

@@ -14,7 +14,7 @@ from typing import Any
 
 from forge.host import cache_files
 from forge.host.images.archive import Descriptor
-from forge.plan.live_update import ImageHistory, ImageVersion
+from forge.plan.restarts.live_update import ImageHistory, ImageVersion
 
 _NODE_IDS = "node-images.json"
 _LAYERS = "image-layers.json"

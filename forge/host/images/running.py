@@ -16,7 +16,7 @@ from forge.errors import ForgeError
 from forge.host.engine import Engine, EngineError
 from forge.host.images.append import layer_archive
 from forge.plan.interfaces.containers import Container
-from forge.plan.patch_layer import LayerEntry
+from forge.plan.restarts.patch_layer import LayerEntry
 from forge.threads import parallel_map
 
 _WORKERS = 8

@@ -19,11 +19,11 @@ from forge.host.kube.namespace_contents import list_user_objects
 from forge.host.kube.retry import WRITE_BUDGET_S, RetryBudget
 from forge.host.kube.session import METADATA, METADATA_LIST, ApiSession
 from forge.host.kube.watch import ObjectWatch
+from forge.plan.data_safety.ownership import MANAGED
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import ExistingCallback, IntentCallback, LogQuery
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import FIELD_MANAGER, Object, ObjectRef
-from forge.plan.ownership import MANAGED
 from forge.plan.values import Owner
 from forge.threads import parallel_map
 

@@ -11,9 +11,9 @@ from forge.host.kube.apply_order import rank
 from forge.host.kube.discovery import ResourceDiscovery
 from forge.host.kube.retry import WRITE_BUDGET_S, RetryBudget
 from forge.host.kube.session import METADATA, ApiSession
+from forge.plan.data_safety.ownership import is_owned
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object, ObjectRef
-from forge.plan.ownership import is_owned
 from forge.plan.values import Owner
 from forge.threads import parallel_map
 

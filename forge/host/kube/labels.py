@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from forge.plan.data_safety.ownership import ENVIRONMENT, ENVIRONMENT_ID, MANAGED, is_owned, owner_labels
 from forge.plan.objects import Object
-from forge.plan.ownership import ENVIRONMENT, ENVIRONMENT_ID, MANAGED, is_owned, owner_labels
 from forge.plan.values import Owner
 
 

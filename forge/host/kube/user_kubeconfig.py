@@ -21,7 +21,7 @@ import yaml
 from forge import atomic
 from forge.errors import OperationFailed
 from forge.host.kube import kubeconfig
-from forge.plan.kubeconfigs import KubeconfigDocument, is_empty
+from forge.plan.clusters.kubeconfigs import KubeconfigDocument, is_empty
 
 LOCK_S = 10.0
 """How many seconds to wait for a kubeconfig's lock file. kubectl holds it for milliseconds."""

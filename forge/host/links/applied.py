@@ -15,7 +15,7 @@ from pydantic import Field, TypeAdapter, ValidationError
 from forge import atomic
 from forge.errors import OperationFailed
 from forge.host.links import nft, tc
-from forge.plan.faults import HOST
+from forge.plan.faults.records import HOST
 
 T = TypeVar("T")
 

@@ -13,8 +13,8 @@ from forge.host.links.addresses import network_addresses
 from forge.host.links.applied import Applied
 from forge.host.links.containers import ContainerLinks, Member, classes_of
 from forge.host.links.refusals import Containers
+from forge.plan.faults.links import OTHERS, Paths, Topology
 from forge.plan.impairment import CUT, Impairment
-from forge.plan.links import OTHERS, Paths, Topology
 from forge.plan.values import Key
 
 

@@ -19,8 +19,9 @@ from forge.host.links import host_peer, nft, nft_image
 from forge.host.links.addresses import network_addresses, run_of
 from forge.host.links.refusals import Containers
 from forge.host.links.resets import SOCKET_TABLES
-from forge.plan import links, sockets
-from forge.plan.calls import HOST, Call, CallLog, CallSnapshot, Sighting
+from forge.plan.faults import links
+from forge.plan.faults.calls import HOST, Call, CallLog, CallSnapshot, Sighting
+from forge.plan.network import sockets
 from forge.plan.values import Key
 from forge.probes.exemption import PROBE_PORTS
 from forge.threads import in_background, parallel_map

@@ -25,9 +25,9 @@ from forge.host.links.applied import Applied, classes_file
 from forge.host.links.call_watch import ContainerCallWatch
 from forge.host.links.refusals import ContainerRefusals, Containers
 from forge.host.links.watch_lock import watching
-from forge.plan.faults import HOST
+from forge.plan.faults.links import END_KINDS, INBOUND_MODULES, Paths, Refusal, Topology
+from forge.plan.faults.records import HOST
 from forge.plan.interfaces.calls import CallWatch
-from forge.plan.links import END_KINDS, INBOUND_MODULES, Paths, Refusal, Topology
 from forge.plan.values import Key
 
 

@@ -17,9 +17,9 @@ from forge.host.links import host_peer, nft, nft_image
 from forge.host.links.addresses import addresses_on, may_move, network_addresses, run_of
 from forge.host.links.applied import AppliedRefusal, refusals_file
 from forge.host.links.resets import SOCKET_TABLES, Resets, reset_connections
-from forge.plan import sockets
-from forge.plan.faults import HOST
-from forge.plan.links import Refusal
+from forge.plan.faults.links import Refusal
+from forge.plan.faults.records import HOST
+from forge.plan.network import sockets
 from forge.plan.values import Key
 from forge.threads import parallel_map
 

@@ -13,8 +13,8 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Final
 
-from forge.plan import sockets
-from forge.plan.sockets import TcpSocket
+from forge.plan.network import sockets
+from forge.plan.network.sockets import TcpSocket
 
 SOCKET_TABLES: Final = "cat /proc/net/tcp; cat /proc/net/tcp6 2>/dev/null || :"
 """A shell script that prints the TCP sockets of its network namespace."""

@@ -21,9 +21,9 @@ from dataclasses import dataclass, replace
 from itertools import count
 from typing import Final
 
-from forge.plan.faults import HOST
+from forge.plan.faults.links import Paths
+from forge.plan.faults.records import HOST
 from forge.plan.impairment import Impairment
-from forge.plan.links import Paths
 from forge.plan.values import Key
 from forge.probes.exemption import PROBE_PORTS
 

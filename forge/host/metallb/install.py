@@ -15,15 +15,15 @@ from typing import Any
 from forge import kubeyaml
 from forge.errors import Interrupted, OperationFailed
 from forge.host.metallb import keys, manifest_cache, startup
-from forge.plan import metallb
+from forge.plan.clusters import metallb
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import BalancerResource, PinnedFile
 from forge.plan.values import Owner
 from forge.retry import Deadline, poll_until
-from forge.stack.conditions import parse_condition
-from forge.stack.pod_status import ConditionCheck
+from forge.stack.readiness.conditions import parse_condition
+from forge.stack.readiness.pod_status import ConditionCheck
 
 NAMESPACE = metallb.NAMESPACE
 POOL = "forge-pool"

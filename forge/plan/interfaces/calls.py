@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from forge.plan.calls import CallSnapshot
+from forge.plan.faults.calls import CallSnapshot
 
 
 class CallWatch(Protocol):

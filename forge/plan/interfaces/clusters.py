@@ -12,9 +12,7 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.node_control import NodeControl
 from forge.plan.interfaces.pod_network import PodNetwork
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.live_update import ImageHistory
 from forge.plan.objects import ObjectRef
-from forge.plan.patch_layer import LayerEntry
 from forge.plan.resources import (
     BalancerResource,
     ClusterResource,
@@ -23,6 +21,8 @@ from forge.plan.resources import (
     RegistryRoute,
     RoutesResource,
 )
+from forge.plan.restarts.live_update import ImageHistory
+from forge.plan.restarts.patch_layer import LayerEntry
 from forge.plan.values import Key, Observed, Owner, Recorded
 
 NODE_IS_PAUSED: Final = "FG0796"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import NamedTuple, Protocol
 
-from forge.plan.patch_layer import LayerEntry
+from forge.plan.restarts.patch_layer import LayerEntry
 
 
 class Container(NamedTuple):

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Protocol
 
-from forge.plan.ignore import DockerIgnore
+from forge.plan.build_context.ignore import DockerIgnore
 
 ANY_ROOT = "../" * 8
 """A root for `Files.within` that allows any path, for files that spec.root does not confine."""

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Protocol
 from forge.errors import ForgeError
 from forge.plan.interfaces.disks import Disks
 from forge.plan.interfaces.progress import Cancel, Progress
-from forge.plan.listeners import Listener
+from forge.plan.network.listeners import Listener
 from forge.plan.resources import (
     HealthCheck,
     ImageResource,
@@ -21,7 +21,7 @@ from forge.plan.values import Key, Observed, Owner
 from forge.probes.result import ProbeResult
 
 if TYPE_CHECKING:
-    from forge.plan.folders import FolderWriter
+    from forge.plan.data_safety.folders import FolderWriter
     from forge.spec.compose.project import ProjectIdentity
 
 LINES_LOST = "[lines lost: the log was rotated before they were read]"

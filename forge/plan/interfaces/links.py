@@ -6,8 +6,8 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Protocol
 
+from forge.plan.faults.links import Paths, Refusal, Topology
 from forge.plan.interfaces.calls import CallWatch
-from forge.plan.links import Paths, Refusal, Topology
 from forge.plan.values import Key
 
 

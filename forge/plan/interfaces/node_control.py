@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from forge.plan.faults import ContainerRun, FaultMode
+from forge.plan.faults.records import ContainerRun, FaultMode
 
 
 @dataclass(frozen=True, slots=True)

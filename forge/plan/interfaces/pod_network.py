@@ -6,8 +6,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Protocol
 
-from forge.plan.pod_traffic import PodPlace, PodRoute, PodTraffic
-from forge.plan.sockets import TcpSocket
+from forge.plan.faults.pod_traffic import PodPlace, PodRoute, PodTraffic
+from forge.plan.network.sockets import TcpSocket
 
 
 @dataclass(frozen=True, slots=True)

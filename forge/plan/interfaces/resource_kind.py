@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
-from forge.plan.deletion_policy import DeletionPolicy
+from forge.plan.data_safety.deletion_policy import DeletionPolicy
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.clusters import Balancers, Clusters, Images
 from forge.plan.interfaces.containers import Containers

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+from forge.plan.faults.links import MODULES_FIX, NETEM
 from forge.plan.interfaces.host import PortHolder
-from forge.plan.links import MODULES_FIX, NETEM
 from forge.plan.resources import ImageResource, PullPolicy
 from forge.spec.services import Service
 

@@ -7,11 +7,11 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from forge.errors import ForgeError
-from forge.plan.build_inputs import changed_inputs_text
-from forge.plan.faults import Fault
-from forge.plan.lifetimes import EXITED, IF_A_JOB, IF_ONCE, REPEAT_FAILED, starts_again
+from forge.plan.faults.records import Fault
+from forge.plan.images.build_inputs import changed_inputs_text
 from forge.plan.objects import ObjectRef
-from forge.plan.readiness import Cause, Program, Verdict, are_judged, judge, service_state
+from forge.plan.readiness.lifetimes import EXITED, IF_A_JOB, IF_ONCE, REPEAT_FAILED, starts_again
+from forge.plan.readiness.states import Cause, Program, Verdict, are_judged, judge, service_state
 from forge.plan.resources import StepResource
 from forge.plan.values import UNREACHABLE, Desired, Key, Observed, Owner, Phase, Recorded, RecordPhase
 from forge.probes.result import ProbeResult

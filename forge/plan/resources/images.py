@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from forge.plan.resources.fields import HASHED_IF_SET, NOT_HASHED, Secret
 
 if TYPE_CHECKING:
-    from forge.plan.context_copies import ContextCopy
+    from forge.plan.build_context.context_copies import ContextCopy
 
 
 class PullPolicy(StrEnum):

@@ -50,8 +50,8 @@ def _why_unusable(address: str, spec: EnvironmentSpec) -> str:
     subnet = IPv4Network(spec.network.subnet)
     if ip_address(address) not in subnet or ip_address(address) in (subnet[0], subnet[1], subnet[-1]):
         return f"it must lie between {subnet[2]} and {subnet[-2]}"
-    # In a lab with clusters, only the second quarter of the subnet is for services. forge/plan/allocate.py
-    # divides the subnet.
+    # In a lab with clusters, only the second quarter of the subnet is for services.
+    # forge/plan/network/allocate.py divides the subnet.
     _, for_services, _, _ = subnet.subnets(prefixlen_diff=2)
     has_nodes = any(cluster.driver != "existing" for cluster in spec.clusters)
     if has_nodes and ip_address(address) not in for_services:

@@ -6,12 +6,12 @@ from dataclasses import dataclass
 
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import Object, ObjectRef
-from forge.stack.conditions import WaitState, parse_condition
-from forge.stack.custom_resources import is_custom
 from forge.stack.helm.storage import located_objects
-from forge.stack.jobs import outcome
-from forge.stack.pod_status import ConditionCheck
-from forge.stack.readiness import has_pods, readiness
+from forge.stack.readiness.conditions import WaitState, parse_condition
+from forge.stack.readiness.custom_resources import is_custom
+from forge.stack.readiness.jobs import outcome
+from forge.stack.readiness.objects import has_pods, readiness
+from forge.stack.readiness.pod_status import ConditionCheck
 
 _UNFINISHED = ("Running", "Unknown", "Failed")
 """The phases of a hook that helm has started, and has not recorded as successful."""

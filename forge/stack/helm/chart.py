@@ -12,7 +12,7 @@ from forge.errors import OperationFailed
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import Chart, HelmRelease
-from forge.stack.commands import command_failed, kube_contexts
+from forge.stack.exec.commands import command_failed, kube_contexts
 from forge.stack.helm.chart_build import build, needs_build
 from forge.stack.helm.local_chart import LocalChart, read_chart
 from forge.stack.helm.storage import split_crds

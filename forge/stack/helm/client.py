@@ -14,10 +14,10 @@ from forge.plan.interfaces.progress import Cancel
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import HelmRelease, Object
-from forge.stack.commands import command_failed
+from forge.stack.exec.commands import command_failed
 from forge.stack.helm.handover import ReleaseObjects
 from forge.stack.helm.storage import record_ref, release_objects, with_status
-from forge.stack.other_labs import other_lab
+from forge.stack.objects.other_labs import other_lab
 
 
 @dataclass(frozen=True, slots=True)

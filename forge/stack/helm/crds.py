@@ -9,18 +9,18 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from forge.errors import OperationFailed
+from forge.plan.data_safety.ownership import CRD_OF, annotation, is_owned
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.objects import HelmRelease, Object, ObjectRef
-from forge.plan.ownership import CRD_OF, annotation, is_owned
 from forge.plan.values import Owner
-from forge.stack.cluster_view import ClusterView
-from forge.stack.conditions import WaitState
-from forge.stack.field_sets import owned_fields
-from forge.stack.handover import HELM_MANAGER, release_of, with_metadata, without_forge_marks
-from forge.stack.ignored_fields import without_ceded_fields
-from forge.stack.other_labs import lab_of, other_lab, revisions, taken
+from forge.stack.objects.cluster_view import ClusterView
+from forge.stack.objects.field_sets import owned_fields
+from forge.stack.objects.handover import HELM_MANAGER, release_of, with_metadata, without_forge_marks
+from forge.stack.objects.ignored_fields import without_ceded_fields
+from forge.stack.objects.other_labs import lab_of, other_lab, revisions, taken
 from forge.stack.polling import poll
-from forge.stack.readiness import readiness
+from forge.stack.readiness.conditions import WaitState
+from forge.stack.readiness.objects import readiness
 from forge.stack.step import StepType
 from forge.stack.task import StepTask
 

@@ -12,8 +12,8 @@ from collections.abc import Collection
 from forge.errors import OperationFailed
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import HelmRelease, Object, ObjectRef
-from forge.stack.handover import HELM_MANAGER, helm_marks, with_metadata
-from forge.stack.ignored_fields import without_ceded_fields
+from forge.stack.objects.handover import HELM_MANAGER, helm_marks, with_metadata
+from forge.stack.objects.ignored_fields import without_ceded_fields
 
 
 def is_patched(live: Object) -> bool:

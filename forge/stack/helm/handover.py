@@ -7,19 +7,19 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from forge.plan.data_safety.ownership import annotation, is_owned
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyIntent
 from forge.plan.objects import HelmRelease, Object, ObjectRef
-from forge.plan.ownership import annotation, is_owned
 from forge.plan.resources import StepResource
 from forge.plan.values import Owner
-from forge.stack.cluster_view import ClusterView
-from forge.stack.handover import HELM_MANAGER, has_forge_fields, release_of, to_forge, to_helm
 from forge.stack.helm.fields import reapply
 from forge.stack.helm.storage import decode, release_objects, without_objects
-from forge.stack.inventory import identities
-from forge.stack.other_labs import lab_of_release, revisions
-from forge.stack.string_data import data_claim, with_data_only
+from forge.stack.objects.cluster_view import ClusterView
+from forge.stack.objects.handover import HELM_MANAGER, has_forge_fields, release_of, to_forge, to_helm
+from forge.stack.objects.inventory import identities
+from forge.stack.objects.other_labs import lab_of_release, revisions
+from forge.stack.objects.string_data import data_claim, with_data_only
 from forge.stack.task import StepTask
 
 

@@ -11,13 +11,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from forge import delete
 from forge.errors import OperationFailed
+from forge.plan.data_safety.losses import holds_data
+from forge.plan.data_safety.ownership import annotation
 from forge.plan.interfaces.kube import Kube
-from forge.plan.losses import holds_data
 from forge.plan.objects import HelmRelease, Object, ObjectRef
-from forge.plan.ownership import annotation
 from forge.stack.helm.history import hook_objects, ordinary_objects, record_of
-from forge.stack.other_labs import revisions
-from forge.stack.string_data import with_data_only
+from forge.stack.objects.other_labs import revisions
+from forge.stack.objects.string_data import with_data_only
 from forge.stack.task import StepTask
 
 _CLAIM = "PersistentVolumeClaim"

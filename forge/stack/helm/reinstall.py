@@ -15,21 +15,21 @@ import json
 from collections.abc import Sequence
 
 from forge import delete
+from forge.plan.data_safety.losses import holds_data
+from forge.plan.data_safety.ownership import annotation
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.tools import CommandResult
-from forge.plan.losses import holds_data
 from forge.plan.objects import HelmRelease, Object, ObjectRef
-from forge.plan.ownership import annotation
-from forge.stack.conditions import WaitState
-from forge.stack.handover import release_of
 from forge.stack.helm.awaited import check_hook
 from forge.stack.helm.fields import reapply
 from forge.stack.helm.history import failed_attempts, ordinary_objects, pending_install_hooks, record_of
 from forge.stack.helm.kept_data import is_secret, live_hooks, storage_of
 from forge.stack.helm.storage import located_objects
-from forge.stack.jobs import outcome
-from forge.stack.other_labs import revisions
-from forge.stack.string_data import with_data_only
+from forge.stack.objects.handover import release_of
+from forge.stack.objects.other_labs import revisions
+from forge.stack.objects.string_data import with_data_only
+from forge.stack.readiness.conditions import WaitState
+from forge.stack.readiness.jobs import outcome
 from forge.stack.task import StepTask
 
 DRY_RUN = ("--dry-run=server", "--output=json")

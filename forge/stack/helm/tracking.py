@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
+from forge.plan.data_safety.ownership import is_owned
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import HelmRelease, Object, ObjectRef
-from forge.plan.ownership import is_owned
-from forge.stack.drift import foreign_ref, in_parallel, tracked_ref
-from forge.stack.handover import has_forge_fields, without_forge_marks
 from forge.stack.helm.fields import reapply
 from forge.stack.helm.storage import located_objects, record_ref
-from forge.stack.string_data import with_data_only
+from forge.stack.objects.drift import foreign_ref, in_parallel, tracked_ref
+from forge.stack.objects.handover import has_forge_fields, without_forge_marks
+from forge.stack.objects.string_data import with_data_only
 from forge.stack.task import StepTask
 
 

@@ -8,11 +8,11 @@ from functools import partial
 
 from forge import delete
 from forge.errors import OperationFailed
+from forge.plan.data_safety.ownership import ENVIRONMENT, ENVIRONMENT_ID
 from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import HelmRelease, Object, ObjectRef
-from forge.plan.ownership import ENVIRONMENT, ENVIRONMENT_ID
 from forge.plan.reports.run import VERBOSE_ONLY
-from forge.stack.commands import command_failed, kube_contexts
+from forge.stack.exec.commands import command_failed, kube_contexts
 from forge.stack.helm import kept_data, reinstall
 from forge.stack.helm.chart import ChartOptions, chart_arguments, render
 from forge.stack.helm.client import HelmClient
@@ -26,9 +26,9 @@ from forge.stack.helm.webhooks import (
     is_webhook_down,
     outlast_webhooks,
 )
-from forge.stack.inventory import identities
-from forge.stack.other_labs import revisions
-from forge.stack.string_data import without_quoted_secrets
+from forge.stack.objects.inventory import identities
+from forge.stack.objects.other_labs import revisions
+from forge.stack.objects.string_data import without_quoted_secrets
 from forge.stack.task import StepTask
 
 _INSTALL = ("helm", "install", "--replace")

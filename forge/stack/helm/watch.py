@@ -18,10 +18,10 @@ from forge.stack.helm import awaited
 from forge.stack.helm.awaited import Unready
 from forge.stack.helm.pulls import FailedPull, PullHistory
 from forge.stack.helm.storage import decode
-from forge.stack.other_labs import revisions
-from forge.stack.pod_status import diagnostics
+from forge.stack.objects.other_labs import revisions
+from forge.stack.readiness.pod_status import diagnostics
+from forge.stack.readiness.unblock import RolloutUnblocker
 from forge.stack.task import StepTask
-from forge.stack.unblock import RolloutUnblocker
 from forge.threads import repeating
 
 _INTERVAL_S = 1.0

@@ -14,8 +14,8 @@ from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import Object
 from forge.retry import Deadline, poll_until
-from forge.stack.handover import HELM_MANAGER
 from forge.stack.helm.client import HelmClient
+from forge.stack.objects.handover import HELM_MANAGER
 from forge.stack.task import StepTask
 
 WEBHOOK_DOWN = "failed calling webhook"

@@ -18,9 +18,9 @@ from forge.spec.problems import Problem
 from forge.spec.redaction.values import MASK
 from forge.spec.source import Source
 from forge.spec.step_checks import dotted_key
-from forge.stack.conditions import WaitState
 from forge.stack.inputs import StepInput
 from forge.stack.polling import WaitingStep, poll
+from forge.stack.readiness.conditions import WaitState
 from forge.stack.step import ObjectLookup
 from forge.stack.task import StepResult, StepTask
 from forge.threads import IMPORT_LOCK

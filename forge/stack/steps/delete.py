@@ -14,7 +14,7 @@ from forge.spec.fields import Label, NonBlank, RelativePath, field_error
 from forge.stack.directories import list_manifests
 from forge.stack.inputs import Manifests, StepInput
 from forge.stack.manifests import read
-from forge.stack.other_labs import other_lab, taken
+from forge.stack.objects.other_labs import other_lab, taken
 from forge.stack.step import ObjectLookup, StepSources
 from forge.stack.task import RunnableStep, StepResult, StepTask
 

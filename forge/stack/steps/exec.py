@@ -34,13 +34,13 @@ from forge.spec.redaction.logs import LogRedactor
 from forge.spec.redaction.values import MASK
 from forge.spec.source import Source
 from forge.spec.step_checks import dotted_key, undeclared_secrets
-from forge.stack.commands import command_failed, first_captures
+from forge.stack.exec.commands import command_failed, first_captures
+from forge.stack.exec.invocation import Invocation, NodeChoice
+from forge.stack.exec.undo import Undo, effect_of, run_undos
 from forge.stack.inputs import File, GeneratedSecret, StepInput, digest, is_local
-from forge.stack.invocation import Invocation, NodeChoice
 from forge.stack.step import StepSources
 from forge.stack.task import RunnableStep, StepResult, StepTask
 from forge.stack.template import Scope
-from forge.stack.undo import Undo, effect_of, run_undos
 
 if TYPE_CHECKING:
     from forge.spec.model import Environment

@@ -17,9 +17,9 @@ from forge.plan.interfaces.kube import FORBIDDEN, read_namespace
 from forge.plan.interfaces.resource_kind import ApplyIntent
 from forge.plan.objects import Chart, HelmRelease, Object, ObjectRef, StepOutput
 from forge.spec.fields import Flag, Label, NonBlank, RelativePath, Text, field_error
-from forge.stack.commands import kube_contexts
 from forge.stack.directories import list_files
 from forge.stack.embedded_limits import unserved_kinds
+from forge.stack.exec.commands import kube_contexts
 from forge.stack.helm import kept_data
 from forge.stack.helm.chart import ChartOptions, local_chart, render
 from forge.stack.helm.chart_build import may_have_crds, needs_download
@@ -30,10 +30,10 @@ from forge.stack.helm.history import is_undeployed
 from forge.stack.helm.tracking import track_foreign, track_own
 from forge.stack.helm.upgrade import check_dropped_data, upgrade
 from forge.stack.helm.watch import ReleaseWatch
-from forge.stack.ignored_fields import DriftCheckedStep
 from forge.stack.inputs import File, StepInput, digest, is_local
 from forge.stack.namespaces import DefaultNamespaces
-from forge.stack.other_labs import other_lab, revisions, taken
+from forge.stack.objects.ignored_fields import DriftCheckedStep
+from forge.stack.objects.other_labs import other_lab, revisions, taken
 from forge.stack.recreate import delete_for_recreation
 from forge.stack.step import StepSources
 from forge.stack.task import RunnableStep, StepResult, StepTask

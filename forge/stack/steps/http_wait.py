@@ -10,9 +10,9 @@ from pydantic import Field
 from forge.durations import seconds
 from forge.errors import Unhealthy
 from forge.spec.fields import Duration, Integer, NonBlank, RelativePath, Text
-from forge.stack.conditions import WaitState
 from forge.stack.inputs import File, StepInput
 from forge.stack.polling import WaitingStep, poll
+from forge.stack.readiness.conditions import WaitState
 from forge.stack.task import StepResult, StepTask
 
 

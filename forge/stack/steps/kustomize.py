@@ -12,11 +12,11 @@ from pydantic import Field
 from forge.plan.interfaces.files import ANY_ROOT, Files
 from forge.spec.fields import RelativePath
 from forge.stack.apply import ManifestFilesStep
-from forge.stack.commands import command_failed
 from forge.stack.directories import list_files
+from forge.stack.exec.commands import command_failed
 from forge.stack.inputs import StepInput
-from forge.stack.kustomized import build_kustomized
 from forge.stack.manifests import KUSTOMIZATION_FILES
+from forge.stack.objects.kustomized import build_kustomized
 from forge.stack.step import StepSources
 from forge.stack.template import Scope
 

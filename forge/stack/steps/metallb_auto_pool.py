@@ -8,7 +8,7 @@ from typing import Literal, final
 from pydantic import Field
 
 from forge.errors import OperationFailed
-from forge.plan import metallb
+from forge.plan.clusters import metallb
 from forge.plan.interfaces.files import Files
 from forge.plan.objects import ObjectRef
 from forge.retry import retry

@@ -12,13 +12,13 @@ from pydantic import Field, model_validator
 from forge.errors import OperationFailed, Unhealthy
 from forge.plan.objects import Object
 from forge.spec.fields import Duration, Label, NonBlank, field_error
-from forge.stack.conditions import InvalidCondition, WaitState, parse_condition
-from forge.stack.custom_resources import is_custom
-from forge.stack.deleted_jobs import LookupWithDeletedJobs, names_jobs
 from forge.stack.inputs import StepInput
-from forge.stack.jobs import has_finished
-from forge.stack.pod_status import ConditionCheck
 from forge.stack.polling import WaitingStep, poll
+from forge.stack.readiness.conditions import InvalidCondition, WaitState, parse_condition
+from forge.stack.readiness.custom_resources import is_custom
+from forge.stack.readiness.deleted_jobs import LookupWithDeletedJobs, names_jobs
+from forge.stack.readiness.jobs import has_finished
+from forge.stack.readiness.pod_status import ConditionCheck
 from forge.stack.step import ObjectLookup
 from forge.stack.task import StepResult, StepTask
 

@@ -3,7 +3,7 @@
 import sqlite3
 from contextlib import nullcontext
 
-from edge.money import schema
+from edge.money.storage import schema
 
 
 class MemoryConnection:

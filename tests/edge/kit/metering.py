@@ -5,8 +5,8 @@ from functools import cache
 
 from edge.config.spending import Spending
 from edge.filters.metering.meter import TokenMeter
-from edge.money.price_list import PriceList, find_prices
-from edge.money.tariffs import Payee, Tariff
+from edge.money.prices.price_list import PriceList, find_prices
+from edge.money.prices.tariffs import Payee, Tariff
 from edge.wire.faults import End, RemoteFault
 from tests.edge.kit import exchanges
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from edge.routing.affinity import AffinitySecret
-from edge.routing.bindings import BindingLimits, SessionBindings
 from edge.routing.placement import Placement, PlacementRules, Session, place
 from edge.routing.select import RouteQuery
+from edge.routing.sessions.affinity import AffinitySecret
+from edge.routing.sessions.bindings import BindingLimits, SessionBindings
 from edge.routing.snapshot import Snapshot, index
 from grid.contract.digest import stable_id
 from grid.contract.overlay import Admission, Candidate, Format, Overlay, Tier

@@ -2,8 +2,8 @@
 
 from edge.filters.usage.filter import Usage
 from edge.money.liveness_lock import LivenessLock
+from edge.money.storage.usage_file import totals_in
 from edge.money.transaction import commit
-from edge.money.usage_file import totals_in
 from tests.edge.kit.calls import CHAT, Call, chain_of
 from tests.edge.kit.filter_bench import FilterHarness
 from tests.edge.kit.metering import WALL

@@ -5,11 +5,11 @@ from contextlib import closing
 
 import pytest
 
-from edge.money import schema
 from edge.money.bill import involves_other_gateways, last_prefix, read_bill
-from edge.money.charges import Basis, Charge, ChargeKey, Entries, book
 from edge.money.shares import ESTIMATED, UNPRICED_REQUESTS, Item, Share, ShareTable, Sharing
-from edge.money.usage_file import Amounts, UsageKey
+from edge.money.storage import schema
+from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries, book
+from edge.money.storage.usage_file import Amounts, UsageKey
 
 DECEMBER, FIRST, SECOND, FEBRUARY = "2026-12-31", "2027-01-01", "2027-01-02", "2027-02-01"
 

@@ -9,15 +9,15 @@ from edge.config.spending import Spending
 from edge.money import breakdowns, reservations
 from edge.money.books import upstream_costs
 from edge.money.caps import Admission, Claim, Reservation
-from edge.money.charges import Basis, Charge, ChargeKey, Entries, book
 from edge.money.file_totals import daily_totals
 from edge.money.liveness_lock import LivenessLock
-from edge.money.price_list import PriceList
-from edge.money.schema import CORRECTION
+from edge.money.prices.price_list import PriceList
+from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Payer, Tariff
 from edge.money.shares import Breakdown, Sharing
-from edge.money.tariffs import ANY_EXTERNAL, Payee, Payer, Tariff
+from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries, book
+from edge.money.storage.schema import CORRECTION
+from edge.money.storage.usage_file import Amounts, UsageKey, add_rows, totals_in
 from edge.money.transaction import Batch, commit, commit_past_month
-from edge.money.usage_file import Amounts, UsageKey, add_rows, totals_in
 
 DAY = "2027-01-31"
 PAYEE = Payee("m", "api")

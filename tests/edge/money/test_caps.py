@@ -8,10 +8,10 @@ import pytest
 from edge.config.spending import Caps, Spending
 from edge.money import periods
 from edge.money.caps import Claim, Reservation, Spend, decide, reached_caps, settled, spend_by_scope
-from edge.money.charges import Basis, Charge, ChargeKey, Entries
-from edge.money.price_list import PriceList
-from edge.money.tariffs import UNPRICED, Payee, Payer, Tariff, TenantBudgets
-from edge.money.usage_file import Amounts, UsageKey
+from edge.money.prices.price_list import PriceList
+from edge.money.prices.tariffs import UNPRICED, Payee, Payer, Tariff, TenantBudgets
+from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries
+from edge.money.storage.usage_file import Amounts, UsageKey
 
 YESTERDAY, TODAY, TOMORROW = "2027-01-14", "2027-01-15", "2027-01-16"
 API = Payee("chat", "api")

@@ -4,10 +4,9 @@ import pytest
 from pydantic import TypeAdapter, ValidationError
 
 from edge.money.caps import Reservation
-from edge.money.charges import Basis, Charge, ChargeKey, Entries, book
 from edge.money.copies import check_earlier_spend, withdraw_copy
 from edge.money.month_totals import EARLIER, MonthTotals
-from edge.money.schema import CORRECTION, UNNAMED
+from edge.money.prices.tariffs import UNPRICED, Payee, Payer
 from edge.money.shares import (
     NO_STORE,
     Breakdown,
@@ -18,8 +17,9 @@ from edge.money.shares import (
     item_of,
     paid_through,
 )
-from edge.money.tariffs import UNPRICED, Payee, Payer
-from edge.money.usage_file import UsageKey
+from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries, book
+from edge.money.storage.schema import CORRECTION, UNNAMED
+from edge.money.storage.usage_file import UsageKey
 
 MONTH = "2027-01"
 DAYS = YESTERDAY, TODAY, TOMORROW = "2027-01-14", "2027-01-15", "2027-01-16"

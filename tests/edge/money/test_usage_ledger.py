@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from edge.money.token_usage import UsageReader
+from edge.money.tokens.token_usage import UsageReader
 from edge.money.usage_ledger import MAX_MODELS, MAX_ROWS, UsageLedger
 
 ONE = [1, 2, 3, 0, 0, 0, 0]

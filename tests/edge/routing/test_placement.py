@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.routing.affinity import AffinitySecret
-from edge.routing.binding_rate import BindingRate
-from edge.routing.bindings import BindingLimits, BindingOutcome
 from edge.routing.decision import Reason
 from edge.routing.placement import PlacementRules
+from edge.routing.sessions.affinity import AffinitySecret
+from edge.routing.sessions.binding_rate import BindingRate
+from edge.routing.sessions.bindings import BindingLimits, BindingOutcome
 from grid.contract.overlay import Admission, Candidate, Tier
 from tests.edge.kit.routing import MODEL, SECRET, Edge, candidate, snapshot
 

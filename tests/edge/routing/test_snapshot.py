@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from edge.routing.affinity import lp
+from edge.routing.sessions.affinity import lp
 from edge.routing.snapshot import index
 from grid.contract.overlay import Candidate, Tier
 from tests.edge.kit.routing import KIND, MODEL, Everywhere, candidate, overlay, snapshot

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from edge.money.usage_file import Amounts, UsageKey, read_totals
+from edge.money.storage.usage_file import Amounts, UsageKey, read_totals
 from edge.server.usage_saver import UsageSaver
 from edge.telemetry.metrics import EdgeMetrics
 from tests.edge.kit.in_process_gateway import built, write

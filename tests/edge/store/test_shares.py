@@ -5,12 +5,12 @@ from contextlib import closing
 
 import pytest
 
-from edge.money.charges import Basis, Charge, ChargeKey, Entries
 from edge.money.liveness_lock import LivenessLock
+from edge.money.prices.tariffs import Payee
 from edge.money.shares import Sharing
-from edge.money.tariffs import Payee
+from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries
+from edge.money.storage.usage_file import UsageKey
 from edge.money.transaction import Batch, commit
-from edge.money.usage_file import UsageKey
 
 TODAY = "2027-01-02"
 

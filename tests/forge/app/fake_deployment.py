@@ -9,7 +9,7 @@ from pathlib import Path
 from forge.app.faults.kind import RestoreContext
 from forge.app.faults.kinds import KINDS
 from forge.plan.facts import RuntimeFacts
-from forge.plan.faults import Fault, FaultMode
+from forge.plan.faults.records import Fault, FaultMode
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import Object

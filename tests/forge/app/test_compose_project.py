@@ -9,7 +9,7 @@ from forge.app.lab import LabOptions, find
 from forge.app.retention import Retention
 from forge.cli.main import run
 from forge.errors import UsageError
-from forge.plan.compose_project import require_declared_owners
+from forge.plan.compose.compose_project import require_declared_owners
 from forge.plan.values import Key
 from tests.forge.kit.fake_lab import HEAD, FakeLab
 

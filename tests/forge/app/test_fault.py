@@ -10,7 +10,7 @@ from forge.app.faults import inject as use_case
 from forge.app.journal import Journal
 from forge.app.status import status
 from forge.errors import UsageError
-from forge.plan.faults import Fault, FaultMode
+from forge.plan.faults.records import Fault, FaultMode
 from forge.plan.objects import ObjectRef
 from forge.plan.values import Key, Observed, Owner, Phase, Recorded, RecordPhase
 from forge.state.model import State

@@ -9,7 +9,7 @@ import pytest
 
 import forge
 from forge.app.faults.kinds import KINDS
-from forge.plan.faults import FaultMode
+from forge.plan.faults.records import FaultMode
 from tests.forge.kit.sweeps import embedded_lab, service
 from tests.kit.guides import ROOT, blocks
 
@@ -43,7 +43,7 @@ def test_the_documented_fault_works_in_a_copy_of_forge(tmp_path):
     (copy / "app/faults/kinds/throttle.py").write_text(module)
     imported, listed = registration.splitlines()
     for file, before, added in (
-        ("plan/faults.py", '    STOP = "stop"\n', f"    {name}"),
+        ("plan/faults/records.py", '    STOP = "stop"\n', f"    {name}"),
         ("app/faults/kinds/__init__.py", "from forge.plan", f"{imported}\n"),
         ("app/faults/kinds/__init__.py", "    Stop(),", listed),
     ):

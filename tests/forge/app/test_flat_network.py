@@ -13,7 +13,7 @@ from forge.app.faults import inject as fault
 from forge.app.lab import LabOptions, find
 from forge.app.up import plan
 from forge.errors import UsageError
-from forge.plan.faults import FaultMode
+from forge.plan.faults.records import FaultMode
 from forge.stack.corefile import flat_zones, with_flat_zones, with_forward_zone
 from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import Machine

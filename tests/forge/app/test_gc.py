@@ -8,8 +8,8 @@ from forge.app import environments
 from forge.host import leftovers
 from forge.host.clusters.kind import nodes
 from forge.host.engine.labels import DATA_IN, MANAGED, PART_OF, resource_labels
-from forge.plan.data import image_volume_key
 from forge.plan.reports.environments import EnvironmentStatus, EnvironmentSummary
+from forge.plan.services.volumes import image_volume_key
 from forge.plan.values import Key, Owner
 from forge.state import registry
 from tests.forge.kit.plans import ME

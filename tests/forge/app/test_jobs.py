@@ -9,7 +9,7 @@ from forge.app.live_services import services_to_remove
 from forge.app.status import status
 from forge.errors import ForgeError
 from forge.host.system.cpu_waits import cpu_wait_s
-from forge.plan.crashes import ServiceRun, crashes, unexplained_exits
+from forge.plan.readiness.crashes import ServiceRun, crashes, unexplained_exits
 from forge.render.plan import counts
 from forge.render.status import status_lines
 from forge.render.style import Style

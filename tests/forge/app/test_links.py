@@ -16,7 +16,7 @@ from forge.app.faults.network import TrafficOptions
 from forge.app.status import status
 from forge.app.up import up as run_up
 from forge.errors import ForgeError, OperationFailed
-from forge.plan.faults import Direction, FaultMode
+from forge.plan.faults.records import Direction, FaultMode
 from forge.plan.values import Key
 from forge.render.status import status_lines
 from forge.render.style import Style

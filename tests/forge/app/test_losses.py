@@ -10,7 +10,7 @@ from forge.app import stop as pause
 from forge.app import up as up_case
 from forge.app.faults import inject as fault
 from forge.errors import UsageError
-from forge.plan.faults import FaultMode
+from forge.plan.faults.records import FaultMode
 from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import Machine
 

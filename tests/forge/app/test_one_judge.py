@@ -12,8 +12,8 @@ from forge.app.monitor.operands import other_verdicts
 from forge.app.readiness import waits
 from forge.app.readiness.single_look import Look
 from forge.app.status import status
-from forge.plan.patience import Decision, Expectation
-from forge.plan.readiness import Cause, ContainerState, Program, Verdict
+from forge.plan.readiness.patience import Decision, Expectation
+from forge.plan.readiness.states import Cause, ContainerState, Program, Verdict
 from forge.plan.values import EndedRun, Key, Phase
 from tests.forge.kit import operands
 from tests.forge.kit.fake_adapters import FakeClusterLab

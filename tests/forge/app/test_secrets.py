@@ -10,7 +10,7 @@ from forge.app.secrets import add_cluster_secrets, add_service_values, all_secre
 from forge.errors import ForgeError
 from forge.plan.values import Owner
 from forge.spec.redaction.origins import KnownValues
-from forge.stack.service_env import secret_path
+from forge.stack.order.service_env import secret_path
 from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import Machine
 from tests.forge.kit.fake_kube_api import kube_with, manifest

@@ -8,7 +8,7 @@ from forge.app.environments import environments
 from forge.app.faults import inject as fault
 from forge.app.status import status
 from forge.errors import Interrupted, OperationFailed, UsageError
-from forge.plan.faults import FaultMode
+from forge.plan.faults.records import FaultMode
 from tests.forge.kit.fake_adapters import FakeClusterLab
 from tests.forge.kit.fake_host import Machine
 from tests.forge.kit.fake_lab import HEAD

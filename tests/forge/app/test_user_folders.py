@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from forge.errors import UsageError
-from forge.plan.folders import FolderWriter
+from forge.plan.data_safety.folders import FolderWriter
 from forge.plan.values import Owner
 from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_lab import FakeLab, file

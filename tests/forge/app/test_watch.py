@@ -7,7 +7,7 @@ import pytest
 from forge.app.watch import LabWatcher
 from forge.errors import UsageError
 from forge.host.files import LabFiles
-from forge.plan.ignore import DockerIgnore
+from forge.plan.build_context.ignore import DockerIgnore
 from forge.stack.directories import list_files
 from tests.forge.kit.fake_lab import HEAD, FakeLab, file
 

@@ -10,10 +10,10 @@ import pytest
 
 from forge.app.faults import workloads as faults
 from forge.errors import Interrupted, OperationFailed, Unhealthy
-from forge.plan.faults import FaultMode
+from forge.plan.faults.records import FaultMode
 from forge.plan.objects import Object
 from forge.plan.resources import Driver
-from forge.stack.workloads import pod_selector
+from forge.stack.pods.workload_fields import pod_selector
 from tests.forge.app.fake_deployment import SIM, Place
 
 

@@ -15,7 +15,7 @@ from forge.cli.command_table import CommandTable
 from forge.cli.main import run
 from forge.errors import UsageError
 from forge.plan.attachment import Attachment, ProjectContainer, address_changes, merged_containers
-from forge.plan.faults import ContainerRun, Fault, FaultMode
+from forge.plan.faults.records import ContainerRun, Fault, FaultMode
 from forge.plan.interfaces.host import Host
 from forge.plan.resources import PortBinding
 from forge.state import attachments

@@ -10,7 +10,7 @@ from forge.api.call_watch import watch_calls
 from forge.errors import OperationFailed
 from forge.host.engine.kernel import run_as_admin
 from forge.host.links import nft_image
-from forge.plan.calls import Call
+from forge.plan.faults.calls import Call
 from tests.forge.attach.test_compose_project import GET, Project
 from tests.forge.kit.compose import BOX, box_image, compose_environ, write_files
 from tests.kit.docker_engine import new_name

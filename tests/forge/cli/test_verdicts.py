@@ -14,7 +14,7 @@ from forge.cli.options import GlobalFlags
 from forge.cli.runner import run_plan
 from forge.cli.signals import SignalCancel
 from forge.errors import OperationFailed, Unhealthy, UsageError
-from forge.plan.faults import Fault, FaultMode
+from forge.plan.faults.records import Fault, FaultMode
 from forge.plan.reports.run import RunOutcome
 from forge.plan.reports.status import HealthReport, LabStatus, resource_status
 from forge.plan.values import Phase, Plan

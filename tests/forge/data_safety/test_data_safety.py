@@ -264,6 +264,6 @@ class UngatedForge(ForkedForge):
 
 
 def _let_every_command_delete():
-    from forge.plan.deletion_policy import DeletionPolicy
+    from forge.plan.data_safety.deletion_policy import DeletionPolicy
 
     DeletionPolicy.may_lose_data = True

@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from forge.embedded.process import record
 from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.lifecycle import record
 from forge.embedded.process.spec import ProcessPhase, ProcessSpec
 from tests.forge.kit.embedded_cluster import definition, running, until
 from tests.kit import release

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from forge.embedded.process import procfs
+from forge.embedded.process.kernel import procfs
 from forge.errors import OperationFailed
 from forge.host import command
 from tests.forge.kit.desktop import without_linux_calls

@@ -125,7 +125,7 @@ def test_removing_leaves_no_empty_folders_of_the_state(files: LabFiles, folder: 
 _LIST_AS_A_USER = """
 import os, pathlib, sys
 from forge.host.files import LabFiles
-from forge.plan.ignore import DockerIgnore
+from forge.plan.build_context.ignore import DockerIgnore
 if os.getuid() == 0:
     os.setresuid(1, 1, 1)
 folder = pathlib.Path(sys.argv[1])

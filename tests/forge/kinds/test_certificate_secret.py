@@ -10,11 +10,11 @@ import pytest
 
 from forge.errors import NotOurs, OperationFailed
 from forge.kinds import certificate_secret
+from forge.plan.data_safety.ownership import ENVIRONMENT_ID
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.key_material import KeyMaterial
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext, ApplyResult
-from forge.plan.ownership import ENVIRONMENT_ID
 from forge.plan.resources import AuthorityResource, LeafResource, LeafSecretResource
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Verb
 from tests.forge.kit.fake_host import FakeHost, Machine

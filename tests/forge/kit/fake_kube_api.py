@@ -20,10 +20,10 @@ from forge.host.kube import errors
 from forge.host.kube.api_resources import BUILTIN, CRD, ApiResource, ResourceIndex, split
 from forge.host.kube.labels import label_for_apply
 from forge.host.kube.namespace_contents import is_default_or_terminating
+from forge.plan.data_safety.ownership import is_owned
 from forge.plan.interfaces.kube import IntentCallback
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
-from forge.plan.ownership import is_owned
 from forge.plan.values import Owner
 
 Id = tuple[str, str, str, str]

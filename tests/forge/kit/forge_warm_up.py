@@ -41,7 +41,7 @@ _LAZY_IMPORTS = (
     "forge.host.metallb.install",
     "forge.host.pki.authorities",
     "forge.jsonpath",
-    "forge.plan.build_file",
+    "forge.plan.build_context.build_file",
     "forge.probes.network",
     "forge.render.faults",
     "forge.render.status",

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from forge.embedded.process import procfs
+from forge.embedded.process.kernel import procfs
 from forge.embedded.process.spec import Backoff, ProcessSpec
 
 DEADLINE_S = 60.0

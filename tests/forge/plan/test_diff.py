@@ -10,11 +10,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from forge.errors import NotOurs, UsageError
-from forge.plan.data import CACHE_VOLUMES, volume_location
 from forge.plan.diff import diff, removal
-from forge.plan.lifetimes import EXITED
 from forge.plan.order import order
-from forge.plan.restarts import RestartTrigger
+from forge.plan.readiness.lifetimes import EXITED
+from forge.plan.restarts.planning import RestartTrigger
+from forge.plan.services.volumes import CACHE_VOLUMES, volume_location
 from forge.plan.values import Change, Desired, Key, Observed, Owner, Phase, Plan, Recorded, RecordPhase, Verb
 from tests.forge.kit.plans import ME, NET, OTHER, live, network, plan_text, record, service, svc
 

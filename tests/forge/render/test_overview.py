@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from forge.plan.objects import HelmRelease, ObjectRef
-from forge.plan.readiness import Cause, Verdict
+from forge.plan.readiness.states import Cause, Verdict
 from forge.plan.reports.status import (
     Health,
     LabStatus,

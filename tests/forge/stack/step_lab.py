@@ -12,7 +12,7 @@ from forge.errors import OperationFailed
 from forge.host.clusters.job_history import StoredJobHistory
 from forge.host.files import LabFiles
 from forge.host.tools.adapter import LabTools
-from forge.plan.deletion_policy import DOWN, DeletionPolicy
+from forge.plan.data_safety.deletion_policy import DOWN, DeletionPolicy
 from forge.plan.facts import RuntimeFacts
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.kube import Kube
@@ -22,8 +22,8 @@ from forge.plan.resources import Driver, SecretResource
 from forge.plan.values import Allocation, Change, Desired, Key, Observed, Owner, Phase, Verb
 from forge.spec.load import load_text
 from forge.spec.model import Environment
-from forge.stack import kind
-from forge.stack.flatten import flatten
+from forge.stack import step_kind as kind
+from forge.stack.order.flatten import flatten
 from tests.forge.kit.embedded_cluster import EmbeddedCluster
 from tests.forge.kit.fake_host import FakeHost, Machine
 from tests.forge.kit.fake_material import FakeMaterial, Shelf

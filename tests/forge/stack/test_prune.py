@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import pytest
 
+from forge.plan.data_safety.ownership import APPLIED_BY, owner_labels
 from forge.plan.interfaces.resource_kind import ApplyIntent
 from forge.plan.objects import FILE, ObjectRef, StepOutput
-from forge.plan.ownership import APPLIED_BY, owner_labels
 from forge.plan.values import Key, Recorded, RecordPhase
-from forge.stack.cluster_view import ClusterView
+from forge.stack.objects.cluster_view import ClusterView
 from forge.stack.prune import prune
 from tests.forge.kit.fake_kube_api import kube_with, manifest
 from tests.forge.kit.plans import OTHER

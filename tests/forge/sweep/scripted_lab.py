@@ -9,11 +9,12 @@ from forge.api import FaultSpan, Request
 from forge.api.evidence import Recording
 from forge.api.observations import NOTE, TimelineEvent
 from forge.app.systems.base import OWN_LAB
+from forge.fault_run import waits
+from forge.fault_run.reset import LabFacts, LabSurvey
 from forge.plan.reports.status import Health
 from forge.plan.values import Key, Observed, Phase
 from forge.spec.services import Service
-from forge.sweep import run, waits
-from forge.sweep.reset import LabFacts, LabSurvey
+from forge.sweep import run
 
 SECRET = "hunter22"
 TIMING = waits.Timing(hold_s=4, rest_s=2, recovery_s=6, rate=4)

@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from forge.api import open_lab
-from forge.sweep.probes import RequestFailed, parse_url, run_command, url_probe
+from forge.fault_run.probes import RequestFailed, parse_url, run_command, url_probe
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.forge.kit.praxis_forge import processes_left
 from tests.kit.eventually import eventually

@@ -7,8 +7,15 @@ from pathlib import Path
 import pytest
 
 from forge.app.faults.kinds import KINDS
+from forge.fault_run.reset import (
+    LabFacts,
+    repeated_jobs,
+    survey_of,
+    written_volumes,
+)
+from forge.fault_run.workloads import Workload, lasting_volumes
 from forge.host.mount_writes import MountWatch, changed_files
-from forge.plan.faults import Fault, FaultMode, FaultTarget, TargetType
+from forge.plan.faults.records import Fault, FaultMode, FaultTarget, TargetType
 from forge.plan.values import (
     Action,
     Change,
@@ -21,14 +28,7 @@ from forge.plan.values import (
 from forge.spec.services import Service
 from forge.sweep.carryover import Layout, remembered_round, with_carryover_judged
 from forge.sweep.outcomes import Outcome, Row
-from forge.sweep.reset import (
-    LabFacts,
-    repeated_jobs,
-    survey_of,
-    written_volumes,
-)
 from forge.sweep.selection import Experiment
-from forge.sweep.workloads import Workload, lasting_volumes
 from tests.forge.kit.compose import write_files
 
 

@@ -4,11 +4,11 @@ import json
 
 import pytest
 
+from forge.fault_run.reset import edited_programs
 from forge.host.data_folders import holds_data
-from forge.plan.lifetimes import completed_services
+from forge.plan.readiness.lifetimes import completed_services
 from forge.plan.values import Action, Change, Desired, Key, Observed, Phase, Plan, Recorded, RecordPhase, Verb
 from forge.state import past_runs
-from forge.sweep.reset import edited_programs
 from tests.forge.kit.compose import write_files
 from tests.forge.kit.sweeps import embedded_lab
 from tests.kit.eventually import eventually

@@ -10,14 +10,14 @@ from hypothesis import strategies as st
 from forge.api import FaultSpan, Request
 from forge.api.evidence import Recording
 from forge.errors import UsageError
+from forge.fault_run.reset import LabSurvey, ResetMethod
+from forge.fault_run.workloads import loss_when_scaled_down, loss_with_memory
 from forge.render.style import Style
 from forge.sweep.intervals import Interval, Period, count_intervals
 from forge.sweep.outcomes import Outcome, Row, SweepResult, judge, of_both_tries, sweep_passes
 from forge.sweep.page import opening_html
 from forge.sweep.report import Table, findings, junit_xml, result_text, summary_lines, sweep_json
-from forge.sweep.reset import LabSurvey, ResetMethod
 from forge.sweep.selection import Experiment, select
-from forge.sweep.workloads import loss_when_scaled_down, loss_with_memory
 
 KILL = Experiment("kill", "service/db", "db", aliases=("my_db",))
 STEP_S = 0.25

@@ -7,13 +7,13 @@ from itertools import chain, repeat
 import pytest
 
 from forge.errors import Interrupted, LockHeld, OperationFailed, ToolMissing, Unhealthy, UsageError
+from forge.fault_run.health import Restart
+from forge.fault_run.probes import RequestFailed
+from forge.fault_run.reset import LabSurvey, ResetMethod
+from forge.fault_run.waits import require_an_answer
 from forge.plan.values import Phase
-from forge.sweep.health import Restart
 from forge.sweep.probe_times import ProbeHold
-from forge.sweep.probes import RequestFailed
-from forge.sweep.reset import LabSurvey, ResetMethod
 from forge.sweep.selection import Experiment
-from forge.sweep.waits import require_an_answer
 from tests.forge.sweep.scripted_lab import SECRET, TIMING, Effect, ScriptedLab, status_row
 
 A, B, DB = (Experiment("kill", f"service/{name}", name) for name in ("a", "b", "db"))

@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
+from forge.fault_run.waits import Timing
 from forge.sweep.carryover import Layout
 from forge.sweep.estimate import estimated_s, replica_advice
 from forge.sweep.outcomes import Outcome, Row, SweepResult, with_remarks
 from forge.sweep.probe_times import ProbeHold, probe_hold
 from forge.sweep.report import summary_lines
 from forge.sweep.selection import Experiment, OptIn, pods_left_out, requests_for_more, select
-from forge.sweep.waits import Timing
 from tests.forge.sweep.test_decisions import by_name, service
 
 

@@ -5,9 +5,9 @@ from types import SimpleNamespace
 import pytest
 
 from forge.app.status import status
-from forge.plan.listeners import Listener
-from forge.sweep.reset import LabFacts
-from forge.sweep.waits import Judge, Timing
+from forge.fault_run.reset import LabFacts
+from forge.fault_run.waits import Judge, Timing
+from forge.plan.network.listeners import Listener
 from tests.forge.kit.fake_host import FakeHost
 from tests.forge.kit.fake_lab import FakeLab, file
 

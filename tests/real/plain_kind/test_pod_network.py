@@ -14,7 +14,7 @@ import pytest
 from forge.api import open_lab
 from forge.api.call_watch import watch_calls
 from forge.api.faults import NothingDropped
-from forge.plan.calls import HOST, Call
+from forge.plan.faults.calls import HOST, Call
 from tests.kind.image import TOOLBOX
 from tests.kit.eventually import eventually
 from tests.kit.guides import blocks

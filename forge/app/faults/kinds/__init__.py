@@ -10,7 +10,7 @@ from forge.app.faults.kinds.disks import DiskFull, PowerLoss
 from forge.app.faults.kinds.halting import Kill, Pause, Stop
 from forge.app.faults.kinds.refuse import Refuse
 from forge.app.faults.kinds.traffic import Delay, Loss, Partition
-from forge.plan.faults import FaultMode
+from forge.plan.faults.records import FaultMode
 
 _ALL: Final[tuple[FaultKind, ...]] = (
     Stop(),

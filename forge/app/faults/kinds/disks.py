@@ -15,10 +15,10 @@ from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.app.observed import ObservedState, observe_lab
 from forge.errors import UsageError
-from forge.plan.data import is_named_volume
-from forge.plan.deletion_policy import POWER_LOSS, DeletionPolicy
-from forge.plan.faults import Fault, FaultMode, TargetType
+from forge.plan.data_safety.deletion_policy import POWER_LOSS, DeletionPolicy
+from forge.plan.faults.records import Fault, FaultMode, TargetType
 from forge.plan.runtimes import traits_of
+from forge.plan.services.volumes import is_named_volume
 from forge.plan.values import PAUSED, Key, Observed, Phase
 from forge.threads import parallel_map
 

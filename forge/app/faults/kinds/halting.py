@@ -22,12 +22,12 @@ from forge.app.faults.targets import (
 from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.app.reconcile.executor import retry_transient
-from forge.plan.faults import POD, Fault, FaultMode, FaultTarget, TargetType
+from forge.plan.faults.records import POD, Fault, FaultMode, FaultTarget, TargetType
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.resources import Driver
 from forge.plan.values import PAUSED, Key, Observed, Phase
-from forge.stack.drift import observe_objects
+from forge.stack.objects.drift import observe_objects
 
 
 class HaltingFault(FaultKind):

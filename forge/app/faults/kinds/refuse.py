@@ -16,10 +16,10 @@ from forge.app.lab import now
 from forge.app.reconcile.executor import retry_transient
 from forge.app.reconcile.link_sync import LinkSync
 from forge.errors import OperationFailed
-from forge.plan.faults import HOST, Direction, Fault, FaultMode, TargetType, Traffic
+from forge.plan.faults.links import refusal_of, topology
+from forge.plan.faults.pod_refusal import would_drop_resets
+from forge.plan.faults.records import HOST, Direction, Fault, FaultMode, TargetType, Traffic
 from forge.plan.impairment import CLEAR
-from forge.plan.links import refusal_of, topology
-from forge.plan.pod_refusal import would_drop_resets
 from forge.plan.values import PAUSED, Key, Phase
 
 _ACCEPT_S = 3.0

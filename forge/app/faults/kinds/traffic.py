@@ -27,9 +27,9 @@ from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.app.reconcile.executor import retry_transient
 from forge.app.reconcile.link_sync import LinkSync, unsupported_paths
-from forge.plan.faults import HOST, Direction, Fault, FaultMode, TargetType, Traffic
+from forge.plan.faults.links import OTHERS, topology
+from forge.plan.faults.records import HOST, Direction, Fault, FaultMode, TargetType, Traffic
 from forge.plan.impairment import CUT, Impairment
-from forge.plan.links import OTHERS, topology
 from forge.plan.runtimes import traits_of
 from forge.plan.values import Key
 from forge.spec.links import MAX_DELAY_S

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from forge.embedded.api.machinery.values import Json
-from forge.embedded.process import restart
+from forge.embedded.process.lifecycle import restart
 from forge.embedded.process.spec import Backoff, ProcessPhase, ProcessStatus
 
 BACKOFF = Backoff(first_s=0.5, cap_s=60.0, stable_s=10.0)

@@ -25,9 +25,10 @@ from forge.embedded.node.kubelet.pod_worker import PodWorker
 from forge.embedded.node.objects import CONFIG_MAPS, NODES, PODS, SECRETS, ObjectClient, uid_of
 from forge.embedded.node.recorder import EventRecorder
 from forge.embedded.node.runtime.images import ImageMap
-from forge.embedded.process import environ, procfs
+from forge.embedded.process.kernel import procfs
 from forge.embedded.process.spec import ProcessStatus
 from forge.embedded.process.supervisor import Supervisor
+from forge.embedded.process.surroundings import environ
 
 log = logging.getLogger("forge.embedded.node.kubelet")  # a stable name: it appears in the JSON log
 _RENEW_S = 60.0

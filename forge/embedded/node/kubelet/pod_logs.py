@@ -21,10 +21,10 @@ from forge.embedded.api.tables import table
 from forge.embedded.node.kubelet import containers
 from forge.embedded.node.objects import name_of, uid_of
 from forge.embedded.node.runtime import downward_api
-from forge.embedded.process import follow
-from forge.embedded.process.follow import LogLine, LogReader
 from forge.embedded.process.spec import ProcessStatus
 from forge.embedded.process.supervisor import Supervisor
+from forge.embedded.process.surroundings import follow
+from forge.embedded.process.surroundings.follow import LogLine, LogReader
 
 _POLL_S = 0.05
 """The seconds between polls when following a log."""

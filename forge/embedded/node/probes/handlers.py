@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from forge.embedded.api.machinery.values import Json
 from forge.embedded.node.probes import thresholds
 from forge.embedded.node.probes.thresholds import ProbeKind, ProbeState
-from forge.embedded.process import probes
+from forge.embedded.process.lifecycle import probes
 from forge.embedded.process.supervisor import Supervisor
 from forge.errors import OperationFailed
 from forge.probes import network

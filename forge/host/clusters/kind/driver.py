@@ -37,7 +37,7 @@ from forge.host.engine import Engine, EngineError
 from forge.host.images import node_image
 from forge.host.images.pull import ensure_image
 from forge.host.kube import kubeconfig
-from forge.plan.faults import FaultMode
+from forge.plan.faults.records import FaultMode
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource, ImageResource
 from forge.plan.values import Key, Observed, Owner, Phase

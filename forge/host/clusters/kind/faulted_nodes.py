@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Final
 
 from forge.host.clusters.state_files import ClusterDirectory
-from forge.plan.faults import FaultMode
+from forge.plan.faults.records import FaultMode
 
 _PREFIX: Final = "faulted-node-"
 

@@ -12,7 +12,7 @@ from forge.host.clusters.kind.paused import require_none_paused
 from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.engine import Engine, EngineError
 from forge.host.engine.errors import operation_failed
-from forge.plan.faults import ContainerRun, FaultMode
+from forge.plan.faults.records import ContainerRun, FaultMode
 from forge.plan.interfaces.node_control import NodeContainer
 
 

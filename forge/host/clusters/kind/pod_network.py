@@ -1,6 +1,6 @@
 """Set and remove the iptables rules of a network fault between pods, on kind's nodes.
 
-forge/plan/pod_traffic.py builds the rules, and explains in which chains they go.
+forge/plan/faults/pod_traffic.py builds the rules, and explains in which chains they go.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from forge.host.clusters.kind.paused import require_none_paused
 from forge.host.clusters.kind.pod_sockets import ClusterSockets, NodeSockets
 from forge.host.engine import Engine, EngineError
 from forge.host.links.resets import Resets
-from forge.plan import pod_refusal
+from forge.plan.faults import pod_refusal
+from forge.plan.faults.pod_traffic import PodRoute, PodTraffic, is_ipv6, rules, webhook_rules
 from forge.plan.interfaces.pod_network import NodeRoutes
-from forge.plan.pod_traffic import PodRoute, PodTraffic, is_ipv6, rules, webhook_rules
-from forge.plan.sockets import TcpSocket
+from forge.plan.network.sockets import TcpSocket
 from forge.threads import parallel_map
 
 _WORKERS = 8

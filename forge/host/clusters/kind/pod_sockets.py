@@ -14,9 +14,9 @@ from typing import Final
 from forge.host.engine import Engine, EngineError
 from forge.host.engine.shell import Shell
 from forge.host.links.resets import SOCKET_TABLES, Resets, reset_connections
-from forge.plan import sockets
-from forge.plan.pod_traffic import PodPlace
-from forge.plan.sockets import TcpSocket
+from forge.plan.faults.pod_traffic import PodPlace
+from forge.plan.network import sockets
+from forge.plan.network.sockets import TcpSocket
 from forge.threads import parallel_map
 
 _WORKERS: Final = 8

@@ -8,7 +8,7 @@ from dataclasses import replace
 from edge.chain import Attempt
 from edge.filters.grid_route.decision_log import DecisionFormatter
 from edge.filters.grid_route.targets import RouteTarget, build_target
-from edge.routing.bindings import BindingOutcome
+from edge.routing.sessions.bindings import BindingOutcome
 from edge.routing.snapshot import Snapshot
 from edge.telemetry.metrics import EdgeMetrics
 from edge.wire.faults import Cause

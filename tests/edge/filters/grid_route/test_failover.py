@@ -10,7 +10,7 @@ import pytest
 from edge.chain import Reply, Response
 from edge.filters.circuit_breaker.filter import CircuitBreaker
 from edge.routing.decision import Reason
-from edge.routing.health import BRIEFLY_S
+from edge.routing.health.server_health import BRIEFLY_S
 from edge.wire.faults import Cause, RemoteFault
 from tests.edge.filters.grid_route.test_filter import CLUSTERS, REFUSED, Lab, code, lab
 from tests.edge.kit.filter_bench import field_of

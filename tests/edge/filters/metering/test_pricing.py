@@ -3,8 +3,8 @@
 import pytest
 
 from edge.filters.metering.pricing import add_to_spend, final_charges, most_usd, running_charge, total_usd
-from edge.money.charges import Basis, Charge
-from edge.money.price_list import PriceList
+from edge.money.prices.price_list import PriceList
+from edge.money.storage.charges import Basis, Charge
 from edge.money.tenant_spend import SpendCounter
 from edge.wire.faults import Cause, End
 from tests.edge.kit.metering import PROMPT, TYPED, WALL, Attempt, encoded, form, listed

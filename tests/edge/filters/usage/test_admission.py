@@ -8,8 +8,8 @@ from edge.chain import Chain, Step, refuse
 from edge.filters.context import FilterConfigError
 from edge.filters.usage.filter import Usage
 from edge.money.caps import Reservation
+from edge.money.prices.tariffs import Payer
 from edge.money.shares import Item, Share, Sharing
-from edge.money.tariffs import Payer
 from edge.routing.decision import Reason
 from tests.edge.kit.calls import SENT, WAITS, chain_of, used
 from tests.edge.kit.filter_bench import FilterHarness

@@ -4,7 +4,7 @@ import pytest
 
 from edge.filters.quota.filter import Quota
 from edge.filters.usage.recent_prompts import RecentPrompts, prompt_blocks
-from edge.money.usage_file import Amounts, UsageKey
+from edge.money.storage.usage_file import Amounts, UsageKey
 from edge.wire.faults import Cause, RemoteFault
 from tests.edge.kit.calls import CHAT, SENT, used
 from tests.edge.kit.metering import PAID, PROMPT, form

@@ -6,7 +6,7 @@ import pytest
 
 from forge.app.monitor import timeline
 from forge.app.monitor.views import Item, ItemHealth, Run, RunningAction
-from forge.plan.faults import Fault, FaultMode
+from forge.plan.faults.records import Fault, FaultMode
 from forge.state.activity import Activity, ActivityLog
 from forge.state.lock import LockHolder, current_holder, locked
 from tests.forge.kit.fake_lab import FakeLab, file

@@ -12,7 +12,7 @@ from forge.app.lab import LabOptions, find
 from forge.host.clusters.input_digests import InputDigests
 from forge.plan.objects import ObjectRef
 from forge.plan.values import Owner
-from forge.stack.pod_inputs import RESTART_ON_MOUNT_CHANGE
+from forge.stack.pods.pod_inputs import RESTART_ON_MOUNT_CHANGE
 
 pytestmark = pytest.mark.slow
 

@@ -12,11 +12,11 @@ import pytest
 
 from forge.embedded.lb import impairments
 from forge.embedded.lb.partition import APPLIED, WANTED, Partition
-from forge.embedded.process.relay import TcpRelay
-from forge.embedded.process.shapers import BLOCKED, DIRECT
+from forge.embedded.process.relays.relay import TcpRelay
+from forge.embedded.process.relays.shapers import BLOCKED, DIRECT
+from forge.embedded.process.relays.udp_relay import UdpRelay
 from forge.embedded.process.spec import ProcessSpec
 from forge.embedded.process.supervisor import Supervisor
-from forge.embedded.process.udp_relay import UdpRelay
 from tests.kit.eventually import soon
 from tests.kit.ports import free_port
 

@@ -18,8 +18,9 @@ from typing import Any
 import pytest
 
 from forge.embedded.process import client as client_module
-from forge.embedded.process import procfs, wire
+from forge.embedded.process import wire
 from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.kernel import procfs
 from forge.embedded.process.spec import ProcessPhase, ProcessSpec, ProcessStatus
 from forge.errors import NotOurs, OperationFailed
 from tests.forge.kit.processes import DEADLINE_S, STAY, is_gone, python, spec

@@ -12,10 +12,13 @@ from pathlib import Path
 
 import pytest
 
-from forge.embedded.process import follow, procfs, sessions, wire
+from forge.embedded.process import wire
 from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.faults import sessions
+from forge.embedded.process.kernel import procfs
 from forge.embedded.process.spec import ProcessPhase, to_json
 from forge.embedded.process.supervisor import Supervisor
+from forge.embedded.process.surroundings import follow
 from forge.errors import OperationFailed
 from tests.forge.kit.processes import DEADLINE_S, is_gone, spec
 from tests.kit.eventually import eventually, soon

@@ -10,8 +10,9 @@ import sys
 
 import pytest
 
-from forge.embedded.process import linux, procfs, spawn
 from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.kernel import linux, procfs
+from forge.embedded.process.lifecycle import spawn
 from forge.errors import ToolMissing
 from forge.host.embedded.host import EmbeddedHost
 from forge.plan.values import Owner

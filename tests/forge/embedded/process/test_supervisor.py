@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from forge.embedded.process import follow, procfs
-from forge.embedded.process.relay import open_listener
+from forge.embedded.process.kernel import procfs
+from forge.embedded.process.relays.relay import open_listener
 from forge.embedded.process.spec import (
     Backoff,
     BindMount,
@@ -21,6 +21,7 @@ from forge.embedded.process.spec import (
     ProcessStatus,
 )
 from forge.embedded.process.supervisor import Supervisor
+from forge.embedded.process.surroundings import follow
 from forge.errors import OperationFailed
 from tests.forge.kit.processes import DEADLINE_S, STAY, is_gone, python, spec
 from tests.kit.eventually import soon

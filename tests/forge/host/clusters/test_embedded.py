@@ -20,15 +20,16 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.process import procfs, wire
+from forge.embedded.process import wire
 from forge.embedded.process.client import SupervisorClient
+from forge.embedded.process.kernel import procfs
 from forge.errors import OperationFailed
 from forge.host.clusters.api import ClusterApi
 from forge.host.clusters.drivers import open_clusters
 from forge.host.embedded.host import EmbeddedHost
 from forge.host.kube import kubeconfig
-from forge.plan.allocate import block_layout
 from forge.plan.interfaces.clusters import ClusterAccess, Clusters
+from forge.plan.network.allocate import block_layout
 from forge.plan.resources import ClusterResource, Driver
 from forge.plan.values import Observed, Owner, Phase
 from tests.forge.kit.clusters_contract import EAST, ClustersContract, Make, silent

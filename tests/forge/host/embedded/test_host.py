@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from forge.embedded.process import procfs
+from forge.embedded.process.kernel import procfs
 from forge.errors import ForgeError, OperationFailed, ToolMissing
 from forge.host.embedded import host as embedded
 from forge.host.embedded.host import EmbeddedHost

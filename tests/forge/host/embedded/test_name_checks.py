@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from forge.embedded.process.machine_resolver import why_bypassed
+from forge.embedded.process.network.machine_resolver import why_bypassed
 from forge.host.embedded import name_checks
 from forge.spec.load import load
 from tests.forge.kit.runtime_labs import write_lab

@@ -10,8 +10,8 @@ import pytest
 
 from forge.host.clusters.kind import nodes
 from forge.host.links.containers import ContainerLinks
+from forge.plan.faults.links import Topology
 from forge.plan.impairment import CUT
-from forge.plan.links import Topology
 from forge.plan.values import Key
 from tests.forge.kit.forked_forge import ForkedForge
 from tests.kit.docker_engine import new_name

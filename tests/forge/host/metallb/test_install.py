@@ -143,7 +143,7 @@ def test_only_an_image_that_cannot_be_pulled_ends_the_wait_early(
             cancel.set()
         return (pod,)
 
-    monkeypatch.setattr("forge.stack.pod_status.current_pods", pods)
+    monkeypatch.setattr("forge.stack.readiness.pod_status.current_pods", pods)
     monkeypatch.setattr("forge.host.metallb.install._PODS_S", 0.02)
     cluster.lazy = True
     with pytest.raises(OperationFailed if stops_early else Interrupted) as failed:

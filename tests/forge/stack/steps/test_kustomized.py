@@ -7,7 +7,7 @@ import pytest
 from forge.errors import OperationFailed
 from forge.spec.kustomize import ImageOverride
 from forge.spec.redaction.values import without_secrets
-from forge.stack.kustomized import images_in, unused_images
+from forge.stack.objects.kustomized import images_in, unused_images
 from tests.forge.spec.reading import problems
 
 APP = """\

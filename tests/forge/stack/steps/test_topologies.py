@@ -15,7 +15,7 @@ from forge.host.kube.client import KubernetesClient
 from forge.plan.objects import Object
 from forge.spec.load import load
 from forge.spec.model import Environment
-from forge.stack.flatten import flatten
+from forge.stack.order.flatten import flatten
 from tests.forge.kit.embedded_node import PROGRAM, EmbeddedNode
 from tests.forge.kit.kube_contract import thing
 from tests.forge.spec.reading import SHARED

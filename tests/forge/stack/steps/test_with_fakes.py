@@ -14,14 +14,14 @@ import yaml
 
 from forge.errors import ForgeError, OperationFailed, ToolMissing, Unhealthy
 from forge.host.kube import errors
-from forge.plan import metallb
+from forge.plan.clusters import metallb
 from forge.plan.interfaces.clusters import ClusterAccess
 from forge.plan.interfaces.tools import CommandResult, HttpResponse
 from forge.plan.objects import StepOutput
 from forge.plan.reports.run import VERBOSE_ONLY
 from forge.plan.values import Change, Observed, Phase, Verb
-from forge.stack import kind
-from forge.stack.flatten import flatten
+from forge.stack import step_kind as kind
+from forge.stack.order.flatten import flatten
 from tests.forge.kit.fake_kube_api import FakeCluster, FakeKube
 from tests.forge.kit.kube_contract import widget_definition
 from tests.forge.stack.step_lab import StepLab

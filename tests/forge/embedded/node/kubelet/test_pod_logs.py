@@ -8,7 +8,7 @@ import pytest
 
 from forge.embedded.api.status import ApiError
 from forge.embedded.node.kubelet.pod_logs import PodLogOptions, line_bytes, parse_options
-from forge.embedded.process.follow import LogLine
+from forge.embedded.process.surroundings.follow import LogLine
 
 NOW = 1_780_000_000.0
 

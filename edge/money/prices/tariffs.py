@@ -1,0 +1,135 @@
+"""Each paid upstream's price and caps, and the name under which its spend is kept."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final, Literal, NamedTuple
+
+from edge.config.spending import Caps, Spending
+from edge.money.prices.price_list import PriceList
+
+ANY_EXTERNAL: Final = ""
+"""The cluster or `billed_as` value that stands for all of a model's external candidates."""
+UNPRICED: Final = "-"
+"""The `billed_as` value of an upstream without a tariff. No upstream or account cap counts it."""
+PROBES: Final = "(gateway probes)"
+"""The tenant name under which the gateway's own health probes are booked.
+
+It cannot clash with a real tenant, whose name has no space.
+"""
+
+
+def upstream_name(cluster: str, model: str) -> str:
+    """Return the default `billed_as` name of an upstream, for when none is configured."""
+    return f"{cluster} {model}"
+
+
+class Payee(NamedTuple):
+    """A model at a paid upstream, as the usage file identifies it.
+
+    Renaming only one of the two parts does not reset its caps.
+
+    Attributes:
+        model: The name that clients use.
+        billed_as: The upstream's identity: in the short form its URL, its model and its key's name.
+    """
+
+    model: str
+    billed_as: str
+
+
+@dataclass(frozen=True, slots=True)
+class Payer:
+    """A tenant or a vendor account, whose spend is added up across models.
+
+    Attributes:
+        kind: Whether the payer is a tenant or an account.
+        name: The tenant's name, or the account's name in the `accounts` option.
+    """
+
+    kind: Literal["tenant", "account"]
+    name: str
+
+
+Scope = Payee | Payer
+"""The upstream, tenant or account whose spend a cap limits."""
+
+
+@dataclass(frozen=True, slots=True)
+class TenantBudgets:
+    """The USD that each tenant may spend. The entry `default` covers the others, and None is unlimited.
+
+    Attributes:
+        per_day: The daily budgets, by tenant.
+        per_month: The monthly budgets, by tenant.
+    """
+
+    per_day: Mapping[str, float | None] = field(default_factory=dict)
+    per_month: Mapping[str, float | None] = field(default_factory=dict)
+
+    @property
+    def are_set(self) -> bool:
+        """Whether the configuration has any budget."""
+        return bool(self.per_day or self.per_month)
+
+    def of(self, tenant: str) -> Caps:
+        """Return the daily and monthly budget of *tenant*."""
+        return Caps(
+            usd_per_day=self.per_day.get(tenant, self.per_day.get("default")),
+            usd_per_month=self.per_month.get(tenant, self.per_month.get("default")),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Tariff:
+    """The prices and caps of one model at one upstream.
+
+    Attributes:
+        cluster: The upstream's cluster, or ANY_EXTERNAL.
+        payee: The name under which the upstream's spend is booked.
+        spending: The operator's settings, with the upstream's own caps.
+        prices: The configured and published prices.
+        output_limit: The operator's ceiling on output tokens; 0 if the client's limit is dropped.
+        request_usage: Whether the upstream may be asked to report usage.
+        account_caps: The caps of the vendor account that pays for the upstream.
+        budgets: The tenants' budgets.
+        fixed_params: The operator's request fields that change the cost; None for a dropped one.
+        is_known_to_bill: True if the upstream is known to charge; False for a server that may be self-hosted.
+        default_params: The fields that change the cost, and that a request gets unless it has its own.
+    """
+
+    cluster: str
+    payee: Payee
+    spending: Spending
+    prices: PriceList
+    output_limit: int | None = None
+    request_usage: bool = True
+    account_caps: Caps = field(default_factory=Caps)
+    budgets: TenantBudgets = field(default_factory=TenantBudgets)
+    fixed_params: Mapping[str, object] = field(default_factory=dict)
+    is_known_to_bill: bool = True
+    default_params: Mapping[str, object] = field(default_factory=dict)
+
+    @property
+    def account(self) -> str:
+        """The name of the vendor account that pays for this upstream; empty without one."""
+        return self.spending.account or ""
+
+    @property
+    def has_cap(self) -> bool:
+        """Whether the upstream or its account has a spending cap, or any tenant has a budget."""
+        return self.spending.has_cap or self.account_caps.has_cap or self.budgets.are_set
+
+    def shared_caps(self) -> dict[Scope, Caps]:
+        """Return the caps that all tenants share: the upstream's, and its account's if it has one."""
+        caps: dict[Scope, Caps] = {self.payee: self.spending}
+        if self.account:
+            caps[Payer("account", self.account)] = self.account_caps
+        return caps
+
+    def caps_for(self, tenant: str) -> dict[Scope, Caps]:
+        """Return the caps on a request of *tenant*: the upstream's, any account's, and the tenant's."""
+        caps = self.shared_caps()
+        caps[Payer("tenant", tenant)] = self.budgets.of(tenant)
+        return caps

@@ -1,0 +1,1 @@
+"""The usage file, an SQLite database: its schema, its connections, its totals and its charges."""

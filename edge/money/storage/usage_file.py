@@ -1,0 +1,197 @@
+"""The usage file: an SQLite table of totals by day, key and model, to which several processes can add.
+
+Every function blocks, and raises UsageFileError.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from operator import attrgetter
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from edge.money.storage.connection import UsageFileError, is_writable, reading, writing
+
+if TYPE_CHECKING:
+    import sqlite3
+
+__all__ = [
+    "DRIFT_USD",
+    "ESTIMATED_BASES",
+    "LAST_DAY",
+    "ROUNDING_USD",
+    "Amounts",
+    "Spent",
+    "UsageFileError",
+    "UsageKey",
+    "add_rows",
+    "add_usage",
+    "is_writable",
+    "read_spent",
+    "read_totals",
+    "totals_in",
+    "writing",
+]
+
+ROUNDING_USD: Final = 1e-9
+"""The largest USD amount that is treated as zero, to allow for floating-point rounding."""
+DRIFT_USD: Final = 1e-6
+"""The tolerance in USD for comparing two sums of the same charges, which differ by rounding."""
+
+ESTIMATED_BASES: Final = ("estimate", "detailed_estimate", "running")
+"""The values of `edge.money.storage.charges.Basis` for charges that no API reported."""
+
+LAST_DAY: Final = "9999-12-31"
+
+_ADD: Final = """
+    INSERT INTO usage VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+    ON CONFLICT (day, tenant, key, model, is_paid) DO UPDATE SET
+        requests = requests + excluded.requests,
+        input_tokens = input_tokens + excluded.input_tokens,
+        output_tokens = output_tokens + excluded.output_tokens,
+        cache_read_tokens = cache_read_tokens + excluded.cache_read_tokens,
+        cache_write_tokens = cache_write_tokens + excluded.cache_write_tokens,
+        estimated_tokens = estimated_tokens + excluded.estimated_tokens,
+        usd = usd + excluded.usd
+"""
+_TOTALS: Final = f"""
+    SELECT min(day), tenant, key, model, is_paid, sum(requests), sum(input_tokens), sum(output_tokens),
+        sum(cache_read_tokens), sum(cache_write_tokens), sum(estimated_tokens), sum(usd)
+    FROM usage WHERE day BETWEEN :since AND :until
+    GROUP BY CASE WHEN :daily THEN day END, tenant, key, model, is_paid
+    HAVING sum(requests) > 0 OR sum(usd) > {ROUNDING_USD}
+    ORDER BY CASE WHEN :daily THEN day END, tenant, key, model, is_paid
+"""  # noqa: S608 - only a constant is inserted
+_ESTIMATED: Final = f"""
+    SELECT CASE WHEN :daily THEN day END AS period, tenant, key, model, is_paid, sum(usd)
+    FROM charges WHERE day BETWEEN :since AND :until AND basis IN {ESTIMATED_BASES}
+    GROUP BY period, tenant, key, model, is_paid
+"""  # noqa: S608 - only a constant is inserted
+_UNPRICED: Final = """
+    SELECT CASE WHEN :daily THEN day END AS period, tenant, key, model, is_paid, sum(requests)
+    FROM unpriced WHERE day BETWEEN :since AND :until
+    GROUP BY period, tenant, key, model, is_paid
+"""
+_columns: Final = attrgetter(
+    "requests", "input_tokens", "output_tokens", "cache_read_tokens", "cache_write_tokens",
+    "estimated_tokens", "usd",
+)  # fmt: skip
+_SPENT: Final = "SELECT day, model, sum(usd) FROM usage WHERE day >= ? AND usd > 0 GROUP BY day, model"
+
+
+class UsageKey(NamedTuple):
+    """The identity of a row of totals.
+
+    Attributes:
+        day: The date in UTC, such as `2026-12-31`.
+        tenant: Who sent the requests; empty without authentication.
+        key: The ID of the client's key; empty without one.
+        model: The model's name as clients know it. For a logical model, it is the real model that answered.
+        is_paid: Whether a paid upstream answered.
+    """
+
+    day: str
+    tenant: str
+    key: str
+    model: str
+    is_paid: bool
+
+
+@dataclass(slots=True)
+class Amounts:
+    """The totals in one row of the usage file.
+
+    Attributes:
+        requests: The number of requests.
+        input_tokens: Their prompts, including the cached parts.
+        output_tokens: The generated tokens.
+        cache_read_tokens: The part of the input that was read from a cache.
+        cache_write_tokens: The part of the input that was written to a cache.
+        estimated_tokens: The part of the input and output that no API reported.
+        usd: The cost, as far as it is known.
+        estimated_usd: The part of `usd` that no API reported. It is stored with the charges.
+        unpriced_requests: The requests whose cost is not all in `usd`. It is stored with the charges.
+    """
+
+    requests: int = 0
+    input_tokens: int = 0
+    output_tokens: int = 0
+    cache_read_tokens: int = 0
+    cache_write_tokens: int = 0
+    estimated_tokens: int = 0
+    usd: float = 0.0
+    estimated_usd: float = 0.0
+    unpriced_requests: int = 0
+
+    def add(self, other: Amounts, sign: int = 1) -> None:
+        """Add *other* to these totals, or subtract it with a *sign* of -1."""
+        self.requests += sign * other.requests
+        self.input_tokens += sign * other.input_tokens
+        self.output_tokens += sign * other.output_tokens
+        self.cache_read_tokens += sign * other.cache_read_tokens
+        self.cache_write_tokens += sign * other.cache_write_tokens
+        self.estimated_tokens += sign * other.estimated_tokens
+        self.usd += sign * other.usd
+        self.estimated_usd += sign * other.estimated_usd
+        self.unpriced_requests += sign * other.unpriced_requests
+
+
+Spent = dict[tuple[str, str], float]
+"""USD by day and model."""
+
+
+def add_usage(file: Path, rows: Mapping[UsageKey, Amounts]) -> None:
+    """Add *rows* to the file's totals in one transaction."""
+    with writing(file) as database:
+        add_rows(database, rows)
+
+
+def add_rows(database: sqlite3.Connection, rows: Mapping[UsageKey, Amounts]) -> None:
+    """Add *rows* to the totals, within the caller's transaction."""
+    database.executemany(_ADD, [(*usage_key, *_columns(amounts)) for usage_key, amounts in rows.items()])
+
+
+def read_totals(
+    file: Path, since: str = "", until: str = "", *, daily: bool = False
+) -> dict[UsageKey, Amounts]:
+    """Return the usage totals for the days from *since* through *until*.
+
+    Unless *daily* is set, the days are added up, and each row's key has its first day of use.
+    """
+    with reading(file) as database:
+        if database is None:
+            return {}
+        database.execute("BEGIN")  # so that all queries see the same requests
+        return totals_in(database, since, until, daily=daily)
+
+
+def totals_in(
+    database: sqlite3.Connection, since: str, until: str, *, daily: bool
+) -> dict[UsageKey, Amounts]:
+    """Return the usage totals for the days from *since* through *until*, from an open usage file.
+
+    This is `read_totals` within the caller's transaction.
+    """
+    days = {"since": since, "until": until or LAST_DAY, "daily": daily}
+    rows = database.execute(_TOTALS, days).fetchall()
+    tables = {name for (name,) in database.execute("SELECT name FROM sqlite_master")}
+    estimates = database.execute(_ESTIMATED, days).fetchall() if "charges" in tables else []
+    unpriced = database.execute(_UNPRICED, days).fetchall() if "unpriced" in tables else []
+    unpriced_requests = {tuple(names): count for *names, count in unpriced}
+    estimated_usd = {tuple(names): usd for *names, usd in estimates if usd > ROUNDING_USD}
+    totals = {}
+    for day, tenant, key, model, is_paid, *columns in rows:
+        amounts = Amounts(*columns)
+        group = (day if daily else None, tenant, key, model, is_paid)
+        amounts.estimated_usd = estimated_usd.get(group, 0.0)
+        amounts.unpriced_requests = unpriced_requests.get(group, 0)
+        totals[UsageKey(day, tenant, key, model, bool(is_paid))] = amounts
+    return totals
+
+
+def read_spent(file: Path, since: str) -> Spent:
+    """Return the USD by day and model, from the date *since* on."""
+    with reading(file) as database:
+        rows = [] if database is None else database.execute(_SPENT, (since,)).fetchall()
+    return {(day, model): usd for day, model, usd in rows}

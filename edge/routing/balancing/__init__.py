@@ -1,0 +1,1 @@
+"""Load balancing among equal servers, and the queue for when all of them are full."""

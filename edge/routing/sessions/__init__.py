@@ -1,0 +1,1 @@
+"""Keeping a client at one server: session affinity, sticky bindings and stored responses."""

@@ -1,0 +1,1 @@
+"""Faults on processes and between them: pauses, delays, partitions and refusals."""

@@ -1,0 +1,1 @@
+"""Access to the operating system: /proc, system calls, socket addresses and process trees."""

@@ -1,0 +1,1 @@
+"""Starting, probing, restarting and stopping one supervised process."""

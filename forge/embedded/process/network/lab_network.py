@@ -1,0 +1,352 @@
+"""Give the processes of one supervisor the network that containers would have.
+
+A seccomp filter (seccomp.py) passes their socket calls to this module. It gives each service or pod its own
+host name and ports (localhost.py), resolves the lab's names (udp_nat.py), and applies network faults between
+services (switch.py). Unlike a network namespace, this needs no privilege, and the machine's own network stays
+reachable.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import select
+import socket
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+from functools import partial
+from itertools import chain
+
+from forge.embedded.process.faults.host_link import HostLink
+from forge.embedded.process.faults.switch import Switch
+from forge.embedded.process.hosts import Host, Names, host_of
+from forge.embedded.process.kernel import sockaddr
+from forge.embedded.process.kernel.sockaddr import Address
+from forge.embedded.process.kernel.socket_calls import SocketCall, why_unsupported
+from forge.embedded.process.listeners import Target, loopback_of
+from forge.embedded.process.network import machine_resolver
+from forge.embedded.process.network.localhost import Localhost
+from forge.embedded.process.network.udp_nat import UdpNat
+from forge.embedded.process.relays.peer_relay import begin_connect, in_family
+from forge.embedded.process.spec import OPT_OUT, ProcessSpec
+from forge.probes.exemption import mark_as_lab
+
+_TCP_CLOSE = 7
+
+
+class Role(Enum):
+    """The role of a process whose socket calls are intercepted: program, user's command or probe."""
+
+    PROGRAM = auto()
+    COMMAND = auto()
+    PROBE = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class _Caller:
+    process: str
+    host: Host
+    role: Role
+
+
+class Network:
+    """Answers the intercepted socket calls of supervised processes.
+
+    Args:
+        names: Returns the DNS names that a service or pod can look up.
+        switch: Applies the links and network faults between services. None for pods, which have no links.
+    """
+
+    def __init__(self, names: Callable[[Host], Names], switch: Switch | None = None) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._switch = switch
+        self._hosts: dict[str, Host] = {}  # by process name
+        self._attached: set[str] = set()  # the processes that run with the filter
+        # The processes whose last run had the filter, even if they have exited since.
+        self._filtered: set[str] = set()
+        self._localhost = Localhost(self._hosts, self._attached, self.host_link)
+        self._nat = UdpNat(names)
+        self._published: dict[str, list[Address]] = {}  # by process name
+        self._reached: dict[str, set[int]] = {}  # by process name, ports of the machine's own localhost
+        self._with_unseen_sockets: set[str] = set()
+        self._unimpaired = HostLink()
+
+    def host_link(self, name: str) -> HostLink:
+        """Return the `HostLink` that applies faults to the traffic between this machine and a process.
+
+        All pods share one that never has faults.
+        """
+        return self._unimpaired if self._switch is None else self._switch.host_link(name)
+
+    def bindings(self, name: str) -> dict[str, object] | None:
+        """Return the data from which Forge tells on which ports a process listens.
+
+        It holds `Localhost.report`, the lab's published addresses, the inodes of the `HostFront` relays, and
+        the ports of the machine's localhost that each process has connected to. Those are kept after an exit,
+        because a job may have written there.
+
+        Returns None if the process is not running with the seccomp filter, or the kernel hides some of its
+        sockets.
+        """
+        if name not in self._attached or name in self._with_unseen_sockets:
+            return None
+        published = list(chain.from_iterable(self._published.values()))
+        reached = []
+        for process, ports in self._reached.items():
+            reached += [(process, port) for port in ports]
+        fronts = [] if self._switch is None else self._switch.front_inodes()
+        return self._localhost.report(name) | {"published": published, "fronts": fronts, "reached": reached}
+
+    def offer_ports(self, name: str) -> None:
+        """Make a process's ports reachable on the machine's localhost, where those port numbers are free.
+
+        This is first tried when the process binds a port, but another program may have held it then.
+        """
+        self._localhost.offer_ports(name)
+
+    def wants(self, spec: ProcessSpec) -> bool:
+        """Whether a process should start with the seccomp filter that intercepts its socket calls."""
+        return host_of(spec) is not None and not _why_unfiltered(spec)
+
+    def attach(self, spec: ProcessSpec, pid: int, listener: int | None) -> None:
+        """Add a process that has just started to the lab's network, and answer its socket calls.
+
+        *listener* is the descriptor of its seccomp listener, or None if it has no filter. For a process that
+        uses the machine's network, only its published ports are recorded.
+        """
+        self._filtered.discard(spec.name)
+        self._published[spec.name] = []
+        for forward in spec.publish:
+            self._published[spec.name] += [(address, forward.port) for address in forward.listen]
+        host = host_of(spec)
+        if host is None:
+            return
+        self._hosts[spec.name] = host
+        unseen = ""
+        if listener is None:
+            unseen = _why_unfiltered(spec) or "it started without its seccomp filter"
+        else:
+            self._attached.add(spec.name)
+            self._filtered.add(spec.name)
+            self.adopt(spec.name, listener, Role.PROGRAM)
+        if self._switch is not None:
+            self._switch.attach(spec, pid, unseen)
+
+    def is_attached(self, name: str) -> bool:
+        return name in self._attached
+
+    def takes_commands(self, name: str) -> bool:
+        """Whether `service exec` commands can use the emulated network of the process *name*.
+
+        That is so if the process last started with the seccomp filter, even if it has exited since.
+        """
+        return name in self._filtered
+
+    def adopt(self, name: str, listener: int, role: Role) -> None:
+        """Handle the socket calls that are reported on a seccomp *listener* as calls of the process *name*.
+
+        The listener is closed once all processes under its filter have exited.
+        """
+        self._loop.add_reader(listener, self._on_ready, _Caller(name, self._hosts[name], role), listener)
+
+    def detach(self, name: str) -> None:
+        """Note that a process has exited."""
+        self._attached.discard(name)
+        self._with_unseen_sockets.discard(name)
+        self._localhost.on_exit(name)
+        if self._switch is not None:
+            self._switch.detach(name)
+
+    def forget(self, name: str) -> None:
+        """Release the listeners, relays and name servers of a removed process."""
+        host = self._hosts.pop(name, None)
+        self._filtered.discard(name)
+        self._published.pop(name, None)
+        self._reached.pop(name, None)
+        self._localhost.forget(name)
+        if host is not None and host not in self._hosts.values():
+            self._nat.forget(host)
+        if self._switch is not None:
+            self._switch.forget(name)
+
+    def _on_ready(self, caller: _Caller, listener: int) -> None:
+        events = _events(listener)
+        # The listener also becomes ready when its last process exits. Reading a call when none is waiting
+        # would block the whole supervisor.
+        if not events & select.POLLIN:
+            if events & select.POLLHUP:
+                self._loop.remove_reader(listener)
+                os.close(listener)
+            return
+        try:
+            call = SocketCall(listener)
+        except OSError:  # its thread was interrupted
+            return
+        is_answered = False
+        try:
+            is_answered = self._answer(caller, call)
+        except OSError as error:
+            self._note_failure(caller, call, error)
+        finally:
+            if not is_answered:
+                call.proceed()
+
+    def _note_failure(self, caller: _Caller, call: SocketCall, error: OSError) -> None:
+        """Record that a process's traffic may bypass links and faults, because handling a call failed.
+
+        That applies if the kernel denied access or the supervisor ran out of resources. Other errors mean
+        that the call is invalid or its thread is gone, and are ignored.
+        """
+        if call.name == "bind" and isinstance(error, PermissionError):
+            self._with_unseen_sockets.add(caller.process)
+        if call.name not in ("connect", "sendto", "sendmsg", "sendmmsg"):
+            return
+        if isinstance(error, PermissionError):
+            self._note_unseen(caller, "the kernel does not let the supervisor inspect one of its processes")
+        elif error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EADDRINUSE):
+            self._note_unseen(caller, f"the supervisor could not relay it: {error.strerror}")
+
+    def _note_unseen(self, caller: _Caller, why: str) -> None:
+        if self._switch is not None:
+            self._switch.note_unseen(caller.process, why, is_command=caller.role is not Role.PROGRAM)
+
+    def _answer(self, caller: _Caller, call: SocketCall) -> bool:
+        """Handle an intercepted call. Returns False to leave it to the kernel."""
+        match call.name:
+            case "recvfrom" | "recvmsg":
+                return self._nat.receive(call)
+            case "sendto" | "sendmsg" | "sendmmsg":
+                return self._send(caller, call)
+            case "connect":
+                return self._connect(caller, call)
+            case "bind":
+                return self._bind(caller, call)
+            case "uname":
+                call.finish_uname(caller.host.hostname)
+                return True
+            case _:
+                return False
+
+    def _bind(self, caller: _Caller, call: SocketCall) -> bool:
+        wanted = call.address()
+        if wanted is None:
+            return False
+        with call.socket() as own:
+            self.host_link(caller.process).before_bind(own, wanted[1])
+            if loopback_of(wanted) is None:
+                if wanted[1]:
+                    self._localhost.note_socket(caller.process, own, wanted[1])
+                return False
+            bind = self._localhost.bind if wanted[1] else self._localhost.bind_to_free_port
+            code = bind(caller.process, own, wanted)
+        call.finish(code)
+        return True
+
+    def _connect(self, caller: _Caller, call: SocketCall) -> bool:
+        wanted = call.address()
+        if wanted is None:
+            # nscd and systemd-resolved would look up names without the lab's name server. If their sockets
+            # seem absent, the C library sends DNS queries itself.
+            if call.path() not in machine_resolver.DAEMON_SOCKETS or not machine_resolver.asks_dns():
+                return False
+            call.finish(errno.ENOENT)
+            return True
+        with call.socket() as own:
+            if own.type != socket.SOCK_DGRAM and not _is_unconnected_stream(own):
+                return False
+            if own.type == socket.SOCK_STREAM:
+                self.host_link(caller.process).before_connect(own)
+                if loopback_of(wanted) or wanted[0].startswith("127."):
+                    mark_as_lab(own)
+            code = self._begin_connect(caller, own, wanted)
+            if code is None:
+                return False
+            # A blocking `connect` must not return before the handshake is over. Left to the kernel, the call
+            # only waits for the connection that has already begun.
+            if code == errno.EINPROGRESS and os.get_blocking(own.fileno()):
+                return False
+        call.finish(code)
+        return True
+
+    def _begin_connect(self, caller: _Caller, own: socket.socket, wanted: Address) -> int | None:
+        """Begin a connection and return its error number, or None to leave it to the kernel unchanged."""
+        target = self._target(caller, own, wanted)
+        if target is None:
+            return errno.ECONNREFUSED
+        if target.localhost_of is None and loopback_of(wanted) and own.type == socket.SOCK_STREAM:
+            return self._connect_to_machine(caller, own, wanted)
+        code = None
+        if self._switch is not None:
+            code = self._switch.connect(caller.process, own, target, partial(self._note_unseen, caller))
+        if target.address == wanted:
+            return code
+        if code is None:
+            code = begin_connect(own, target.address)
+        if code == 0 and own.type == socket.SOCK_DGRAM:
+            self._nat.note_redirect(own, wanted, sockaddr.plain(own.getpeername()))
+        return code
+
+    def _connect_to_machine(self, caller: _Caller, own: socket.socket, wanted: Address) -> int:
+        """Begin a connection to the machine's own localhost, and return the error number.
+
+        Unless it is refused, which happens at once, the port is recorded as reached by the caller.
+        """
+        code = begin_connect(own, wanted)
+        if code in (0, errno.EINPROGRESS) and not _is_unconnected_stream(own):
+            self._reached.setdefault(caller.process, set()).add(wanted[1])
+            if self._switch is not None:
+                self._switch.note_bypass(caller.process, wanted[1])
+        return code
+
+    def _send(self, caller: _Caller, call: SocketCall) -> bool:
+        messages = call.messages()
+        if not any(message.to for message in messages):
+            return False
+        first = messages[0]
+        with call.socket() as own:
+            if own.type != socket.SOCK_DGRAM:
+                return False
+            to = first.to and self._redirect(caller, own, first.to)
+            messages[0] = replace(first, to=to)
+            if self._switch is not None and self._switch.send(caller.process, call, messages):
+                return True
+            data = call.payload(first) if to != first.to else None
+            if to is None or data is None:
+                return False
+            call.finish_first(own.sendto(data, socket.MSG_DONTWAIT, in_family(own, to)))
+        return True
+
+    def _redirect(self, caller: _Caller, own: socket.socket, wanted: Address) -> Address:
+        target = self._target(caller, own, wanted) or Target(wanted)
+        if target.address != wanted:
+            self._nat.note_redirect(own, wanted, target.address)
+        return target.address
+
+    def _target(self, caller: _Caller, own: socket.socket, wanted: Address) -> Target | None:
+        """Return where a connection or a datagram really goes, or None if a connection is refused."""
+        is_udp = own.type == socket.SOCK_DGRAM
+        name_server = self._nat.name_server(caller.host, own, wanted) if is_udp else None
+        if name_server is not None:
+            return Target(name_server)
+        if loopback_of(wanted) is None:
+            return Target(self._nat.way_out(caller.host, own, wanted) if is_udp else wanted)
+        target = self._localhost.target(caller.host, own, wanted, is_probe=caller.role is Role.PROBE)
+        return Target(wanted) if target is None and is_udp else target
+
+
+def _why_unfiltered(spec: ProcessSpec) -> str:
+    return f"it sets {OPT_OUT}" if spec.env.get(OPT_OUT) == "1" else why_unsupported()
+
+
+def _events(listener: int) -> int:
+    poll = select.poll()
+    poll.register(listener, select.POLLIN)
+    return next((events for _, events in poll.poll(0)), 0)
+
+
+def _is_unconnected_stream(own: socket.socket) -> bool:
+    if own.type != socket.SOCK_STREAM:
+        return False
+    return own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == _TCP_CLOSE

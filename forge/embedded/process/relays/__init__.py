@@ -1,0 +1,1 @@
+"""TCP and UDP relays, which carry published ports, Services and slow links."""

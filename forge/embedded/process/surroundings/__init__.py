@@ -1,0 +1,1 @@
+"""What a process finds around it: environment variables, PATH, mounts and log files."""

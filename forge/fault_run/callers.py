@@ -1,0 +1,152 @@
+"""Work out from observed connections who depends on whom, and what may be restarted. No I/O.
+
+A *part* is one running service or workload. Its *service* is the name that it shares with its replicas.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from forge.plan.faults.calls import HOST, Call, CallSnapshot
+
+MEMBER = "it is a member of a replicated store"
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """A running service or workload.
+
+    Attributes:
+        name: The service's name, such as `app-1`, or the workload's target.
+        service: The name that stands for all its replicas, such as `app`.
+        program: Equal for parts that may run the same program: the image, or a process's executable.
+        script: The source file that its command names, if any. It tells two programs in one image apart.
+        store: The kind of store that it runs, such as `redis`, if that is known.
+        is_replicated_store: It is a StatefulSet with several pods, whose calls to each other are not seen.
+        why_no_restart: Why Forge never restarts it, such as data in a tmpfs. Empty if it may.
+    """
+
+    name: str
+    service: str
+    program: str = ""
+    script: str = ""
+    aliases: tuple[str, ...] = ()
+    store: str = ""
+    is_replicated_store: bool = False
+    why_no_restart: str = ""
+
+    @property
+    def target(self) -> str:
+        """The part's name as the target of a fault."""
+        return self.name if "/" in self.name else f"service/{self.name}"
+
+
+@dataclass(frozen=True, slots=True)
+class CallGraph:
+    """The parts of a system, and the calls between them.
+
+    Attributes:
+        calls: The calls between two parts, and those from this machine that kept a connection open.
+        members: The parts that belong to a replicated store.
+        unobserved: Why the calls to a part could not be seen, by its name.
+        listeners: The parts that listen on a TCP port.
+    """
+
+    parts: Mapping[str, Part] = field(default_factory=dict)
+    calls: frozenset[Call] = frozenset()
+    members: frozenset[str] = frozenset()
+    unobserved: Mapping[str, str] = field(default_factory=dict)
+    listeners: frozenset[str] = frozenset()
+
+    def service_of(self, name: str) -> str:
+        return self.parts[name].service if name in self.parts else name
+
+    def services_of(self, names: Iterable[str]) -> list[str]:
+        return sorted({self.service_of(name) for name in names})
+
+    def replicas(self, services: Collection[str]) -> list[str]:
+        return [part.name for part in self.parts.values() if part.service in services]
+
+    def callers(self, service: str) -> list[str]:
+        """Return the other services that call any replica of a service. HOST stands for this machine."""
+        names = [call.caller for call in self.calls if self.service_of(call.callee) == service]
+        return [caller for caller in self.services_of(names) if caller != service]
+
+    def why_no_restart(self, service: str) -> str:
+        """Return why a service must not be restarted to find a culprit, or an empty string."""
+        replicas = self.replicas([service])
+        for name in replicas:
+            if name in self.members:
+                return MEMBER
+            if self.parts[name].why_no_restart:
+                return self.parts[name].why_no_restart
+            if name in self.unobserved and self._has_a_twin(name):
+                return "it may be a member of a replicated store, and its connections could not be seen"
+        return "" if replicas else "Forge did not start it"
+
+    def _has_a_twin(self, name: str) -> bool:
+        program = self.parts[name].program
+        return sum(part.program == program for part in self.parts.values()) > 1
+
+    def distances(self, service: str) -> dict[str, int]:
+        """Return the services that depend on one, with 1 for its callers, 2 for theirs, and so on."""
+        found = {service: 0}
+        pending = [service]
+        for callee in pending:
+            for caller in self.callers(callee):
+                if caller not in found and caller != HOST:
+                    found[caller] = found[callee] + 1
+                    pending.append(caller)
+        del found[service]
+        return found
+
+
+def call_graph(parts: Sequence[Part], first: CallSnapshot, last: CallSnapshot) -> CallGraph:
+    """Build the graph from two looks at the connections, taken some seconds apart."""
+    by_name = {part.name: part for part in parts}
+    calls = set()
+    members = {part.name for part in parts if part.is_replicated_store}
+    for call, activity in last.calls.items():
+        is_lasting = call in first.calls and bool(first.calls[call].open & activity.open)
+        # Short connections from this machine are the run's own requests.
+        if call.callee not in by_name or (call.caller == HOST and not is_lasting):
+            continue
+        calls.add(call)
+        caller = by_name.get(call.caller)
+        callers_ports = last.listening.get(call.caller, frozenset())
+        if is_lasting and caller and _are_members(caller, by_name[call.callee], call.port, callers_ports):
+            members.update((call.caller, call.callee))
+    unobserved = {}
+    for name in by_name:
+        cluster = name.partition("/")[0]
+        if why := last.unobserved.get(name) or last.unobserved.get(cluster):
+            unobserved[name] = why
+    listeners = frozenset(name for name, ports in last.listening.items() if ports)
+    return CallGraph(by_name, frozenset(calls), frozenset(members), unobserved, listeners)
+
+
+def _are_members(caller: Part, callee: Part, port: int, callers_ports: Collection[int]) -> bool:
+    """Whether a lasting connection to *port* joins two members of one store, as a replica and its primary."""
+    # Members often have a port each, so that this machine can reach them all. A client listens on none.
+    if caller.store and caller.store == callee.store:
+        return bool(callers_ports)
+    is_same_program = caller.program == callee.program and caller.script == callee.script
+    return is_same_program and port in callers_ports
+
+
+def suspects(graph: CallGraph, target: str, ailing: Collection[str], erring: Collection[str]) -> list[str]:
+    """Return the running services that may keep a system broken after a fault on *target*, likeliest first.
+
+    Args:
+        ailing: The services that are unhealthy, or whose traffic has stopped.
+        erring: The services that have logged an error since the restore.
+    """
+    distances = graph.distances(target)
+
+    def rank(service: str) -> tuple[bool, float, bool, str]:
+        # A proxy fails whenever the server behind it does, so the service nearest to the target comes first.
+        distance = 0 if service == target else distances.get(service, float("inf"))
+        return service not in ailing, distance, service not in erring, service
+
+    return sorted({*distances, *ailing}, key=rank)

@@ -1,0 +1,1 @@
+"""The configuration that a cluster needs: KIND's, kubeconfigs and MetalLB's."""

@@ -1,0 +1,110 @@
+"""Describe who calls whom in a lab, from repeated looks at its TCP connections. No I/O.
+
+All names are fault targets: a service or a cluster, a workload as CLUSTER/NAMESPACE/KIND/NAME, or HOST.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from forge.plan.faults import records
+
+HOST: Final = str(records.HOST)
+"""The caller that stands for the programs on this machine. A fault takes it as a peer."""
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Call:
+    """The TCP connections that one party opens to one listening port of another."""
+
+    caller: str
+    callee: str
+    port: int
+
+
+@dataclass(frozen=True, slots=True)
+class CallActivity:
+    """What is known of one `Call`.
+
+    Attributes:
+        open: The source ports of the connections that are open now.
+        packets: How many packets have opened a connection or carried data to the callee since the watch
+            began, or None where Forge cannot count them.
+    """
+
+    open: frozenset[int] = frozenset()
+    packets: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class CallSnapshot:
+    """All calls since a watch began, without health checks and a target's calls to itself.
+
+    Attributes:
+        listening: The ports on which each observed target listens now.
+        unobserved: Why the calls to a target cannot be seen now. Its earlier calls stay in `calls`.
+    """
+
+    calls: Mapping[Call, CallActivity] = field(default_factory=dict)
+    listening: Mapping[str, frozenset[int]] = field(default_factory=dict)
+    unobserved: Mapping[str, str] = field(default_factory=dict)
+
+
+def combined(parts: Iterable[CallSnapshot]) -> CallSnapshot:
+    """Join the snapshots of several parts of a lab, such as its services and each of its clusters."""
+    whole = CallSnapshot()
+    for part in parts:
+        whole = CallSnapshot(
+            {**whole.calls, **part.calls},
+            {**whole.listening, **part.listening},
+            {**whole.unobserved, **part.unobserved},
+        )
+    return whole
+
+
+@dataclass(frozen=True, slots=True)
+class Sighting:
+    """A sign of one call in one look: an open connection, a closed one, or counted packets.
+
+    Attributes:
+        open_port: The source port, if this is an open connection.
+        new_packets: The packets since the last look, if they are counted.
+    """
+
+    call: Call
+    open_port: int | None = None
+    new_packets: int = 0
+
+
+class CallLog:
+    """Adds up the looks of one watch."""
+
+    def __init__(self, *, counts_packets: bool) -> None:
+        self._counts_packets = counts_packets
+        self._packets: Counter[Call] = Counter()
+        self._servers: set[tuple[str, int]] = set()
+
+    def add(
+        self,
+        sightings: Iterable[Sighting],
+        listening: Mapping[str, frozenset[int]],
+        unobserved: Mapping[str, str],
+    ) -> CallSnapshot:
+        """Record one look, and return all that is known now."""
+        for name, ports in listening.items():
+            self._servers.update((name, port) for port in ports)
+        open_ports: dict[Call, set[int]] = {}
+        for sighting in sightings:
+            self._packets[sighting.call] += sighting.new_packets
+            if sighting.open_port is not None:
+                open_ports.setdefault(sighting.call, set()).add(sighting.open_port)
+        calls = {}
+        for call, packets in sorted(self._packets.items()):
+            # An attempt to reach a port on which nothing has ever listened is no dependency.
+            if call.caller != call.callee and (call.callee, call.port) in self._servers:
+                counted = packets if self._counts_packets else None
+                calls[call] = CallActivity(frozenset(open_ports.get(call, ())), counted)
+        return CallSnapshot(calls, dict(listening), dict(unobserved))

@@ -1,0 +1,1 @@
+"""Rules for a service's container: its flags, its one-off runs and its volumes."""

@@ -1,0 +1,1 @@
+"""Change detection for steps: which must run again, and which data that loses."""

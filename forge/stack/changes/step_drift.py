@@ -1,0 +1,163 @@
+"""Decide which recorded resources of a running cluster were modified outside Forge."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from functools import cache
+from threading import Event
+
+from forge.errors import ForgeError
+from forge.plan.fingerprint import keyed
+from forge.plan.interfaces.files import ANY_ROOT
+from forge.plan.interfaces.resource_kind import LabAdapters
+from forge.plan.objects import HelmRelease, ObjectRef
+from forge.plan.resources import StepResource
+from forge.plan.values import Desired, Key, Recorded
+from forge.stack.changes.command_edits import is_as_edited, last_edits
+from forge.stack.changes.fingerprint import fingerprint
+from forge.stack.expand import expand_resource
+from forge.stack.helm.storage import last_revisions
+from forge.stack.objects.cluster_view import ClusterView
+from forge.stack.objects.drift import is_helm_ref, observe_objects
+from forge.stack.objects.inventory import Identity, identities
+from forge.stack.objects.other_labs import revisions
+
+
+def steps_of(cluster: str, desired: Mapping[Key, Desired]) -> dict[Key, StepResource]:
+    """Return the cluster's steps in apply order."""
+    return {
+        k: d.resource
+        for k, d in desired.items()
+        if isinstance(d.resource, StepResource) and k.cluster == cluster
+    }
+
+
+def with_current_fingerprint(
+    record: Recorded, desired: Desired | None, lab: LabAdapters, key: bytes
+) -> Recorded:
+    """Return a step's state record, with a fingerprint from Forge 0.1 or 0.2 converted to today's hash.
+
+    This keeps an unchanged step from running again after an upgrade of Forge. Any other record is returned as
+    it is.
+    """
+    step = desired and desired.resource
+    if desired and desired.fingerprint not in ("", record.fingerprint) and isinstance(step, StepResource):
+        with suppress(ForgeError):
+            released = fingerprint(step, lab.files.within(step.root).unwatched(), released=True)
+            if keyed(replace(record, fingerprint=released), key) == record:
+                return replace(record, fingerprint=desired.fingerprint)
+    return record
+
+
+def check_drift(
+    cluster: str,
+    records: Mapping[Key, Recorded],
+    desired: Mapping[Key, Desired],
+    lab: LabAdapters,
+    held: Collection[str],
+    *,
+    partial: bool = False,
+    all_records: Iterable[Recorded] = (),
+    on_change: Callable[[Key, Collection[ObjectRef]], None] = lambda *_: None,
+) -> Iterator[tuple[Key, Recorded]]:
+    """Check a cluster's recorded resources for drift, and yield each key with its updated record.
+
+    The fingerprint of a record that has drifted is cleared, so that the plan applies it again. A record is
+    left out if all of its objects are gone, and it has no release or output. What a later step or its command
+    did is not drift, nor is a change to a workload whose UID is in `held`.
+
+    Args:
+        partial: If True, manual edits to files and DNS zones do not count as drift, as for `service start`.
+        all_records: The records of the whole lab, because a command may change the objects of another
+            cluster.
+        on_change: Called with each step whose objects have drifted, and with those objects.
+    """
+    refs = {ref for record in records.values() for ref in record.objects}
+    now = observe_objects(lab.kube(cluster), refs) if refs else {}
+    steps = steps_of(cluster, desired)
+    position = {key: index for index, key in enumerate(steps)}
+    last_writer = {ref.identity: key for key in steps if key in records for ref in records[key].objects}
+    elsewhere = [record for record in all_records if record.key.cluster != cluster]
+    edits = last_edits([*records.values(), *elsewhere])
+
+    @cache
+    def view() -> ClusterView:
+        return ClusterView(next(iter(steps.values())), lab, lab.kube(cluster), records, Event())
+
+    @cache
+    def deletions() -> dict[Identity, int]:
+        return {one: position[k] for k, s in steps.items() for one in identities(view().deleted_by(s))}
+
+    def is_intact(key: Key, ref: ObjectRef) -> bool:
+        live = now.get(ref)
+        edit = edits.get((str(key), ref.identity))
+        if edit and is_as_edited(edit, ref, live, lab.kube(cluster), steps[key].key if key in steps else b""):
+            return True
+        if live:
+            overwritten = key in steps and last_writer[ref.identity] != key
+            return overwritten or (edit is None and ref.is_unchanged(live)) or live.uid == ref.uid in held
+        names = (ref.identity, replace(ref, name="").identity)
+        return key in steps and any(deletions().get(name, -1) >= position[key] for name in names)
+
+    files = lab.files.within(ANY_ROOT)
+    for key, record in records.items():
+        last_written = {ref.identity: ref for ref in record.objects}
+        changed = {ref for ref in last_written.values() if not is_intact(key, ref)}
+        if any(map(is_helm_ref, changed)) and key in steps:
+            changed -= _superseded(record, view().releases_after(steps[key]))
+        if changed:
+            on_change(key, changed)
+        intact = not changed
+        written = all(files.exists(name) for kind, name in record.outputs if kind != "zone")
+        edited = (
+            not partial
+            and key in steps
+            and desired[key].fingerprint == record.fingerprint
+            and _is_edited(steps[key], lab)
+        )
+        if key in steps and not partial and _has_untracked_release(record, steps[key], view):
+            yield key, replace(record, pending=True)
+        elif intact and written and not edited:
+            yield key, record
+        elif intact or record.releases or record.outputs or any(ref in now for ref in record.objects):
+            yield key, replace(record, fingerprint="")
+
+
+def _has_untracked_release(record: Recorded, step: StepResource, view: Callable[[], ClusterView]) -> bool:
+    """Whether a step's Helm release exists, but has no recorded objects to check for drift.
+
+    Forge 0.8 and older recorded none after upgrading a release that someone else had installed.
+    """
+    if record.objects or record.releases or not any(leaf.helm_release() for leaf in step.step.leaves()):
+        return False
+    with suppress(ForgeError):
+        releases = view().inventory_of([step]).releases - view().namespaces.releases
+        return any(revisions(release, view().kube) for release in releases)
+    return False
+
+
+def _superseded(record: Recorded, upgraded_later: Collection[HelmRelease]) -> set[ObjectRef]:
+    """Return a step's recorded Helm objects that are exempt from drift checks, because of a later upgrade.
+
+    They are the objects of a release in *upgraded_later*, and those of a revision that the step itself
+    replaced, as a for-each can.
+    """
+    refs = list(filter(is_helm_ref, record.objects))
+    revisions = last_revisions(refs)
+    if not revisions:
+        return set()  # helm keeps its records elsewhere than in Secrets
+    superseded = set(refs)
+    for release, objects in revisions.items():
+        if release not in upgraded_later:
+            superseded.difference_update(objects)
+    return superseded
+
+
+def _is_edited(resource: StepResource, lab: LabAdapters) -> bool:
+    """Whether a file or DNS zone differs from what the step writes, or its `unless` command fails."""
+    with suppress(ForgeError):
+        if any(leaf.may_be_edited() for leaf in resource.step.leaves()):
+            return any(r.step.is_edited(r.sources(resource, lab, Event())) for r in expand_resource(resource))
+    return False

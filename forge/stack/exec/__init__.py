@@ -1,0 +1,1 @@
+"""Running the commands of `exec` steps, and the commands that undo them."""

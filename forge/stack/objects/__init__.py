@@ -1,0 +1,1 @@
+"""The Kubernetes objects that steps declare: their owners, their fields and their drift."""

@@ -1,0 +1,1 @@
+"""The order of a stack's steps, and what each step waits for."""

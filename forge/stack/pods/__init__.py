@@ -1,0 +1,1 @@
+"""Helpers that read the spec and status of pods and workloads, and restart their containers."""

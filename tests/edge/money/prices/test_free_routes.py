@@ -1,0 +1,116 @@
+"""Which routes a tenant keeps once its budget is used up. No gateway runs."""
+
+from dataclasses import replace
+
+import pytest
+
+from edge.chain import Chain, Step
+from edge.config.spending import Price
+from edge.filters.grid_route.budget import over_budget, within_budget
+from edge.filters.usage.filter import Usage
+from edge.money.prices.free_routes import is_free_by_quotas, is_free_by_tariff
+from edge.money.prices.model_prices import ModelPrices
+from edge.money.prices.price_list import PriceList
+from tests.edge.kit import exchanges
+from tests.edge.kit.filter_bench import FilterHarness
+from tests.edge.kit.metering import PAID, WALL, Attempt
+from tests.edge.kit.routing import KIND, MODEL, candidate, snapshot
+
+FREE = replace(PAID, prices=PriceList({"input": 0.0, "output": 0.0}))
+UNKNOWN = replace(PAID, prices=PriceList({}))
+OWN = replace(candidate("east-a"), cluster="east")
+EXTERNAL = replace(candidate("west-a"), cluster="west", external=True)
+
+
+def quota(usd, model=MODEL, reporters=()):
+    prices = ModelPrices({model: Price(input=usd)})
+    prices.cost_reporters.update(each.stable_id for each in reporters)
+    return prices
+
+
+def exhausted(**fields):
+    routes = snapshot(OWN, EXTERNAL)
+    return replace(routes, overlay=replace(routes.overlay, exhausted_tenants=frozenset({"alice"}), **fields))
+
+
+@pytest.mark.parametrize(
+    ("tariff", "reporters", "is_free"),
+    [
+        (None, [], None),
+        (UNKNOWN, [], None),
+        (PAID, [], False),
+        (FREE, [], True),
+        (FREE, [FREE.payee], False),
+        (UNKNOWN, [UNKNOWN.payee], False),
+    ],
+)
+def test_an_upstreams_own_prices(tariff, reporters, is_free):
+    assert is_free_by_tariff(tariff, reporters, WALL) is is_free
+
+
+@pytest.mark.parametrize(
+    ("quotas", "route", "is_free"),
+    [
+        ([], OWN, None),
+        ([quota(0, "other")], OWN, None),
+        ([quota(0, "*")], OWN, True),
+        ([quota(0), quota(1)], OWN, False),
+        ([quota(1), quota(0), quota(1, "other")], OWN, True),
+        ([quota(0)], EXTERNAL, None),
+        ([quota(0, reporters=[OWN])], OWN, None),
+        ([quota(0, reporters=[EXTERNAL])], OWN, True),
+    ],
+)
+def test_the_prices_of_the_last_quota_that_has_any(quotas, route, is_free):
+    assert is_free_by_quotas(quotas, route) is is_free
+
+
+@pytest.mark.parametrize(
+    ("own_usd", "external_usd", "clusters"),
+    [(0, 0, {"east", "west"}), (0, 1, {"east"}), (1, 0, {"west"}), (0, None, {"east"}), (1, 1, None)],
+)
+def test_a_tenant_over_budget_keeps_what_is_known_to_be_free(tmp_path, own_usd, external_usd, clusters):
+    bench = FilterHarness()
+    paid = {} if external_usd is None else {MODEL: {"input_price": external_usd, "output_price": 0}}
+    exchange = bench.exchange(bench.build(Usage, paid=paid, file=str(tmp_path / "usage.db")), body=b"{}")
+    exchange.tenant, exchange.model = "alice", MODEL
+    exchange.usage = Attempt({}).meter
+    exchange.usage.quota_prices = (quota(own_usd),)
+    kept = within_budget(exchange, exhausted(), MODEL)
+    assert (kept and {each.cluster for each in kept.routes[KIND, MODEL].candidates}) == clusters
+    assert kept is None or kept.is_derived is (len(clusters) == 1)
+
+
+@pytest.mark.parametrize(
+    ("tenant", "model", "path", "passes"),
+    [
+        ("bob", MODEL, "messages", True),
+        ("alice", MODEL, "messages", False),
+        ("alice", MODEL, "messages/count_tokens", True),
+        ("alice", "down", "messages", True),
+        ("alice", "unknown", "messages", False),
+    ],
+)
+def test_whom_a_budget_stops(tenant, model, path, passes):
+    exchange, routes = Attempt({}, path).exchange, exhausted(unavailable_models=frozenset({"down"}))
+    exchange.tenant, exchange.model = tenant, model
+    assert within_budget(exchange, routes, model) is (routes if passes else None)
+
+
+@pytest.mark.parametrize(("resets", "said"), [({}, b"up. Ask"), ({"alice": 86_400}, b"resets at 1970-01-02")])
+def test_the_refusal_names_a_known_reset(resets, said):
+    exchange = Attempt({}).exchange
+    exchange.tenant = "alice"
+    refusal = over_budget(exchange, exhausted(budget_resets=resets))
+    assert refusal.status == 429
+    assert said in refusal.body
+
+
+@pytest.mark.parametrize("applies", [False, True])
+def test_only_a_filter_that_applies_makes_a_route_free(tmp_path, applies):
+    paid = {MODEL: {"input_price": 0, "output_price": 0}}
+    usage = FilterHarness().build(Usage, paid=paid, file=str(tmp_path / "usage.db"))
+    chain = Chain([Step("usage", usage, lambda _: applies)])
+    exchange = exchanges.exchange(exchanges.request(body=b"{}"), chain=chain)
+    exchange.tenant, exchange.model = "alice", MODEL
+    assert (within_budget(exchange, exhausted(), MODEL) is not None) is applies

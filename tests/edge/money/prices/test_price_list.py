@@ -1,0 +1,164 @@
+"""What an answer used and what that costs, in millionths of a USD. No gateway runs."""
+
+from datetime import UTC, datetime
+
+import genai_prices
+import pytest
+
+from edge.config.spending import Spending
+from edge.money.prices.price_list import PriceList, UnknownPrice, find_prices
+from edge.money.prices.units import UsageReport, read_report, within_totals
+from edge.money.storage.charges import Charge
+from tests.edge.kit.metering import WALL, encoded, listed
+
+ANTHROPIC = "https://api.anthropic.com/v1"
+SONNET = "claude-sonnet-4-5"
+TEXT = {"input_tokens": 1000, "output_tokens": 100}
+WRITES = {"input_tokens": 1000, "cache_write_tokens": 300, "cache_write_1h_tokens": 200}
+BOTH = {"input_price": 2, "output_price": 10}
+FLEX = {"service_tier": "flex"}
+
+
+@pytest.mark.parametrize(
+    ("model", "settings", "units", "tier", "micro_usd", "is_complete"),
+    [
+        pytest.param("gpt-5", {}, TEXT, {}, 2250, True, id="standard"),
+        pytest.param("gpt-5", {}, TEXT, FLEX, 1125, True, id="flex is half"),
+        pytest.param("gpt-5", {}, TEXT, {"service_tier": "auto"}, 2250, True, id="an ordinary tier"),
+        pytest.param("gpt-4o", {}, TEXT, FLEX, 3500, False, id="a tier without a rate"),
+        pytest.param("gpt-5", {"url": "https://x.openai.azure.com"}, TEXT, FLEX, 2250, False, id="a reseller lacks the maker's tiers"),
+        pytest.param("gpt-5", BOTH, TEXT, FLEX, 3000, True, id="typed prices cover any tier"),
+        pytest.param("gpt-5", {}, TEXT | {"web_searches": 2}, {}, 22_250, True, id="searches"),
+        pytest.param("gpt-5", {}, TEXT | {"generated_images": 1}, {}, 2250, False, id="a tool without a fee"),
+        pytest.param("sonar", {"url": "https://api.perplexity.ai"}, {}, {}, 12_000, True, id="a fee for each request"),
+        pytest.param("whisper-1", {}, TEXT, {}, 0, False, id="no price in the reported unit"),
+        pytest.param("gpt-audio", {}, TEXT | {"input_audio_tokens": 2000}, {}, 3500, False, id="a part exceeds its total"),
+        pytest.param(SONNET, {}, WRITES, {}, 2100 + 375 + 1200, True, id="long writes"),
+        pytest.param("gpt-5", {}, WRITES, {}, 1250, False, id="long writes without a rate"),
+        pytest.param("gpt-5", {"cache_write_price": 4}, WRITES, {}, 875 + 1200, True, id="a typed price for all writes"),
+        pytest.param("gpt-5", {"long_cache_write_price": 4}, WRITES, {}, 1000 + 800, True, id="one for long writes alone"),
+        pytest.param("own", BOTH, WRITES, {}, 2000, True, id="writes cost the input price"),
+        pytest.param("own", {"input_price": 0, "output_price": 0}, {"web_searches": 1}, {}, 0, True, id="free"),
+    ],
+)  # fmt: skip
+def test_what_units_cost(model, settings, units, tier, micro_usd, is_complete):
+    cost = listed(model, **settings).cost(units, tier, WALL)
+    assert cost == (pytest.approx(micro_usd / 1e6, rel=1e-9), is_complete)
+
+
+def test_a_missing_price_is_not_zero():
+    assert PriceList({}).cost(TEXT, {}, WALL) == (0, False)
+    assert not PriceList({}).is_free(WALL)
+
+
+def test_cached_rates_follow_the_length_of_the_prompt():
+    prices = find_prices(Spending(), ANTHROPIC, [SONNET])
+    assert [prices.rates(size, WALL).text.input for size in (200_000, 200_001, 1)] == [3, 6, 3]
+    assert listed("whisper-1").rates(1, WALL).text.input == 0
+
+
+def test_cached_rates_follow_a_price_cut_to_the_second():
+    cut = datetime(2025, 6, 10, tzinfo=UTC).timestamp()
+    assert [listed("o3").rates(1, cut + late).text.input for late in (-60, -1, 0, 59)] == [10, 10, 2, 2]
+
+
+@pytest.mark.parametrize(
+    ("model", "typed", "text"),
+    [
+        ("gpt-audio", {"input_price": 9}, "input_price 9 (yours), output_price 10, input_audio_tokens 32, output_audio_tokens 64"),
+        ("tts-1", {}, "input_characters 1.5e-05 USD each"),
+        ("omni-moderation-latest", {"url": "https://api.openai.com"}, "free"),
+        (SONNET, {}, "; above 200,000 prompt tokens: input_price 6, output_price 22.5,"),
+    ],
+)  # fmt: skip
+def test_prices_as_text(model, typed, text):
+    assert text in listed(model, **typed).describe(WALL)
+
+
+@pytest.mark.parametrize(
+    ("model", "billing", "is_known"),
+    [(SONNET, "if_listed", True), (SONNET, "unknown", False), ("own", "if_listed", False)],
+)
+def test_whose_prices_are_looked_up(model, billing, is_known):
+    assert find_prices(Spending(), None, [model], billing).is_known is is_known
+
+
+@pytest.mark.parametrize(("typed", "billing"), [({}, "priced"), ({"output_price": 1}, "if_listed")])
+def test_a_price_that_is_needed_must_exist(typed, billing):
+    with pytest.raises(UnknownPrice, match="no price for 'own' at anthropic"):
+        find_prices(Spending(**typed), ANTHROPIC, ["own", "alias"], billing)
+
+
+def searches(count):
+    return {"usage": {"server_tool_use": {"web_search_requests": count}}}
+
+
+ACTIONS = ("search", "open_page", "search", "find_in_page")
+CALLS = [{"type": "web_search_call", "action": {"type": action}} for action in ACTIONS]
+
+
+@pytest.mark.parametrize(
+    ("path", "answers", "units", "tier"),
+    [
+        (b"/responses", [{"response": {"output": [*CALLS, {"type": "file_search_call"}, {"type": "message"}]}}], {"web_searches": 2, "storage_searches": 1}, {}),
+        (b"/messages", [{"message": searches(1)}, searches(3)], {"web_searches": 3}, {}),
+        (b"/messages", [{"message": searches(1)}, {"usage": {"server_tool_use": None}}], {"web_searches": 1}, {}),
+        (b"/messages", [{"message": searches(1), **searches(2)}], {"web_searches": 2}, {}),
+        (b"/messages", [searches(0)], {}, {}),
+        (b"/messages", [searches(-1)], {}, {}),
+        (b"/messages", [searches("1")], {}, {}),
+        (b"/messages", [searches(10**9)], {"web_searches": 10**9}, {}),
+        (b"/messages", [searches(10**9 + 1)], {}, {}),
+        (b"/messages", [{"usage": {"speed": "fast", "service_tier": 1}}], {}, {"speed": "fast"}),
+        (b"/completions", [b"{", {"message": "hi", "duration": 9, **FLEX}], {}, FLEX),
+        (b"/audio/translations", [{"duration": 8.5}], {"input_audio_seconds": 8.5}, {}),
+        (b"/audio/transcriptions", [{"duration": 8.5, "usage": {"seconds": 9}}], {"input_audio_seconds": 9}, {}),
+    ],
+)  # fmt: skip
+def test_what_is_billed_beside_tokens(path, answers, units, tier):
+    assert read_report(map(encoded, answers), path, None) == UsageReport(units, tier)
+
+
+def test_no_part_exceeds_its_total():
+    parts = dict.fromkeys(("input_audio_tokens", "output_audio_tokens", "audio_seconds"), 5000)
+    fitted = {"input_audio_tokens": 1000, "output_audio_tokens": 100, "audio_seconds": 5000}
+    assert within_totals(parts | {"input_tokens": 1}, TEXT) == fitted | TEXT
+
+
+@pytest.mark.parametrize("prompt", [1000, 200_000, 200_001, 300_000])
+@pytest.mark.parametrize(
+    ("url", "model"),
+    [
+        (ANTHROPIC, "claude-sonnet-4-5"),
+        ("https://api.openai.com/v1", "gpt-5.4"),
+        ("https://generativelanguage.googleapis.com/v1beta/openai", "gemini-2.5-pro"),
+        ("https://api.deepseek.com/v1", "deepseek-chat"),
+    ],
+)
+def test_a_published_price_is_the_packages_own(url, model, prompt):
+    prices = find_prices(Spending(), url, [model])
+    usage = genai_prices.Usage(input_tokens=prompt, output_tokens=700, cache_read_tokens=500)
+    when = datetime.fromtimestamp(WALL, UTC)
+    theirs = genai_prices.calc_price(usage, model, provider_api_url=url, genai_request_timestamp=when)
+    assert Charge(prompt, 700, 500).usd_at(prices.rates(prompt, WALL).text) == pytest.approx(
+        float(theirs.total_price)
+    )
+    assert prices.cost(vars(usage), {}, WALL) == (float(theirs.total_price), True)
+
+
+@pytest.mark.parametrize(("model", "is_free"), [("omni-moderation-latest", True), ("whisper-1", False)])
+def test_a_model_without_token_prices_is_free_only_if_it_has_no_others(model, is_free):
+    assert find_prices(Spending(), "https://api.openai.com/v1", [model]).is_free(WALL) is is_free
+
+
+def test_a_typed_price_wins_in_every_tier():
+    prices = find_prices(Spending(output_price=1), ANTHROPIC, ["claude-sonnet-4-5"])
+    short, long = prices.rates(1000, WALL).text, prices.rates(300_000, WALL).text
+    assert (short.input, short.output, long.input, long.output) == (3, 1, 6, 1)
+    assert prices.cost({"input_tokens": 10**6, "output_tokens": 10**6}, {}, WALL).usd == 7
+
+
+def test_prices_that_were_used_equal_those_of_a_reload():
+    used, reloaded = PriceList({"input": 1.0}), PriceList({"input": 1.0})
+    used.rates(1, WALL)
+    assert used == reloaded

@@ -1,0 +1,58 @@
+"""Which services a drill refuses, and what it says of the others."""
+
+import pytest
+
+from forge.drill.targets import choose_targets
+from forge.errors import UsageError
+from tests.forge.fault_run.graphs import graph, part
+
+SHOP = graph(
+    "machine/host>proxy proxy>app-1 proxy>app-2 app-1>db worker>db app-2>redis-1 redis-2>redis-1",
+    part("mail"),
+    short=["machine/host>proxy"],
+)
+
+
+@pytest.mark.parametrize(
+    ("only", "skipped", "expected"),
+    [
+        pytest.param([], [], "db:db app:app-1", id="stores first, and one replica for all"),
+        pytest.param(["*"], [], "db:db app:app-1", id="a wildcard selects no member"),
+        pytest.param(["redis"], [], "redis:redis-1", id="a member that is named"),
+        pytest.param(["app-2"], [], "app-2:app-2", id="a replica that is named"),
+        pytest.param([], ["app-1", "db"], "app:app-2", id="another replica stands in"),
+        pytest.param(["mail"], [], "", id="nobody calls it"),
+    ],
+)
+def test_the_targets(only, skipped, expected):
+    targets, untested = choose_targets(SHOP, only, skipped)
+    assert " ".join(f"{one.label}:{one.part.name}" for one in targets) == expected
+    assert untested.keys() | {one.part.service for one in targets} == set(SHOP.services_of(SHOP.parts))
+
+
+def test_the_reasons():
+    _, untested = choose_targets(SHOP, [], ["db"])
+    assert untested["db"] == "--skip names it"
+    assert untested["mail"] == untested["proxy"] == "no other service called it"
+    assert "replicated store" in untested["redis"]
+
+
+def test_every_replica_of_a_caller_is_refused():
+    (db,), _ = choose_targets(SHOP, ["db"], [])
+    assert (db.callers, db.peers) == (("app", "worker"), ("service/app-1", "service/app-2", "service/worker"))
+
+
+def test_a_program_on_this_machine_that_keeps_a_connection_is_a_caller():
+    (db,), _ = choose_targets(graph("machine/host>db"), [], [])
+    assert db.peers == ("machine/host",)
+
+
+@pytest.mark.parametrize("name", ["bd", "kill:db"])
+def test_an_unknown_name_is_refused(name):
+    with pytest.raises(UsageError, match="FG0780"):
+        choose_targets(SHOP, [name], [])
+
+
+def test_a_cluster_that_cannot_be_observed_is_the_reason_for_its_workloads():
+    calls = graph("", part("dev/default/deployment/web"), unobserved={"dev": "it is an embedded cluster"})
+    assert "embedded cluster" in choose_targets(calls, [], [])[1]["dev/default/deployment/web"]
