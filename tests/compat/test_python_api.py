@@ -94,6 +94,7 @@ MODULES["0.8.0"] = (
 """The list is closed. It also covers forge/cli/commands/fault.py, whose functions are tested as commands."""
 MODULES["0.9.0"] = MODULES["0.8.0"]
 MODULES["0.10.0"] = MODULES["0.9.0"]
+MODULES["0.11.0"] = MODULES["0.10.0"]
 PROGRAMS = (
     *("forge", "forge.embedded", "forge.embedded.process", "grid.reconcile.main", "grid.sync.main"),
     *("edge", "edge.main", "edge.simulator", "edge.simulator.main", "e2e.main"),

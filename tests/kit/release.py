@@ -21,6 +21,7 @@ COMMITS = {
     "0.8.0": "9e4175f3",
     "0.9.0": "46abba73",
     "0.10.0": "57fd2b1f",
+    "0.11.0": "65f9947e",
 }
 OLDEST, *BETWEEN, NEWEST = COMMITS
 VERSIONS = [OLDEST, *(pytest.param(version, marks=pytest.mark.long) for version in BETWEEN), NEWEST]
