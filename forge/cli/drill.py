@@ -36,8 +36,8 @@ class DrillRun(FaultRun):
         if self._learns_limit:
             self.request_timeout_s = _FIRST_RUN_S
 
-    def will_kill(self, services: Collection[str]) -> set[str]:  # noqa: ARG002
-        return set()
+    def restartable(self, services: Collection[str]) -> set[str]:
+        return self.rounds.stateless_services().intersection(services) if self.flags.may_restart else set()
 
     def has_begun(self) -> bool:
         return self._has_begun

@@ -32,6 +32,7 @@ from forge.fault_run.rounds import Rounds
 from forge.fault_run.stale_lab import restarts_for_edits
 from forge.fault_run.waits import Timing, failure_text, require_an_answer
 from forge.host.ignored_folders import make_ignored_folder
+from forge.plan.restarts.command_files import scripts_of
 from forge.plan.values import Plan
 from forge.render.edited_code import uptime_note
 from forge.render.plan import plan_lines
@@ -84,7 +85,7 @@ class FaultRun(ABC):
     """One run of a command that injects faults into a lab while it repeats a request.
 
     Attributes:
-        edited_code: The files that the user chose to ignore with `--ignore-edits`, by service.
+        edited_code: The changed files that did not stop the run, as with `--ignore-edits`, by service.
         unread_edits: Services that were not restarted, each with its newer mounted files.
         request_timeout_s: The time limit of a request. A command's may change during the run.
     """
@@ -97,11 +98,13 @@ class FaultRun(ABC):
         self.landing = probes.Landing()
         self.edited_code: Mapping[str, Sequence[str]] = {}
         self.unread_edits: Sequence[tuple[str, Sequence[str]]] = ()
+        self._unchecked_note = ""
+        rounds.scripts = scripts_of(flags.command or "", Path.cwd())
         self.request_timeout_s = flags.request_timeout_s or probes.TIMEOUT_S
 
     @abstractmethod
-    def will_kill(self, services: Collection[str]) -> set[str]:
-        """Return those of the services that the run kills anyway, so that a restart adds no risk."""
+    def restartable(self, services: Collection[str]) -> set[str]:
+        """Return those of the services that the run may kill or restart anyway."""
 
     @abstractmethod
     def inject_faults(self, probe: probes.Probe) -> None:
@@ -225,14 +228,16 @@ class FaultRun(ABC):
             restarted = killed
         else:
             outdated = (edited | code.files.keys()) - rounds.facts.jobs
-            killed = self.will_kill(outdated) if outdated and rounds.system.traits.is_declared else set()
+            killed = self.restartable(outdated) if outdated and rounds.system.traits.is_declared else set()
             restarted = edited & killed
         restarted |= restarts_for_edits(
             code.files, killed, ignores_edits=self.flags.ignores_edits, command=rounds.command
         )
-        self.edited_code = {name: files for name, files in code.files.items() if name not in restarted}
-        if code.unchecked:
-            self.console.note(uptime_note(code.unchecked, time.time()))
+        self.edited_code = {name: files for name, files in code.all_files().items() if name not in restarted}
+        if unchecked := {name: at for name, at in code.unchecked.items() if name not in restarted}:
+            note = uptime_note(unchecked, time.time())
+            self.console.note(note)
+            self._unchecked_note = f"The verdict may be about old code. These were {note}."
         self.unread_edits = [(one.service, one.names) for one in newer if one.service not in restarted]
         if restarted:
             has_old_code = bool(restarted & code.files.keys())
@@ -248,6 +253,8 @@ class FaultRun(ABC):
         """Print the summary, and write the JSON, JUnit XML, HTML timeline and logs to the report folder."""
         rounds = self.rounds
         self.show("", *result.summary)
+        if self._unchecked_note:
+            self.show(self._unchecked_note)
         # The default folder is not beside forge.yaml, because that is often a build context, and new files
         # there would make the next run build again.
         folder = self.flags.report or Path(tempfile.mkdtemp(prefix=f"forge-{rounds.command}-"))

@@ -31,7 +31,7 @@ class SweepRun(FaultRun):
         super().__init__(rounds, console, flags)
         self._result = SweepResult(presumed_jobs=rounds.presumed_jobs(), system=rounds.system)
 
-    def will_kill(self, services: Collection[str]) -> set[str]:
+    def restartable(self, services: Collection[str]) -> set[str]:
         flags = self.flags
         chosen = select(list_experiments(self.rounds.lab), flags.only, flags.skipped, flags.expected)
         targets = {one.target for one in chosen if one.fault == FaultMode.KILL and not one.skip_reason}

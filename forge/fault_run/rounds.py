@@ -18,6 +18,7 @@ from forge.app import services, stop, up
 from forge.app.adapters import Adapters
 from forge.app.live_services import observe_services
 from forge.app.restarts.edited_code import EditedCode, find_edited_code
+from forge.app.restarts.service_code import is_known_server
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.systems import system_of
 from forge.app.systems.base import System
@@ -25,7 +26,7 @@ from forge.fault_run import discard, logs
 from forge.fault_run.callers import Part
 from forge.fault_run.error_lines import ServiceLog
 from forge.fault_run.health import Restart
-from forge.fault_run.parts import part_of_service, part_of_workload
+from forge.fault_run.parts import part_of_service, part_of_workload, store_of
 from forge.fault_run.reset import LabFacts, LabSurvey, ResetMethod, survey_of
 from forge.fault_run.stale_lab import failed_services_error
 from forge.fault_run.survey import NewerFiles, admit, find_facts, images_with_mounted_edits, newer_files
@@ -45,6 +46,7 @@ from forge.plan.readiness.lifetimes import completed_services
 from forge.plan.reports.run import RunOutcome
 from forge.plan.values import Key, Phase, Plan
 from forge.spec.lifetime import Lifetime
+from forge.spec.procfile import is_named_like_a_server
 
 _POLL_S = 0.3
 _STAY_UP_S = 0.5
@@ -61,6 +63,7 @@ class Rounds:
         command: `sweep` or `drill`, for messages.
         facts: The observations that decide whether the lab may be reset.
         kept_images: The images that are not built again, because only mounted files have changed.
+        scripts: The files of `--command`, which are not the code of the services.
         is_halted: True while the sweep has ended services for a reset, and has not started them again yet.
     """
 
@@ -74,6 +77,7 @@ class Rounds:
     ) -> None:
         self.located = located
         self.command = command
+        self.scripts: Collection[Path] = ()
         self._may_restart = may_restart
         self._began = time.time()
         self._runner = Runner(located, replace(options, repeats_one_offs=False))
@@ -154,7 +158,18 @@ class Rounds:
 
     def edited_code(self) -> EditedCode:
         """Return the source files that were edited after a service started, which still runs old code."""
-        return find_edited_code(self.located, observe_services(self.located, is_quick=True).live, self._began)
+        live = observe_services(self.located, is_quick=True).live
+        return find_edited_code(self.located, live, self._began, self.scripts)
+
+    def stateless_services(self) -> set[str]:
+        """Return the services that are neither jobs nor known stores, and keep no data in a tmpfs."""
+        facts = self.facts
+        found = set()
+        for service in facts.services:
+            is_store = store_of(service.image or "", facts.commands[service.name]) or is_known_server(service)
+            if not is_store and not is_named_like_a_server(service.name):
+                found.add(service.name)
+        return found - facts.jobs - facts.tmpfs.keys()
 
     def newer_files(self) -> list[NewerFiles]:
         """Return the mounted files that changed after their service started, and that it may not have read.

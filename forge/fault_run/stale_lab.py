@@ -93,8 +93,8 @@ def edited_code_error(edits: Mapping[str, Sequence[str]], command: str = "sweep"
         f"or pass --ignore-edits to {command} the lab as it is. "
         f"To have Forge restart {service} after an edit, list its sources in forge.yaml, as in "
         "`restartOnChange: [src]`. If it reloads itself, write `restartOnChange: []`. "
-        "If a program generates one of these files, list the sources too, or have git ignore that file: "
-        "add it to .gitignore, and run `git rm --cached FILE` if it is tracked"
+        "If a program generates one of these files, list the sources too. In a git repository, you can "
+        "instead add that file to .gitignore, and run `git rm --cached FILE` if it is tracked"
     )
     files = sorted(set(chain.from_iterable(edits.values())))
     what = f"the lab has not loaded your edits of {first_few(files)}, so the {command} did not begin"

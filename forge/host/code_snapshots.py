@@ -11,7 +11,7 @@ A snapshot names a commit and lists only the files that differ from it, so takin
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path, PurePosixPath
@@ -38,9 +38,15 @@ class _Checkout(BaseModel):
 
 
 class Snapshot(BaseModel):
-    """The content of a git repository and of its submodules at one moment, by their folders."""
+    """The content of a process's code at one moment.
+
+    Attributes:
+        checkouts: Its git repository and the submodules, by their folders.
+        named: By path, a keyed digest of each file that its command names. A missing file has "".
+    """
 
     checkouts: dict[str, _Checkout] = {}
+    named: dict[str, str] = {}
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +80,34 @@ def save_snapshot(state_dir: Path, service: str, started_at: float, snapshot: Sn
     cache_files.write(_file(state_dir, service), {"started_at": started_at, **snapshot.model_dump()})
 
 
+def digests_of(paths: Iterable[Path], key: bytes) -> dict[str, str]:
+    return {str(path): _keyed(git_files.blob_id(path), key) for path in paths}
+
+
+def edited_among(
+    paths: Iterable[Path], state_dir: Path, service: str, started_at: float, key: bytes
+) -> Iterator[Path]:
+    """Yield those of the files in a service's command that were changed or deleted after it started.
+
+    A file that did not exist then is left out, because the service has probably created it.
+    """
+    earlier, is_current = _stored(state_dir, service, started_at)
+    before = earlier.named if is_current else {}
+    newer = [path for path in paths if changed_at(path) > started_at]
+    for name, digest in digests_of(newer, key).items():
+        if before.get(name) != "" and digest != before.get(name, ""):
+            yield Path(name)
+
+
+def _stored(state_dir: Path, service: str, started_at: float) -> tuple[Snapshot, bool]:
+    """Return a service's latest snapshot, and whether it was taken for the start at *started_at*."""
+    stored = cache_files.read(_file(state_dir, service))
+    try:
+        return Snapshot.model_validate(stored), stored.get("started_at") == started_at
+    except ValidationError:
+        return Snapshot(), False
+
+
 @dataclass
 class RepositoryEdits:
     """Compares the present files of one git repository with the snapshots of a lab's services."""
@@ -102,16 +136,12 @@ class RepositoryEdits:
 
     def edits(self, service: str, started_at: float) -> Iterator[Edit]:
         """Yield the files that were changed, added or deleted after a service started."""
-        stored = cache_files.read(_file(self.state_dir, service))
-        try:
-            earlier = Snapshot.model_validate(stored)
-        except ValidationError:
-            earlier = Snapshot()
+        earlier, is_current = _stored(self.state_dir, service, started_at)
         for top, now in self._now.checkouts.items():
             folder = Path(top)
             before = earlier.checkouts.get(top)
             present = self._names(folder, now)
-            if before is not None and stored.get("started_at") == started_at:
+            if before is not None and is_current:
                 candidates = self._differing(folder, before, now)
             else:
                 candidates = present | self._names(folder, before or _Checkout())

@@ -68,17 +68,17 @@ def status(repository: Path, is_wanted: Callable[[str], bool]) -> Status | None:
             if mode == _MISSING:
                 changed[name] = ""
             elif mode != _SUBMODULE:
-                changed[name] = staged_id if states[1] == "." else _blob_id(repository / name, digits)
+                changed[name] = staged_id if states[1] == "." else blob_id(repository / name, digits)
         elif entry.startswith("u "):  # a merge conflict
             name = entry.split(" ", 10)[-1]
-            changed[name] = _blob_id(repository / name, digits)
+            changed[name] = blob_id(repository / name, digits)
         elif entry.startswith("? ") and is_wanted(entry[2:]):
             name = entry[2:]
             untracked.append(name)
-            changed[name] = _blob_id(repository / name, digits)
+            changed[name] = blob_id(repository / name, digits)
     # `git status` does not look at these files, which often hold a developer's local settings.
     for name in _UNWATCHED.findall("\0" + _git(repository, "ls-files", "-vz")):
-        if digest := _blob_id(repository / name, digits):  # a sparse checkout lacks most of them
+        if digest := blob_id(repository / name, digits):  # a sparse checkout lacks most of them
             changed[name] = digest
     return Status(commit, changed, untracked)
 
@@ -111,7 +111,12 @@ def ignored_paths(folder: Path) -> set[Path]:
     return {folder / name for name in _paths(folder, "ls-files", *flags)}
 
 
-def _blob_id(path: Path, digits: int) -> str:
+def is_ignored(path: Path) -> bool:
+    """Return True if a file or folder lies in a repository that ignores it."""
+    return bool(_git(path.parent, "check-ignore", "--", f"./{path.name}"))
+
+
+def blob_id(path: Path, digits: int = _SHA1_DIGITS) -> str:
     """Return a file's git blob id, or "" if the file is unreadable.
 
     It is the digest that git's index would hold, so `git add` does not make the file look changed. *digits*

@@ -36,9 +36,9 @@ def edit_warning(files_by_service: Mapping[str, Sequence[str]]) -> str:
 
 
 def uptime_note(started_at: Mapping[str, float], now: float) -> str:
-    """Return a note on the uptime of services whose code Forge cannot check for edits."""
+    """Return a note on the uptime of services whose code Forge cannot fully check for edits."""
     uptimes = [f"{name} for {_rounded(now - at)}" for name, at in sorted(started_at.items())]
-    limit = "Forge sees edits of their code only in a git repository"
+    limit = "Outside a git repository, Forge sees only edits of the files that a command names"
     return f"already running: {', '.join(uptimes)}. {limit}"
 
 

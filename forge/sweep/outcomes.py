@@ -104,7 +104,7 @@ class SweepResult:
         possible_jobs: Services without `job` that were running, with no listening port, at the baseline.
         unread_edits: Services that were not restarted, each with its mounted files that changed after its
             start.
-        edited_code: The files that the user chose to ignore with `--ignore-edits`, by service.
+        edited_code: The changed files that did not stop the sweep, as with `--ignore-edits`, by service.
         not_started: The jobs and other exited services that the sweep did not start again.
         command_for_rest: The command that sweeps the faults which a broken lab has left untried.
         pods_left_out: The pods of operators and DaemonSets that no argument names.

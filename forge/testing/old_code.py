@@ -24,4 +24,5 @@ def old_code_warning(lab: LocatedLab, tests_began: float, say: Callable[[str], N
     edited = find_edited_code(lab, observe_services(lab, is_quick=True).live, tests_began)
     if edited.unchecked:
         say(uptime_note(edited.unchecked, time.time()))
-    return f"warning: {edit_warning(edited.files)}" if edited.files else ""
+    files = edited.all_files()
+    return f"warning: {edit_warning(files)}" if files else ""

@@ -64,12 +64,24 @@ def run_as(user, folder, script, files=None):
 
 
 def walk_the_first_screen(user):
+    """Drill, fix the bug as the template says, drill, put the bug back, and drill once more, without git."""
     shown = block("console", "fault drill").splitlines()
     up, drill, down = (line.removeprefix("$ ") for line in shown if line.startswith("$ "))
-    script = f"praxis-forge config init --template counter\ntrap '{down}' EXIT\n{up}\n{drill} || echo exit $?"
-    output = run_as(user, "counter", script).splitlines()
-    assert "exit 6" in output
-    assert [line for line in shown if not line.startswith("$ ") and line not in output] == []
+    script = f"""
+        praxis-forge config init --template counter
+        trap '{down}' EXIT
+        {up}
+        drill() {{ {drill} && echo exit 0 || echo exit $?; }}
+        drill
+        sed -i.with-bug '/To fix it, remove the next line/{{n;d}}' web.py
+        drill
+        mv web.py.with-bug web.py
+        drill
+    """
+    *outputs, _ = re.split(r"(?m)^exit (\d+)$", run_as(user, "counter", script))
+    assert outputs[1::2] == ["6", "0", "6"]
+    for output in (outputs[0], outputs[4]):
+        assert [line for line in shown if not line.startswith("$ ") and line not in output.splitlines()] == []
 
 
 def walk_the_lab(user):

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from forge.app.journal import Journal
 from forge.app.lab import LocatedLab
-from forge.app.restarts.service_code import folder_of, needs_a_guess
+from forge.app.restarts.service_code import folder_of, named_inputs, needs_a_guess
 from forge.errors import ForgeError
 from forge.plan.interfaces.host import Host
 from forge.plan.values import PAUSED, Change, Key, Observed, Phase, Verb
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class CodeRecorder:
-    """Takes a snapshot of the repository just before a service without an image starts.
+    """Takes a snapshot of its code just before a service without an image starts.
 
     The snapshot is not taken once for the whole run, because a job may generate code for a later service.
     """
@@ -56,15 +56,17 @@ class CodeRecorder:
         if service is None or not may_start or not needs_a_guess(service, self._lab.root):
             yield
             return
+        with IMPORT_LOCK:
+            from forge.host.code_snapshots import Snapshot, digests_of, save_snapshot
+
         began = time.time()
-        snapshot = self._snapshot(folder_of(service, self._lab.root))
+        in_git = self._snapshot(folder_of(service, self._lab.root)) or Snapshot()
+        named = digests_of(named_inputs(service, self._lab.root), self._journal.state.key)
+        snapshot = Snapshot(checkouts=in_git.checkouts, named=named)
         yield
         record = self._journal.state.resources.get(change.key)
-        if snapshot is None or record is None:
+        if record is None or not (snapshot.checkouts or named):
             return
-        with IMPORT_LOCK:
-            from forge.host.code_snapshots import save_snapshot
-
         with suppress(ForgeError):
             live = self._host.inspect_service(change.key, record.name)
             if live is not None and live.started_at is not None and live.started_at >= began:

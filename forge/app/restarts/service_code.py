@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import os
-import re
 from pathlib import Path
 
+from forge.plan.restarts.command_files import FileRole, command_files
 from forge.spec.procfile import is_application, runs_a_server
 from forge.spec.services import Service
 
-_WORD_SEPARATOR = re.compile(r"""[\s;&|()<>='"]+""")
-_OWN_FOLDER = re.compile(r"""(?:\$PWD|\$\{PWD\}|\$\(pwd\))"?/""")
-
 
 def needs_a_guess(service: Service, root: Path) -> bool:
-    """Return True if Forge must guess a service's source files from git.
+    """Return True if Forge must guess a service's source files.
 
     That is so for a service without an image that is not a job, and has no `restartOnChange`. It is also so
     if that list has a pattern such as `*.py`, or any other path that does not exist and so shows no edit.
@@ -35,8 +32,12 @@ def folder_of(service: Service, root: Path) -> Path:
     return (root / (service.working_dir or "")).resolve()
 
 
-def named_files(service: Service, root: Path) -> set[Path]:
+def named_files(service: Service, root: Path) -> dict[Path, FileRole]:
     """Return the paths that the words of a service's command would name."""
-    folder = folder_of(service, root)
-    line = _OWN_FOLDER.sub("", " ".join((*service.command, *service.args)))
-    return {Path(os.path.normpath(folder / word)) for word in _WORD_SEPARATOR.split(line)}
+    return command_files(" ".join((*service.command, *service.args)), folder_of(service, root))
+
+
+def named_inputs(service: Service, root: Path) -> list[Path]:
+    """Return the files in a service's command that may be its source code or its settings."""
+    roles = named_files(service, root)
+    return [path for path, role in roles.items() if role in (FileRole.CODE, FileRole.SETTINGS_OR_DATA)]

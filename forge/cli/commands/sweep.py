@@ -180,7 +180,7 @@ def drill(
     ] = None,
     restart: Annotated[
         bool,
-        Option("--restart", help="After a finding, restart the suspects to find the culprit, and go on."),
+        Option("--restart", help="Restart edited processes first, and the suspects after a finding."),
     ] = False,
     ignore_edits: Annotated[
         bool, Option("--ignore-edits", help="Drill even if a process runs code that has since been edited.")

@@ -69,8 +69,7 @@ def is_source_file(name: str) -> bool:
 
 def is_config_file(name: str) -> bool:
     """Return True if a file's name or path has the suffix of a server's settings."""
-    is_redis_cluster_state = name.rpartition("/")[2].startswith("nodes")
-    return _suffix(name) in _CONFIG_SUFFIXES and not is_redis_cluster_state
+    return _suffix(name) in _CONFIG_SUFFIXES
 
 
 def _suffix(name: str) -> str:

@@ -1,4 +1,4 @@
-"""Which edits of a process's code are reported, in a real git repository."""
+"""Which edits of a process's code are reported, with and without a real git repository."""
 
 import json
 import math
@@ -9,7 +9,9 @@ from dataclasses import replace
 import pytest
 
 from forge.app.live_services import observe_services
-from forge.app.restarts.edited_code import find_edited_code
+from forge.app.restarts import edited_code
+from forge.app.restarts.edited_code import EditedCode, find_edited_code
+from forge.plan.restarts.command_files import scripts_of
 from forge.render.edited_code import edit_warning, uptime_note
 from tests.forge.kit.compose import write_files
 from tests.forge.kit.fake_lab import HEAD, FakeLab
@@ -50,9 +52,13 @@ class Project(FakeLab):
     def edit(self, *names, text="edited"):
         write_files(self.folder, dict.fromkeys(names, text))
 
-    def found(self, **observed):
+    def found(self, began=math.inf, command="", **observed):
         live = observe_services(self.lab, self.open_host).live
-        return find_edited_code(self.lab, {name: replace(live[name], **observed) for name in live}, math.inf)
+        live = {name: replace(live[name], **observed) for name in live}
+        return find_edited_code(self.lab, live, began, scripts_of(command, self.folder))
+
+    def leave_git(self):
+        (self.folder / ".git").rename(self.folder / "no-git")
 
     def replaced_by_up(self):
         before = {thing.id for thing in self.machine.containers.values()}
@@ -65,6 +71,7 @@ class Project(FakeLab):
 def project(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     monkeypatch.setenv("GIT_CEILING_DIRECTORIES", str(tmp_path))
+    monkeypatch.setattr(edited_code, "_START_UP_S", 0.0)  # the tests edit sooner than any user
     made = Project(tmp_path / "lab")
     made.edit(*FILES, text="first")
     made.edit(".gitignore", text="*.out\ndist\n")
@@ -204,13 +211,98 @@ def test_a_process_that_restarted_by_itself_has_read_the_edit(project):
     assert project.found(started_at=restarted_at).files == {"web": ["web.py"]}
 
 
-def test_outside_a_repository_only_the_uptime_is_known(project):
-    (project.folder / ".git").rename(project.folder / "no-git")
+def test_outside_a_repository_only_named_files_are_checked(project):
+    project.leave_git()
     project.start(web=WEB, assets=WEB | {"restartOnChange": []})
+    project.edit("web.py", text="first")
+    project.edit("src/shop.py")
+    assert project.found().files == {}
     project.edit("web.py")
+    assert project.found().files == {"web": ["web.py"]}
     found = project.found(started_at=1000.0)
-    assert (found.files, found.unchecked) == ({}, {"web": 1000.0})
+    assert (found.files, found.unchecked) == ({"web": ["web.py"]}, {"web": 1000.0})
     assert "web for 5 min" in uptime_note(found.unchecked, 1300.0)
+
+
+@pytest.mark.parametrize("has_git", [True, False])
+@pytest.mark.parametrize(
+    ("command", "name", "verdict"),
+    [
+        ("haproxy -f haproxy.cfg", "haproxy.cfg", "files"),
+        ("serve rules.yaml", "rules.yaml", "files"),
+        ("serve --config=app.json", "app.json", "files"),
+        ("cd api && node --no-cache ./app.js", "api/app.js", "files"),
+        ("uvicorn api.main:app", "api/main.py", "files"),
+        ("python3 -m tasks", "tasks.py", "files"),
+        ("serve items.json", "items.json", "doubtful"),
+        ("serve --db rows.yaml", "rows.yaml", "doubtful"),
+        ("serve --state last.json", "last.json", None),
+        ("serve state.yaml", "state.yaml", None),
+        ("redis-server --cluster-config-file a.conf", "a.conf", None),
+        ("serve nodes.conf", "nodes.conf", None),
+        ("date >version.py; python3 version.py", "version.py", None),
+        ("envsubst <a.in >> a.conf; nginx -c a.conf", "a.conf", None),
+        ("serve rows.csv", "rows.csv", None),
+    ],
+)
+def test_an_untracked_file_that_the_command_names(project, has_git, command, name, verdict):
+    if not has_git:
+        project.leave_git()
+    project.edit(name, text="first")
+    project.start(app={"command": ["sh", "-c", command], "job": False})
+    project.edit(name)
+    expected = EditedCode(**{verdict: {"app": [name]}} if verdict else {})
+    assert replace(project.found(), unchecked={}) == expected
+
+
+def test_a_named_file_that_git_ignores_or_that_is_new_is_no_edit(project):
+    project.edit("dist/app.js", text="first")
+    project.start(web={"command": "node dist/app.js made.conf"})
+    project.edit("dist/app.js", "made.conf")
+    assert project.found() == EditedCode()
+
+
+def test_a_repository_that_ignores_the_whole_lab_hides_no_named_file(project):
+    project.leave_git()
+    project.git("init", "..")
+    project.edit("../.gitignore", text="*\n")
+    project.start(web=WEB)
+    project.edit("web.py")
+    assert project.found().files == {"web": ["web.py"]}
+
+
+def test_one_commands_output_is_not_the_code_of_another(project):
+    project.start(web=WEB, stamp={"command": ["sh", "-c", "date >schema.rb; serve"]})
+    project.edit("schema.rb")
+    assert project.found() == EditedCode()
+
+
+@pytest.mark.parametrize("sign", ["at the start", "during the run", "Redis's comment"])
+def test_settings_that_the_program_may_have_rewritten_get_only_a_warning(project, monkeypatch, sign):
+    project.edit("a.conf", text="first")
+    project.start(web={"command": "serve a.conf"})
+    began = time.time() if sign == "during the run" else math.inf
+    project.settle()
+    if sign == "at the start":
+        monkeypatch.setattr(edited_code, "_START_UP_S", 600.0)
+    project.edit("a.conf", text="# Generated by CONFIG REWRITE" if sign == "Redis's comment" else "second")
+    assert project.found(began) == EditedCode(doubtful={"web": ["a.conf"]})
+
+
+def test_a_process_that_the_run_has_started_gets_only_a_warning(project):
+    began = time.time()
+    project.start(web=WEB)
+    project.edit("version.py")
+    assert project.found(began) == EditedCode(doubtful={"web": ["version.py"]})
+
+
+def test_the_script_of_a_request_is_code_only_for_a_service_that_names_it(project):
+    project.edit("smoke", "smoke.py", text="first")
+    project.git("add", ".")
+    project.start(web=WEB, clock={"command": "python3 smoke.py"})
+    project.edit("smoke", "smoke.py", "src/page.html")
+    found = project.found(command="./smoke src/page.html && python3 smoke.py")
+    assert found.files == {"web": ["src/page.html"], "clock": ["smoke.py", "src/page.html"]}
 
 
 def test_listed_sources_are_an_ordinary_edit(project):

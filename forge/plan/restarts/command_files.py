@@ -1,0 +1,72 @@
+"""Tell from a shell line which files it names, and whether its program reads or writes them. No I/O."""
+
+from __future__ import annotations
+
+import os
+import re
+from enum import Enum, auto
+from itertools import pairwise
+from pathlib import Path
+
+from forge.plan.restarts.source_files import is_config_file, is_source_file
+
+_WORD = re.compile(r""">|[^\s;&|()<>='"]+""")
+_OWN_FOLDER = re.compile(r"""(?:\$PWD|\$\{PWD\}|\$\(pwd\))"?/""")
+_MODULE_FLAGS = ("-m", "-A", "--app")
+_MODULE = re.compile(r"([A-Za-z_][\w.]*)(:[A-Za-z_]\w*)?")
+"""Matches a Python module, with an optional object in it, as in `shop.main:app`."""
+_OUTPUT_FLAG = re.compile(
+    r"-o|--?(\w+[-_])*(state|status|out|output|dump|save|checkpoint)([-_]?(file|path))?|--cluster-config-file"
+)
+_OUTPUT_NAME = re.compile(r"nodes.*\.conf|(.*[-_.])?state\.\w+")
+_SUGGESTS_SETTINGS = re.compile(r"conf|settings|^-c ")
+_SUGGESTS_DATA = re.compile(r"(data|store|db|cache)\b.*\.(ya?ml|toml)$|\.json$")
+
+
+class FileRole(Enum):
+    """What a program probably does with a file that its command names."""
+
+    CODE = auto()  # source code or settings
+    SETTINGS_OR_DATA = auto()  # such as `items.json`, which the user or the program may write
+    OUTPUT = auto()
+    UNKNOWN = auto()
+
+
+def command_files(line: str, folder: Path) -> dict[Path, FileRole]:
+    """Return the path that each word of a shell line would name in *folder*. Most of them do not exist."""
+    roles: dict[Path, FileRole] = {}
+    for before, word in pairwise(["", *_WORD.findall(_OWN_FOLDER.sub("", line))]):
+        if before == "cd":
+            folder /= word
+            continue
+        names = [word]
+        module = _MODULE.fullmatch(word)
+        if module and (module[2] or before in _MODULE_FLAGS):
+            names.append(module[1].replace(".", "/") + ".py")
+        for name in names:
+            path = Path(os.path.normpath(folder / name))
+            if roles.get(path) is not FileRole.OUTPUT:
+                roles[path] = _role(before, path.name)
+    return roles
+
+
+def scripts_of(line: str, folder: Path) -> set[Path]:
+    """Return the program with which a shell line begins, and the source files that it names."""
+    paths = list(command_files(line, folder))
+    return {*paths[:1], *(path for path in paths if is_source_file(path.name))}
+
+
+def _role(before: str, name: str) -> FileRole:
+    """Return the role of the file *name*, which follows the word *before*."""
+    if before in (">", "tee"):
+        return FileRole.OUTPUT
+    if is_source_file(name):
+        return FileRole.CODE
+    if _OUTPUT_FLAG.fullmatch(before) or _OUTPUT_NAME.fullmatch(name):
+        return FileRole.OUTPUT
+    if not (is_config_file(name) or name.endswith(".json")):
+        return FileRole.UNKNOWN
+    argument = f"{before} {name}" if before.startswith("-") else name
+    if _SUGGESTS_DATA.search(argument) and not _SUGGESTS_SETTINGS.search(argument):
+        return FileRole.SETTINGS_OR_DATA
+    return FileRole.CODE
