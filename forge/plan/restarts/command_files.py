@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import os
 import re
 from enum import Enum, auto
 from itertools import pairwise
 from pathlib import Path
+from posixpath import normpath
 
 from forge.plan.restarts.source_files import is_config_file, is_source_file
 
@@ -44,7 +44,7 @@ def command_files(line: str, folder: Path) -> dict[Path, FileRole]:
         if module and (module[2] or before in _MODULE_FLAGS):
             names.append(module[1].replace(".", "/") + ".py")
         for name in names:
-            path = Path(os.path.normpath(folder / name))
+            path = Path(normpath(folder / name))
             if roles.get(path) is not FileRole.OUTPUT:
                 roles[path] = _role(before, path.name)
     return roles
