@@ -10,6 +10,7 @@ that read a field too early.
     on_recheck  before a request that has waited is sent, in the chain then in force: identity, grants
     on_reply    before any response head is written, local or upstream; last filter first
     on_stream   when the first server-sent event arrives
+    on_write_off  if the client has left and the server is silent; the request stays open: release
     on_end      once per request, even if the filter was never reached: release, count, log
     on_refused  instead of all others, for input that did not parse as a request: log
 
@@ -85,6 +86,7 @@ class Chain(Hooks):
         self.recheck = self._phase("on_recheck")
         self.reply = self._phase("on_reply")[::-1]
         self.stream = self._phase("on_stream")
+        self.write_off = self._phase("on_write_off")
         self.end = self._phase("on_end")[::-1]
         self.refused = self._phase("on_refused")
 
@@ -127,7 +129,7 @@ def _wrap_hook(step: Step, method: str) -> Callable[..., Any]:
     call: Callable[..., Any] = getattr(step.filter, method)
     if step.applies_to_reply is not None and method == "on_reply":
         call = _conditional_on_reply(step.applies_to_reply, call)
-    if step.applies is not None and method not in ("on_end", "on_refused"):
+    if step.applies is not None and method not in ("on_end", "on_write_off", "on_refused"):
         call = _conditional(step.applies, call)
     if step.open_on_error and method in ("on_head", "on_body"):
         call = _fail_open(call)

@@ -9,6 +9,7 @@ from typing import Final
 
 from edge.money.tokens.token_usage import UsageReader
 from edge.request_state import Attempt, NextUpstream, RequestState
+from edge.routing.overlay_store import OverlayStore
 from edge.telemetry.model_calls import runs_model
 from edge.wire.errors import error_response
 from edge.wire.faults import Cause, End, LocalFault, RemoteFault
@@ -55,7 +56,6 @@ class Exchange(RequestState):
     """
 
     __slots__ = (
-        "_cancel",
         "_chain",
         "_checkpoint",
         "_is_amended",
@@ -67,8 +67,11 @@ class Exchange(RequestState):
         "finds_alternative",
         "first_refusal",
         "holds_streams",
+        "is_abandoned",
         "is_written_off",
+        "met_silence",
         "on_left",
+        "overlays",
         "spending_stop",
         "take_back",
     )
@@ -91,7 +94,9 @@ class Exchange(RequestState):
         # grid_route, provider_route: see `has_alternative`
         self.finds_alternative: Callable[[Exchange], bool] | None = None
         self.is_written_off = False  # see `write_off`
-        self._cancel: Callable[[], None] | None = None
+        self.is_abandoned = False  # the client has left, and the request stays open for its usage report
+        self.met_silence = False  # it is abandoned at a server that answered no check, and may not be working
+        self.overlays: OverlayStore | None = None  # grid_route: see `is_unlisted`
 
     @property
     def chain(self) -> Hooks:
@@ -208,15 +213,21 @@ class Exchange(RequestState):
         self.spending_stop = refusal
         return self.refuse(refusal)
 
-    def outlive_client(self) -> bool:
+    def outlive_client(self, is_unanswered: bool = False) -> bool:
         """Return whether to keep reading the upstream's answer although the client has left.
 
-        If so, this also turns off retries and failover, and calls `on_left`.
+        If so, this also turns off retries and failover, and calls `on_left`. While a check of the server
+        *is_unanswered*, a stream that would be booked by the clock stays open: only a report can tell whether
+        the server was busy or frozen.
         """
         if not self.is_forwarded:
             return False
-        if not self.outlives_client and not (self.usage is not None and self.usage.is_report_next()):
+        usage = self.usage
+        if usage is not None and self.reply_at is not None and not self.is_external:
+            self.met_silence = (is_unanswered or self.is_unlisted()) and usage.may_hide_work()
+        if not (self.outlives_client or self.met_silence or (usage is not None and usage.is_report_next())):
             return False
+        self.is_abandoned = True
         self.amend = None
         self.take_back = None
         self.next_upstream = None
@@ -225,20 +236,25 @@ class Exchange(RequestState):
         return True
 
     def on_absent_client(self, cancel: Callable[[], None]) -> None:
-        self._cancel = cancel
+        """Do nothing. It is kept for programs written against earlier releases."""
+
+    def is_unlisted(self) -> bool:
+        """Return whether Grid, which checks a site's servers, has stopped reporting this one as up."""
+        overlays = self.overlays
+        return overlays is not None and self.listed_at > 0 and self.candidate not in overlays.listed_at
 
     def write_off(self) -> bool:
-        """Stop waiting for a hung server's answer if the client has left, and return whether that was so.
+        """Release an abandoned request's slots and reservations, and return whether it is abandoned.
 
-        The request is then booked only for its prompt and any output that has arrived. A paid API's request
-        is never written off, because the API may still finish it and bill for it.
+        Its server is silent, but may only be slow. So the request stays open, and its report is booked if one
+        comes. A paid API's request keeps everything.
         """
-        cancel = self._cancel
-        if cancel is None or self.is_external:
-            return False
-        self.is_written_off = True
-        cancel()
-        return True
+        if self.is_abandoned and not self.is_written_off and not self.is_external:
+            self.is_written_off = self.met_silence = True
+            self._end_attempt()
+            for on_write_off in self._chain.write_off:
+                on_write_off(self)
+        return self.is_abandoned
 
     def has_alternative(self) -> bool:
         return self.finds_alternative is not None and self.finds_alternative(self)
@@ -473,7 +489,6 @@ class Exchange(RequestState):
         # These refer back to this exchange. Clear them so that no request needs the cycle collector.
         self.next_upstream = self.record = self.rewriter = None
         self.finds_alternative = None
-        self._cancel = None
         self.take_back = None
 
 
@@ -489,6 +504,7 @@ class Hooks:
     recheck: tuple[Callable[[Exchange], Response | None], ...]
     reply: tuple[Callable[[Exchange, Reply], None], ...]
     stream: tuple[Callable[[Exchange], None], ...]
+    write_off: tuple[Callable[[Exchange], None], ...]
     end: tuple[Callable[[Exchange], None], ...]
     refused: tuple[Callable[[Exchange], None], ...]
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path as FilesystemPath
 from typing import Any
@@ -46,14 +46,12 @@ class ManagedCluster:
 
     context: the TLS context that the cluster's new connections use; None without TLS.
     renewed: the freshly loaded TLS context, which replaces that one when this configuration is activated.
-    health_path: for a topology's backend, the path that the operator checks; otherwise empty.
     """
 
     model: Model
     cluster: Cluster
     context: ReloadableTlsContext | None = None
     renewed: UpstreamContext | None = None
-    health_path: str = ""
 
     def activate_tls(self) -> None:
         if self.context is not None and self.renewed is not None:
@@ -113,9 +111,6 @@ def build_clusters(
             key = "certs_dir" if model.name in found.generated else "tls"
             found.problems.append(loaded.document.problem((*path, key), str(unusable)))
             found.mark_unusable((model.name,))
-    for upstream in upstreams:
-        if upstream.health_path and upstream.name in found.generated and upstream.name in found.live:
-            found.live[upstream.name] = replace(found.live[upstream.name], health_path=upstream.health_path)
     return found
 
 

@@ -7,10 +7,19 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from edge.config.clusters import ClientCert, Cluster, ClusterCa, ClusterTls, Endpoint, TopologyOptions
+from edge.config.clusters import (
+    ClientCert,
+    Cluster,
+    ClusterCa,
+    ClusterTls,
+    Endpoint,
+    FreezeCheck,
+    TopologyOptions,
+)
 from edge.config.load import LoadedConfig
 from edge.config.problems import ConfigProblem
 from edge.filters.context import GeneratedRouting
+from grid.contract.inference import ALIVE_PATH
 from grid.contract.topology import MAX_BYTES, Topology, TopologyRejected, Upstream, parse_topology
 
 log = logging.getLogger("edge.topology")
@@ -118,10 +127,12 @@ def cluster_model(upstream: Upstream, options: TopologyOptions) -> Cluster:
             ca=ClusterCa.model_construct(ca_path=f"{certs}/ca.crt"),
             client_cert=ClientCert.model_construct(cert_path=f"{certs}/tls.crt", key_path=f"{certs}/tls.key"),
         )
+    check = FreezeCheck(path=upstream.health_path or ALIVE_PATH, ends_requests=True)
     return Cluster(
         name=upstream.name,
         endpoints=[Endpoint(address=upstream.address)],
         tls=tls,
+        freeze_check=check if upstream.ends_requests else None,
         host=None if upstream.provider_hop else upstream.address.removesuffix(":443" if tls else ":80"),
         **options.cluster_defaults.model_dump(exclude_unset=True),
     )

@@ -11,6 +11,7 @@ from edge.config.expand import Address, FilePath
 from edge.config.proxy_url import ProxySetting
 from edge.config.strict import StrictModel, rule
 from edge.config.values import Millis, Name, split_address
+from grid.contract.inference import ALIVE_PATH
 
 _LABEL = r"[A-Za-z0-9_](?:[A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?"  # RFC 1035, 2.3.4
 _HOST = re.compile(rf"(?!.{{254}}){_LABEL}(?:\.{_LABEL})*|[0-9A-Fa-f:.]*:[0-9A-Fa-f:.]*")
@@ -126,15 +127,17 @@ class HealthCheck(StrictModel):
 
 
 class FreezeCheck(StrictModel):
-    """A GET every 2 s that notices a frozen server. Any status, or output on any request, is an answer.
+    """A GET to a server at which a request has waited 3 s without output. Any status or output answers it.
 
-    After 9 s without an answer the cluster is `down`. After 30 s its requests end, if `grid_route` has
-    another candidate for them.
+    After 30 s without an answer, the cluster is `down` until it answers.
 
-    path: the path of the GET.
+    path: the path of the GET. Behind a proxy, it must lead to the server itself.
+    ends_requests: also end the waiting requests then, if `grid_route` has another candidate for them. Set it
+        only for a server that answers HTTP while its model is busy.
     """
 
-    path: str = "/health"
+    path: str = ALIVE_PATH
+    ends_requests: bool = False
 
     _check_path = field_validator("path")(_check_health_path)
 

@@ -54,9 +54,8 @@ class Server(StrictModel):
         set different numbers, each is held to its own, and all together to the highest.
     retry_when_busy: its refusals for load, or while it loads the model, prove that it did no work, so such a
         request goes to another server.
-    freeze_check: send it `GET /health` every 2 s, to notice if it freezes. If unset, true for an `http://`
-        entry of `servers` whose model has another server or a fallback. Set false for a server that scales
-        to zero, or that answers only one request at a time. A fallback is never checked.
+    freeze_check: true ends its waiting requests once it has answered nothing for 30 s; false sends it no
+        check. If unset, an `http://` server with a second server or a fallback only loses new requests then.
     spending: its prices, and the most that may be spent on it for this model. If unset, a URL that
         `genai-prices` knows has the prices listed there.
     set_params: top-level fields that replace the client's, except in requests that only count tokens. An

@@ -16,6 +16,7 @@ from edge.config.headers import API_HEADERS
 from edge.config.problems import Path
 from edge.config.proxy_url import FROM_ENVIRONMENT
 from edge.config.short_form import Server, ShortForm
+from grid.contract.inference import ALIVE_PATH
 
 Plain = dict[str, Any]
 
@@ -85,12 +86,12 @@ class Upstream:
         return any(entry.retry_when_busy for entry in self.entries.values())
 
     @property
-    def has_freeze_check(self) -> bool:
-        """Whether the server gets `GET /health`. One entry with `freeze_check: false` turns that off."""
+    def freeze_check(self) -> Plain | None:
+        """The cluster's `freeze_check`, if it has one. One entry with `freeze_check: false` turns it off."""
         stated = [entry.freeze_check for entry in self.entries.values() if entry.freeze_check is not None]
-        if stated:
-            return all(stated)
-        return self.has_backup and not parse_base_url(self.server.url).is_tls
+        url = parse_base_url(self.server.url)
+        is_checked = all(stated) if stated else self.has_backup and not url.is_tls
+        return {"path": url.path + ALIVE_PATH, "ends_requests": bool(stated)} if is_checked else None
 
     @property
     def is_asked_for_usage(self) -> bool:
@@ -184,8 +185,8 @@ def cluster_of(upstream: Upstream, timeout_s: int) -> Sourced:
         cluster["proxy"] = server.proxy or FROM_ENVIRONMENT
     if upstream.has_backup:
         cluster["health_check"] = _HEALTH_CHECK
-    if upstream.has_freeze_check:  # the kernel accepts connections for a frozen process too
-        cluster["freeze_check"] = {"path": "/health"}
+    if upstream.freeze_check:  # the kernel accepts connections for a frozen process too
+        cluster["freeze_check"] = upstream.freeze_check
     return Sourced(upstream.source, cluster)
 
 

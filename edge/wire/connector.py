@@ -18,7 +18,7 @@ from edge.wire.pool import Cluster, Endpoint, UpstreamTls
 from edge.wire.tls_transport import TlsTransport, as_protocol
 from edge.wire.transports import describe_error, notice_vanished_peer
 from edge.wire.tunnel import open_socket, open_tunnel
-from edge.wire.upstream import ReadCount, UpstreamConnection
+from edge.wire.upstream import Activity, UpstreamConnection
 
 log = logging.getLogger("edge.wire.engine")
 
@@ -48,7 +48,7 @@ class ConnectCallbacks(Protocol):
 class Connector:
     """Opens upstream connections, each in a task of *group*.
 
-    `upstreams` holds all open connections, including idle ones.
+    `upstreams` holds all open connections, including idle ones. `activities` is by address, then cluster.
     """
 
     def __init__(self, dispatcher: Dispatcher, group: asyncio.TaskGroup) -> None:
@@ -57,7 +57,7 @@ class Connector:
         self._group = group
         self._dials: set[asyncio.Task[None]] = set()
         self._resolver = DnsResolver()
-        self._reads: dict[tuple[str, int], ReadCount] = {}
+        self.activities: dict[str, dict[str, Activity]] = {}
 
     def close(self) -> None:
         """Close all connections and cancel the attempts in progress."""
@@ -72,22 +72,8 @@ class Connector:
             if upstream.endpoint is endpoint and upstream.transport is not None:
                 notice_vanished_peer(upstream.transport, is_urgent=True)
 
-    def reads_from(self, endpoint: Endpoint) -> ReadCount:
-        """Return the count of reads from the endpoint's address, which all clusters at that address share."""
-        return self._reads.setdefault((endpoint.host, endpoint.port), ReadCount())
-
-    def report_frozen(self, endpoint: Endpoint, cluster: Cluster | None) -> None:
-        """Tell each request that is open at *endpoint* that its server is frozen, so that it can end.
-
-        *cluster* is the endpoint's cluster, unless a reload has retired it. The requests that earlier
-        clusters of its name sent to the same address are told too.
-        """
-        for upstream in tuple(self.upstreams):
-            if upstream.active_request is None:
-                continue
-            is_same_cluster = cluster is not None and upstream.cluster.name == cluster.name
-            if upstream.endpoint is endpoint or (is_same_cluster and str(upstream.endpoint) == str(endpoint)):
-                upstream.active_request.on_frozen()
+    def activity(self, cluster: str, endpoint: Endpoint) -> Activity:
+        return self.activities.setdefault(str(endpoint), {}).setdefault(cluster, Activity())
 
     def dial(self, cluster: Cluster, endpoint: Endpoint, callbacks: ConnectCallbacks) -> asyncio.Task[None]:
         """Start a task that connects to *endpoint*, and return the task.
@@ -130,8 +116,8 @@ class Connector:
 
     async def _connect(self, cluster: Cluster, endpoint: Endpoint) -> UpstreamConnection:
         tls = cluster.tls
-        reads = self.reads_from(endpoint)
-        upstream = UpstreamConnection(self._dispatcher, self.upstreams, cluster, endpoint, reads)
+        activity = self.activity(cluster.name, endpoint)
+        upstream = UpstreamConnection(self._dispatcher, self.upstreams, cluster, endpoint, activity)
         # uvloop caches its clock for a whole loop iteration, which is too coarse to time a fast connection.
         began_at = time.monotonic()
         try:

@@ -219,11 +219,16 @@ class Forwarder(UpstreamRequest):
         else:
             self._fail(Cause.IDLE_TIMEOUT if self._replying else Cause.FIRST_BYTE_TIMEOUT)
 
-    def on_frozen(self) -> None:
-        """End the request if its client has left, or if the client's retry could reach another server."""
+    def on_silence(self, is_frozen: bool, ends_requests: bool) -> None:
+        """At a frozen server, write off an abandoned request, or end one whose retry could go elsewhere."""
         handler = self._writer.handler
-        if not handler.write_off() and handler.has_alternative():
+        # This is asked from the start of the silence, because the tenant's spend takes a save to read.
+        may_end = ends_requests and handler.has_alternative()
+        if is_frozen and not handler.write_off() and may_end:
             self._fail(Cause.FROZEN)
+
+    def is_unanswered(self) -> bool:
+        return self._upstream is not None and self._upstream.activity.is_unanswered
 
     def _pass_body(self, reader: ResponseParser) -> bool:
         """Pass new response body data through the handler's API key mask, observer and rewriter.
@@ -243,8 +248,7 @@ class Forwarder(UpstreamRequest):
         reply, handler = reader.reply, self._writer.handler
         if reply is None or reply.status != 503 or not handler.says_frozen(reply):
             return False
-        if not handler.write_off():
-            self._fail(Cause.FROZEN)
+        self._fail(Cause.FROZEN)
         return True
 
     def _holds_reply(self, reader: ResponseParser) -> bool:

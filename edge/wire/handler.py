@@ -180,15 +180,12 @@ class Handler:
         """
         raise NotImplementedError
 
-    def outlive_client(self) -> bool:
+    def outlive_client(self, is_unanswered: bool = False) -> bool:  # noqa: ARG002
         """Return whether the upstream's response is to be read to its end, although the client has left."""
         return False
 
-    def on_absent_client(self, cancel: Callable[[], None]) -> None:
-        """Receive the callback that ends a request which has outlived its client. It expires at `on_end`."""
-
     def write_off(self) -> bool:
-        """End the request if it has outlived its client, because its server hangs. Return whether it did."""
+        """Release what the request holds if its client has left, and return whether that is so."""
         return False
 
     def has_alternative(self) -> bool:

@@ -159,7 +159,7 @@ class ResponseWriter:
         """
         self._keep_alive = False
         if self._forwarder is not None:
-            if end is not End.DRAINED and self.handler.outlive_client():
+            if end is not End.DRAINED and self.handler.outlive_client(self._forwarder.is_unanswered()):
                 self._go_on_alone(end)
                 return
             self._forwarder.cancel()
@@ -174,7 +174,6 @@ class ResponseWriter:
         self._downstream = AbsentClient(client.listener, self._give_up)
         self._left_as = end
         self._sent_to_client = self._sent
-        self.handler.on_absent_client(self._give_up)
         client.on_request_done(keep=False, reset=False)
         self.resume()
 

@@ -62,17 +62,23 @@ class UpstreamRequest:
         """Handle the expiry of the connection's deadline."""
         raise NotImplementedError
 
-    def on_frozen(self) -> None:
-        """Handle a server that has answered nothing at all for a long time. By default, keep waiting."""
+    def on_silence(self, is_frozen: bool, ends_requests: bool) -> None:
+        """Handle an unanswered check of the server. *is_frozen* is True once that has lasted 30 s."""
+
+    def is_unanswered(self) -> bool:
+        """Return whether a check of the request's server is waiting for its answer."""
+        return False
 
 
-class ReadCount:
-    """Counts the socket reads from one server address, over all connections. Any read is a sign of life."""
+class Activity:
+    """One cluster's socket reads and open requests at one address, across reloads. See `FreezeMonitor`."""
 
-    __slots__ = ("value",)
+    __slots__ = ("is_unanswered", "reads", "requests")
 
     def __init__(self) -> None:
-        self.value = 0
+        self.reads = 0
+        self.requests: dict[UpstreamRequest, None] = {}
+        self.is_unanswered = False
 
 
 class UpstreamConnection(asyncio.Protocol, Timer):
@@ -85,11 +91,11 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         "_dispatcher",
         "_has_more",
         "_is_large",
-        "_reads",
         "_registry",
         "_retire_at",
         "_unread",
         "active_request",
+        "activity",
         "cluster",
         "endpoint",
         "reader",
@@ -103,10 +109,10 @@ class UpstreamConnection(asyncio.Protocol, Timer):
         registry: set[UpstreamConnection],
         cluster: Cluster,
         endpoint: Endpoint,
-        reads: ReadCount,
+        activity: Activity,
     ) -> None:
         Timer.__init__(self)
-        self._reads = reads
+        self.activity = activity
         self._dispatcher = dispatcher
         self._registry = registry
         self.endpoint = endpoint
@@ -125,6 +131,7 @@ class UpstreamConnection(asyncio.Protocol, Timer):
     ) -> None:
         """Send a request, in one write if it is small. *active_request* receives the response."""
         self.active_request = active_request
+        self.activity.requests[active_request] = None
         transport = self.transport
         if transport is None:
             raise RuntimeError("an upstream connection was used after it closed")
@@ -154,7 +161,7 @@ class UpstreamConnection(asyncio.Protocol, Timer):
             self.close()
             cluster.drop(self.endpoint)
             return False
-        self.active_request = None
+        self._forget_request()
         if not cluster.give_back(self.endpoint, self):
             return False
         wheel = self._dispatcher.wheel
@@ -192,11 +199,16 @@ class UpstreamConnection(asyncio.Protocol, Timer):
 
     def close(self) -> None:
         """Abort the connection without notifying its request."""
-        self.active_request = None
+        self._forget_request()
         self._dispatcher.wheel.cancel(self)
         self.reader.close()
         if self.transport is not None:
             self.transport.abort()
+
+    def _forget_request(self) -> None:
+        if self.active_request is not None:
+            self.activity.requests.pop(self.active_request, None)
+            self.active_request = None
 
     def tls_session(self) -> ssl.SSLObject | None:
         transport = self.transport
@@ -237,7 +249,7 @@ class UpstreamConnection(asyncio.Protocol, Timer):
 
     def data_received(self, data: bytes) -> None:
         self._dispatcher.reads += 1
-        self._reads.value += 1
+        self.activity.reads += 1
         while len(data) > SCRATCH_BYTES:  # the parser's limits assume reads of at most this size
             self._has_more = True
             self._feed(data[:SCRATCH_BYTES])

@@ -20,7 +20,7 @@ from pathlib import Path
 
 from edge.admin import endpoints
 from edge.admin.readiness import overlay_files
-from edge.clusters.freeze_monitor import read_counts
+from edge.clusters.freeze_monitor import activity_tables
 from edge.overlay_reload import OverlayFile, count_reload, watch_overlays
 from edge.routing.overlay_store import ReloadOutcome
 from edge.server.config_reload import ConfigReloader, WorkersDisagree
@@ -85,7 +85,7 @@ class Supervisor:
         self._register_metrics()
         restore_usage(self.config, self.pool.usage)
         connection_counts(self.shared)  # only the supervisor can create a table
-        read_counts(self.shared)
+        activity_tables(self.shared)
         self._status_tls = self.config.status_tls
         reloads = self.process.metrics.reloads
         reloader = ConfigReloader(

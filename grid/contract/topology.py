@@ -78,7 +78,9 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
     provider_hop: True if the upstream is a provider gateway. `site` then names its site, if that is known.
     base_path: a prefix that is put in front of each request's path.
     allowed_sites: the only sites for which a provider gateway uses this backend; None allows every peer.
-    health_path: the path at which a gateway may ask a backend whether it is frozen; empty if it may not.
+    health_path: the path at which a gateway asks a backend whether it is frozen. It counts only with
+        `ends_requests`, because operators of 0.11.0 write it unasked.
+    ends_requests: True if the gateway ends the requests that wait at a backend which has stopped answering.
     """
 
     name: Name
@@ -91,6 +93,7 @@ class Upstream(Struct, frozen=True, omit_defaults=True):
     credential: UpstreamCredential | None = None
     allowed_sites: tuple[str, ...] | None = None
     health_path: Annotated[str, Meta(max_length=2048, pattern=r"^(?:/[!-~]*)?\Z")] = ""
+    ends_requests: bool = False
 
     def __post_init__(self) -> None:
         if int(self.address.rpartition(":")[2]) >= 2**16:

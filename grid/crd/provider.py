@@ -85,6 +85,11 @@ class HealthCheck(ResourceModel):
     success_threshold: Threshold = Field(
         default=2, description="Good checks in a row that make it Available again."
     )
+    ends_requests: bool | None = Field(
+        default=None,
+        description="Whether gateways end waiting requests once the server has answered nothing for 30 s. "
+        "Set it only for a server inside the grid that answers HTTP while its model is busy.",
+    )
     tls: EndpointTls | None = None
 
 

@@ -1,6 +1,6 @@
 """Limit requests in flight, in total and per tenant. A rate limit cannot bound long-lived streams.
 
-A request holds its slot from its head until it ends for any reason.
+A request holds its slot from its head until it ends for any reason, or is written off.
 """
 
 from __future__ import annotations
@@ -89,6 +89,9 @@ class ConcurrencyLimit(_FilterMetadata):
         else:
             del by_tenant[tenant]
 
+    def on_write_off(self, exchange: Exchange) -> None:
+        self.on_end(exchange)
+
 
 @dataclass(frozen=True, slots=True)
 class SharedConcurrencyLimit:
@@ -124,3 +127,6 @@ class SharedConcurrencyLimit:
         if rows is not None:
             self.everyone.add(rows[0], -1.0)
             self.tenants.add(rows[1], -1.0)
+
+    def on_write_off(self, exchange: Exchange) -> None:
+        self.on_end(exchange)

@@ -389,6 +389,7 @@ class RequestFailover:
         exchange.route = target.candidate
         exchange.trusts_unsent = target.trusts_unsent
         exchange.listed_at = routing.overlays.listed_at.get(target.stable_id, 0.0)
+        exchange.overlays = routing.overlays
         exchange.credential = target.credential
         exchange.sent_at = now
         exchange.failover_s = routing.within_s

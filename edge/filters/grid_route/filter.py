@@ -228,6 +228,9 @@ class GridRoute(_FilterMetadata):
     def on_stream(self, exchange: Exchange) -> None:
         self.routing.outliers.on_first_event(exchange)
 
+    def on_write_off(self, exchange: Exchange) -> None:
+        self.routing.outliers.on_write_off(exchange)
+
     def on_end(self, exchange: Exchange) -> None:
         self.routing.outliers.on_end(exchange)
 

@@ -41,6 +41,7 @@ def _joined(admitting: Hooks, after_routing: tuple[Step, ...]) -> Hooks:
     joined.recheck = admitting.recheck
     joined.reply = per_attempt.reply + admitting.reply
     joined.stream = per_attempt.stream + admitting.stream
+    joined.write_off = per_attempt.write_off + admitting.write_off
     joined.end = per_attempt.end + admitting.end
     joined.refused = admitting.refused
     return joined

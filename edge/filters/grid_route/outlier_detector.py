@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from typing import Final
 
@@ -30,6 +31,7 @@ from edge.telemetry.model_calls import is_free, runs_model
 from edge.wire.faults import Cause, End, RemoteFault
 from edge.wire.own_request import Outbound
 from edge.wire.sse import first_event
+from grid.contract.inference import FROZEN_AFTER_S
 from grid.contract.names import INFERENCE_MODEL
 from grid.contract.status import Outcome
 
@@ -57,7 +59,7 @@ class ProbeMemory:
         self.abandoned: set[Exchange] = set()
 
     def write_off(self, stable_id: str) -> None:
-        """End the abandoned requests at a candidate that hangs, so that they release their reservations."""
+        """Write off the abandoned requests at a candidate that has left a probe unanswered."""
         for exchange in tuple(self.abandoned):
             if exchange.candidate == stable_id:
                 exchange.write_off()
@@ -180,10 +182,16 @@ class OutlierDetector:
         This is called when the gateway keeps the upstream request open in order to read its token usage.
         """
         self._memory.abandoned.add(exchange)
+        if exchange.listed_at > 0:
+            asyncio.get_running_loop().call_later(FROZEN_AFTER_S, _write_off_once_unlisted, exchange)
         if exchange.status is None:
             if exchange.active_attempt is not None:
                 exchange.active_attempt.is_abandoned = True
             self._record(exchange, Result.ABANDONED, "no answer")
+
+    def on_write_off(self, exchange: Exchange) -> None:
+        self._memory.streams.pop(exchange, None)
+        self.registry.open_requests.pop(exchange, None)
 
     def on_end(self, exchange: Exchange) -> None:
         if self._memory.streams:
@@ -197,7 +205,7 @@ class OutlierDetector:
         self.registry.open_requests.pop(exchange, None)
 
     def _judge_end(self, exchange: Exchange) -> None:
-        result = None if exchange.is_written_off else final_result(exchange)
+        result = final_result(exchange)
         if result is _SUCCESS:
             self._note_progress(exchange, is_complete=True)
         elif exchange.fault is not None:
@@ -443,6 +451,12 @@ class OutlierDetector:
         prober.evidence = evidence
         prober.load = self.load
         prober.wake()
+
+
+def _write_off_once_unlisted(exchange: Exchange) -> None:
+    """Write off a request that was abandoned at a site's server, once that fails Grid's health checks."""
+    if exchange.end is None and not (exchange.is_unlisted() and exchange.write_off()):
+        asyncio.get_running_loop().call_later(1, _write_off_once_unlisted, exchange)
 
 
 def _wording_of(exchange: Exchange, status: int, error: bytes) -> bytes:

@@ -31,6 +31,7 @@ _LONG_ANSWER: Final = 8192
 _TOKENS_PER_S: Final = 250  # more than the models that hide their reasoning usually generate
 _UNSAVED_S: Final = 2.0  # how long a stream may run on before its estimate is saved again
 _ONLY_TEXT: Final = RequestCost()
+_GIVEN_UP: Final = (Cause.FIRST_BYTE_TIMEOUT, Cause.TOTAL_TIMEOUT, Cause.FROZEN)
 
 
 class TokenMeter(UsageReader):
@@ -153,6 +154,14 @@ class TokenMeter(UsageReader):
             return self._with_output(self._whole_answer())
         return self._unreported_answer(exchange, self._worked_until(exchange.clock()) + _UNSAVED_S)
 
+    def may_hide_work(self) -> bool:
+        self.catch_up()
+        is_timed = self.streams and self.is_priced_upstream and not self.is_free_upstream
+        return is_timed and not (self._is_stalled() or self.is_done or self.has_failed)
+
+    def _is_stalled(self) -> bool:
+        return self.is_answering and not self.open_tool_calls
+
     def _worked_until(self, now: float) -> float:
         """Return the time until which the API is assumed to have generated tokens for a stream.
 
@@ -161,7 +170,7 @@ class TokenMeter(UsageReader):
         text, after a summary of the reasoning, or once the model has begun to reason again. An open tool call
         is work too, because an API may hold back an argument until it is complete.
         """
-        if self.is_answering and not self.open_tool_calls and self._last_event_at is not None:
+        if self._is_stalled() and self._last_event_at is not None:
             return self._last_event_at
         return now
 
@@ -170,23 +179,21 @@ class TokenMeter(UsageReader):
 
         The estimate includes hidden reasoning. A stream whose client left is charged for the time from its
         headers to *until*: at least its visible text, and at most its output limit. A stream that ended
-        normally is charged only its visible text, because no disconnect prevented a report.
+        normally is charged only its visible text, and so is one that was left at a silent server.
 
         A whole answer, which is the output limit or else 8,192 tokens, is charged in three cases: a
         non-streamed body has begun, the response runs in the background, or the client left an API that has
-        `read_after_hang_up`. None of this applies to a request that was written off at a hung server.
+        `read_after_hang_up`.
         """
-        if exchange.is_written_off:
-            return self._with_output(self._within_limit(self._visible_output()))
         has_ended = self.is_done or (exchange.end is End.COMPLETE and bool(self.unreported))
-        is_left = exchange.fault is None and exchange.end not in (None, End.COMPLETE)
+        is_left = exchange.end not in (None, End.COMPLETE)
         if self._is_billed_whole and is_left and not has_ended:
             return self._with_output(self._whole_answer())
         if exchange.observer is None or exchange.reply_at is None:
             return self._with_output(0)
         if self._is_background or (self.has_begun and not self.streams):
             return self._with_output(self._whole_answer())
-        ran_s = 0.0 if has_ended else until - exchange.reply_at
+        ran_s = 0.0 if has_ended or exchange.met_silence else until - exchange.reply_at
         timed = int(ran_s * _TOKENS_PER_S) * self._answers
         return self._with_output(self._within_limit(max(timed, self._visible_output())))
 
@@ -237,7 +244,7 @@ class TokenMeter(UsageReader):
             reported = tokens or (0, 0)
             has_api_failed = exchange.fault is not None or self.has_failed
             self.is_unanswered = exchange.observer is None or has_api_failed
-            if not has_api_failed:
+            if not has_api_failed or self._is_billed_unseen(exchange):
                 until = self._worked_until(exchange.ended_at or exchange.clock())
                 used = self._unreported_answer(exchange, until)
             elif output or (output is None and self.has_begun):
@@ -259,6 +266,13 @@ class TokenMeter(UsageReader):
             self.estimated = self._prompt, self._unseen_output(exchange) if output is None else output
         return self.estimated
 
+    def _is_billed_unseen(self, exchange: Exchange) -> bool:
+        """Return whether an API with `read_after_hang_up` fell silent on an abandoned request for good."""
+        fault = exchange.fault
+        if not self._is_billed_whole or not exchange.is_abandoned or fault is None or self.has_failed:
+            return False
+        return exchange.is_written_off or fault.cause in (*_GIVEN_UP, Cause.IDLE_TIMEOUT)
+
     def _is_priced(self, exchange: Exchange) -> bool:
         """Return whether the attempt went to a paid upstream, which may bill for output that it hides.
 
@@ -275,7 +289,7 @@ class TokenMeter(UsageReader):
         An error before any output is assumed to cost nothing.
         """
         if exchange.observer is None:
-            return _was_given_up(exchange)
+            return _was_given_up(exchange) or self._is_billed_unseen(exchange)
         is_parsed_body = self.is_object and self.unreported is not None  # also after the client has left
         is_whole = exchange.end is End.COMPLETE or is_parsed_body or self.is_done
         if self.has_final_report and (is_whole or not self.is_running_total):
@@ -315,7 +329,7 @@ def _was_given_up(exchange: Exchange) -> bool:
     fault = exchange.fault
     if fault is None:
         return exchange.status is None
-    return fault.cause in (Cause.FIRST_BYTE_TIMEOUT, Cause.TOTAL_TIMEOUT, Cause.FROZEN)
+    return fault.cause in _GIVEN_UP
 
 
 def _excess(estimate: int, reported: int) -> int:

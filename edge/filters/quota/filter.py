@@ -201,6 +201,10 @@ class Quota(_FilterMetadata):
         if allowance.tokens != UNLIMITED:
             _report(reply, b"tokens", allowance.tokens, usage.tokens + usage.other_tokens, reset)
 
+    def on_write_off(self, exchange: Exchange) -> None:
+        if exchange in self.charges:
+            self._settle(self.charges[exchange], 0, refund=False)
+
     def on_end(self, exchange: Exchange) -> None:
         """Replace the request's reservation with the tokens that it used, and record them.
 

@@ -223,7 +223,7 @@ class Usage(_FilterMetadata):
         return is_free_by_tariff(tariff, self.journal.cost_reporters, self._wall())
 
     def is_closed_at(self, candidate: Candidate, tenant: str) -> bool:
-        """Return whether a cap or *tenant*'s budget at *candidate* was used up at the last save.
+        """Return whether a cap or *tenant*'s budget at *candidate* was used up when last read.
 
         `grid_route` calls this.
         """
@@ -231,7 +231,9 @@ class Usage(_FilterMetadata):
         if tariff is None or not self._may_bill(tariff):
             return False
         caps = tariff.shared_caps() if self.is_free_at(candidate) else tariff.caps_for(tenant)
-        return bool(reached_caps(caps, self.journal.statement.spend))
+        if tariff.budgets.of(tenant).has_cap:
+            self.journal.refresh_spend(tenant)
+        return bool(reached_caps(caps, self.journal.known_spend))
 
     def _ask_for_usage(self, exchange: Exchange, meter: TokenMeter, tariff: Tariff | None) -> None:
         """Change the request so that the upstream's answer reports its usage in a readable form."""
@@ -354,6 +356,9 @@ class Usage(_FilterMetadata):
 
     def on_reply(self, exchange: Exchange, reply: Reply) -> None:
         self.journal.usage_requests.end_attempt(exchange, is_answered=reply.status < 300)
+
+    def on_write_off(self, exchange: Exchange) -> None:
+        self.journal.write_off(exchange)
 
     def on_end(self, exchange: Exchange) -> None:
         self.journal.usage_requests.end_attempt(exchange)

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from edge.chain import Exchange
 from edge.filters.usage.recent_prompts import RecentPrompts
 from edge.filters.usage.usage_requests import UsageRequests
-from edge.money.caps import Admission, Claim, Reservation, reached_caps
+from edge.money.caps import Admission, Claim, Reservation, Spend, reached_caps
 from edge.money.periods import day_of
 from edge.money.prices.tariffs import ANY_EXTERNAL, Payee, Scope, Tariff
 from edge.money.storage.charges import Basis, Charge, ChargeKey, Entries
@@ -46,6 +46,7 @@ class Journal:
 
     tariffs: the tariffs of the current configuration.
     statement: the result of the last save to the usage file, with the spend under each cap.
+    known_spend: the latest spend that any of today's saves has read. A save reads only some tenants'.
     capped: the upstreams for which "spending cap reached" has been logged, so that it is not repeated.
     cost_reporters: the upstreams that have reported a cost above 0.
     recent_prompts: checksums of the prompts that the upstreams probably have in their prompt caches.
@@ -57,6 +58,7 @@ class Journal:
         self.file = file
         self.tariffs: list[Tariff] = []
         self.statement = CommitResult()
+        self.known_spend: dict[Scope, Spend] = {}
         self.capped: set[Scope] = set()
         self.cost_reporters: set[Payee] = set()
         self.recent_prompts = RecentPrompts()
@@ -66,6 +68,8 @@ class Journal:
         self._waiting: dict[Exchange, _Waiter] = {}
         self._running: dict[Exchange, _Running] = {}
         self._entries = Entries()
+        self._followed: set[str] = set()
+        self._to_refresh: set[str] = set()
         self._next_readers: list[tuple[str, Callable[[CommitResult | None], None]]] = []
         self._readers: list[tuple[str, Callable[[CommitResult | None], None]]] = []
 
@@ -115,6 +119,17 @@ class Journal:
         running = self._running.setdefault(exchange, _Running(claim, claim.usage_key.day, None))
         running.estimate = estimate
 
+    def write_off(self, exchange: Exchange) -> None:
+        """Drop a running request's reservation, unless its upstream is said to finish and bill its work."""
+        running = self._running.get(exchange)
+        if running is not None and not running.claim.tariff.spending.read_after_hang_up:
+            running.claim = replace(running.claim, reserved_usd=0.0)
+
+    def refresh_spend(self, tenant: str) -> None:
+        """Read the spend of *tenant* into `known_spend` at the next save, and after each of its charges."""
+        self._followed.add(tenant)
+        self._to_refresh.add(tenant)
+
     def release(self, exchange: Exchange) -> bool:
         """Drop a request's spending reservation and refund its provisional charge.
 
@@ -146,6 +161,8 @@ class Journal:
                 tenant=_OTHER, key="", model=usage_key.model if charges else _OTHER
             )
         self._entries.count(usage_key, amounts)
+        if charges and usage_key.tenant in self._followed:
+            self._to_refresh.add(usage_key.tenant)
         account = "" if tariff is None else tariff.account
         for basis, charge in charges.items():
             self._entries.charge(ChargeKey(usage_key, billed_as, account, basis), charge)
@@ -171,16 +188,20 @@ class Journal:
             reservations += running.claim.running(running.day, charge.usd)
         self._readers, self._next_readers = self._next_readers, []
         entries, self._entries = self._entries, Entries()
+        tenants, self._to_refresh = self._to_refresh, set()
         return Batch(
             day_of(wall),
             entries,
             reservations,
             [waiter.claim for waiter in self._waiting.values()],
             {tariff.payee: tariff.account for tariff in self.tariffs},
-            frozenset(tenant for tenant, _ in self._readers),
+            frozenset(tenants).union(tenant for tenant, _ in self._readers),
         )
 
     def on_saved(self, statement: CommitResult) -> None:
+        if statement.today != self.statement.today:
+            self.known_spend.clear()
+        self.known_spend |= statement.spend
         self.statement = statement
         self.cost_reporters |= statement.cost_reporters
         for payee in statement.cost_reporters.difference(tariff.payee for tariff in self.tariffs):

@@ -147,6 +147,10 @@ class UsageReader(BodyObserver):
         self.catch_up()
         return self._has_finish_reason and not (self.has_final_report or self.is_done or self.has_failed)
 
+    def may_hide_work(self) -> bool:
+        """Return whether the answer is a priced stream whose silence would be booked as output."""
+        return False
+
     def catch_up(self) -> None:
         """Parse the buffered pieces of the response body, so that the usage fields are up to date."""
         if self._pieces:

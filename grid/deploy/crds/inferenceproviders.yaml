@@ -305,6 +305,11 @@ spec:
                     minimum: 1
                     maximum: 100
                     default: 2
+                  endsRequests:
+                    description: Whether gateways end waiting requests once the server has answered nothing for
+                      30 s. Set it only for a server inside the grid that answers HTTP while its model is busy.
+                    type: boolean
+                    nullable: true
                   tls:
                     description: 'TLS settings for an https endpoint: the CA to trust and an optional client certificate.'
                     type: object

@@ -1,7 +1,7 @@
 """Model servers on loopback with the habits of vLLM, SGLang, Ollama and llama.cpp, and their ailments.
 
 A request's prompt says what it does: "poison" fails at a sound server, "endless" never gets its first token,
-and "work SECONDS" takes that long. A "hung" server still answers `GET /health`, and a "frozen" one does not.
+and "work SECONDS" takes that long. A "hung" server still answers a GET, and a "frozen" one does not.
 """
 
 # ruff: noqa: TID251, ASYNC110 - a server's tasks end with `close`, and waiting is free in virtual time
@@ -143,7 +143,7 @@ class ModelServer:
 
     async def _answer(self, request, wire):
         """Work until the answer is complete or the client hangs up."""
-        if request.line.startswith(b"GET /health "):
+        if request.line.startswith(b"GET "):
             self.backend.received.remove(request)
             await self._answer_check(wire)
             return

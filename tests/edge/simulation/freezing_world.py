@@ -4,7 +4,8 @@ import asyncio
 import json
 
 from edge.keys.key_store import create_key
-from tests.edge.simulation.rules import LIMITED
+from tests.edge.kit.model_servers import now
+from tests.edge.simulation.rules import LIMITED, THAW_S, THAWED
 from tests.edge.simulation.world import World
 
 
@@ -16,9 +17,11 @@ class FreezingWorld(World):
     def __init__(self, seed, folder):
         super().__init__(seed, folder)
         self.keys[LIMITED] = create_key(folder / "keys.json", LIMITED)
+        self.rules.ends_requests = seed % 2 == 1
 
     def _acts(self):
-        return self._freeze, self._freeze, self._ignore_checks, self._work_slowly, self._abandon
+        acts = (self._freeze, self._freeze_unattended, self._ignore_checks, self._work_slowly, self._abandon)
+        return (*acts, self._freeze if self.rules.ends_requests else self._take_every_thread)
 
     def _render(self, servers, fallback):
         config = json.loads(super()._render(servers, fallback))
@@ -27,6 +30,8 @@ class FreezingWorld(World):
             model["fallback"] = {"url": model["fallback"], "spending": prices}
             for server in model["servers"]:
                 server["spending"] = prices
+                if self.rules.ends_requests:
+                    server["freeze_check"] = True
         return json.dumps(config | {"usd_per_day": {"default": None, LIMITED: 1}})
 
     async def _freeze(self):
@@ -35,6 +40,42 @@ class FreezingWorld(World):
         self.rules.on_tick()
         await asyncio.sleep(self.chance.choice((5, 25, 50)))
         await server.thaw()
+
+    async def _freeze_unattended(self):
+        """The only client leaves before the gateway has judged the server, which thaws without requests."""
+        (server,) = self.rules.servers["b"]
+        self.is_quiet = True
+        await asyncio.gather(*self.clients)
+        await server.fall_ill("frozen")
+        self.rules.on_tick()
+        await self._send("ann", "b", "work 1", patience_s=10, may_stream=False)
+        await asyncio.sleep(40)
+        await server.thaw()
+        await self._expect_traffic(server)
+        self.is_quiet = False
+
+    async def _take_every_thread(self):
+        """The common server works for a long time, and meanwhile sends nothing and answers no GET."""
+        (server,) = self.rules.servers["b"]
+        self.is_quiet = True
+        await asyncio.gather(*self.clients)
+        server.answers_checks = False
+        self.rules.busy_since[server] = now()
+        self.rules.seen["busy without a thread"] += 1
+        await asyncio.gather(
+            *(self._send("ann", "b", "work 50", may_stream=False) for _ in range(self.slots))
+        )
+        del self.rules.busy_since[server]
+        server.answers_checks = True
+        await self._expect_traffic(server)
+        self.is_quiet = False
+
+    async def _expect_traffic(self, server):
+        await asyncio.sleep(THAW_S)
+        await self._send("bob", "b", "work 0.5")
+        ask = next(reversed(self.rules.asks.values()))
+        self.rules.seen["thawed"] += 1
+        self.rules.check(ask.sent_to == [server], THAWED, ask.prompt)
 
     async def _ignore_checks(self):
         """The common server has no thread to spare for a check, while it answers a long run of requests."""

@@ -18,9 +18,11 @@ IDLE_S = 1.5
 TOLERATED_ERRORS = 8
 LINES = 8  # tenants times models
 LIMITED = "kim"  # the tenant with a budget
-AVOIDED_S = 15
 FROZEN_S = 30
-NOTICE_S = 4  # the pause before a check, and the steps in which silence is measured
+NOTICE_S = 4  # the wait before a check, and the steps in which silence is measured
+THAW_S = 1.5
+THAWED = "a server that thaws gets its traffic back"
+SILENT = "answers neither checks nor requests"
 
 
 @dataclass
@@ -47,7 +49,8 @@ class Rules(logging.Handler):
     """broken: the first breach of each rule. seen: how often each situation arose.
 
     keeps_rank: the gateway uses the first server that works.
-    checks_freezes: the servers get `GET /health`.
+    checks_freezes: the servers have a `freeze_check`. ends_requests: it is written as true.
+    busy_since: since when a server has worked without output, and without a thread to answer a GET.
     """
 
     def __init__(self, *, may_spill):
@@ -55,6 +58,8 @@ class Rules(logging.Handler):
         self.may_spill = may_spill
         self.keeps_rank = False
         self.checks_freezes = True
+        self.ends_requests = False
+        self.busy_since = {}
         self.broken = {}
         self.seen = Counter()
         self.asks = {}
@@ -63,12 +68,14 @@ class Rules(logging.Handler):
         self.stopped_at = math.inf
         self._ill_at = defaultdict(lambda: -math.inf)
         self._frozen_since = {}
+        self._awaited_since = {}
         self._idle_since = {}
         self._first_limited_at = math.inf
         self._errors = Counter()
         self._first_error_at = {}
         self._circuits = {}
         self._logged = {}
+        self._reasons = {}
         self._by_cluster = {}
 
     def configured(self, servers, fallback, ceiling):
@@ -147,26 +154,45 @@ class Rules(logging.Handler):
             self.check(is_few, "a failing server is avoided", f"{server.name}: {server.ailment}")
 
     def _frozen_s(self, server):
-        """For how long the gateway has been checking a frozen server."""
-        since = max(self._frozen_since.get(server, math.inf), self._configured_at)
+        """For how long a server has been frozen since requests began to wait there."""
+        since = max(self._awaited_since.get(server, math.inf), self._configured_at)
         return now() - since if self.checks_freezes else 0
 
     def _check_not_frozen(self, ask, server):
-        is_allowed = server.ailment != "frozen" or self._frozen_s(server) < AVOIDED_S
+        is_allowed = server.ailment != "frozen" or self._frozen_s(server) < FROZEN_S + NOTICE_S
         self.check(is_allowed, "a frozen server loses new requests", f"{ask.prompt} at {server.name}")
 
     def _check_nobody_waits_at_frozen(self):
         for ask in self.asks.values():
-            if ask.sent_to and not ask.is_over:
+            if self.ends_requests and ask.sent_to and not ask.is_over:
                 waited_s = min(self._frozen_s(ask.sent_to[-1]), now() - ask.sent_at)
                 self.check(waited_s < FROZEN_S + NOTICE_S, "requests at a frozen server end", ask.prompt)
 
     def _check_ending(self, ask, answer):
         self.seen["ended at a frozen server"] += 1
+        self.check(self.ends_requests, "by default no request is ended", ask.prompt)
         frozen_s = now() - self._frozen_since.get(ask.sent_to[-1], math.inf)
         self.check(frozen_s > FROZEN_S - 1, "only a long freeze ends requests", ask.prompt)
         is_retryable = answer.startswith(b"HTTP/1.1 503") or b"event: error" in answer
         self.check(is_retryable, "an ended request gets a 503 or an error event", ask.prompt)
+
+    def _check_thawed(self, cluster, server):
+        is_down = self._logged.get((cluster, "")) == "down" and self._reasons[cluster] == SILENT
+        is_sound = server.ailment is None and now() - self._ill_at[server] > THAW_S
+        self.check(not (is_down and is_sound), THAWED, server.name)
+
+    def _note_silence(self, server):
+        if server.ailment == "frozen":
+            self._frozen_since.setdefault(server, now())
+        else:
+            self._frozen_since.pop(server, None)
+        is_checked = now() - self._awaited_since.get(server, math.inf) > NOTICE_S
+        if server.ailment == "frozen" and (server.open or is_checked):
+            self._awaited_since.setdefault(server, now())
+        else:
+            self._awaited_since.pop(server, None)
+        if now() - self.busy_since.get(server, math.inf) > FROZEN_S:  # from outside, it looks frozen
+            self._ill_at[server] = now()
 
     def _check_budget_is_free(self, ask):
         """The hung server's abandoned requests are released once a probe or a check has gone unanswered."""
@@ -196,11 +222,9 @@ class Rules(logging.Handler):
 
     def on_tick(self):
         self._check_nobody_waits_at_frozen()
-        for server in self._by_cluster.values():
-            if server.ailment == "frozen":
-                self._frozen_since.setdefault(server, now())
-            else:
-                self._frozen_since.pop(server, None)
+        for cluster, server in self._by_cluster.items():
+            self._note_silence(server)
+            self._check_thawed(cluster, server)
             if server.ailment is not None:
                 self._ill_at[server] = now()
                 continue
@@ -273,6 +297,8 @@ class Rules(logging.Handler):
         is_change = self._logged.get(subject, "serving") == record.previous_state != record.state
         self.check(is_change and record.reason, "each change is logged once, with its cause", subject)
         self._logged[subject] = record.state
+        if not subject[1]:
+            self._reasons[record.cluster] = record.reason
         server = self._by_cluster.get(record.cluster)  # None for a fallback, which is always sound
         if record.state in ("failing", "down"):
             is_true = server is not None and self.was_ill(server)

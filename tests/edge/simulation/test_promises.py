@@ -32,7 +32,10 @@ def test_the_promises_hold_while_servers_freeze(tmp_path_factory):
         rules = play(seed, tmp_path_factory.mktemp("world"), FreezingWorld)
         assert rules.broken == {}, f"seed {seed}"
         seen += rules.seen
-    assert set(seen) >= {"down", "paid", "ended at a frozen server", "checks ignored", "budget released"}
+    assert set(+seen) >= {
+        *("down", "paid", "ended at a frozen server", "checks ignored", "budget released"),
+        *("busy without a thread", "thawed"),
+    }
 
 
 @pytest.mark.long

@@ -7,12 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from string import punctuation
-from urllib.parse import quote, urlsplit
 
-from grid.contract.inference import FROZEN_AFTER_S, without_endpoint
+from grid.contract.inference import ALIVE_PATH
 from grid.contract.topology import Peer, ProviderRoute, TopologyRejected, Upstream, upstream
-from grid.crd.durations import seconds
 from grid.crd.network_gateways import ClusterEndpoint, ConsumerConfig
 from grid.crd.provider import InferenceProvider
 from grid.mesh.addresses import join, split
@@ -24,7 +21,6 @@ from grid.reconcile.provider_settings import CATEGORIES, DEFAULT_CREDENTIAL_KEY
 from grid.scoring.signals import BackendKind
 
 RENDER_FAILED = "ConsumerConfigRenderFailed"
-_MAX_PATH = 2048
 
 
 @dataclass(slots=True)
@@ -56,7 +52,8 @@ class TopologyDraft:
         The cluster is rejected if that Secret is not in *namespace*, where the gateway runs.
         """
         auth = provider.spec.auth
-        fields["health_path"] = _health_path(provider)
+        if _ends_requests(provider):
+            fields |= {"ends_requests": True, "health_path": f"{fields.get('base_path', '')}/v1{ALIVE_PATH}"}
         if auth is None or auth.manual or auth.secret_ref is None or auth.strategy == "mtls_only":
             self.add(name, **fields)
         elif auth.secret_ref.namespace != namespace:
@@ -72,25 +69,11 @@ class TopologyDraft:
             self.add(name, credential=credential, **fields)
 
 
-def _health_path(provider: InferenceProvider) -> str:
-    """Return the path of the provider's health check, at which a gateway can tell whether it is frozen.
-
-    It is empty for a provider outside the grid, for a check at another address, and for a check whose
-    timeout says that the server may answer nothing for a long time.
-    """
-    spec, check = provider.spec, provider.spec.health_check
-    if check is None or CATEGORIES.get(spec.backend_kind) not in (BackendKind.LOCAL, BackendKind.REMOTE):
-        return ""
-    if seconds(check.timeout, 0.0) >= FROZEN_AFTER_S:
-        return ""
-    try:
-        url = urlsplit(without_endpoint(check.endpoint or spec.endpoint))
-    except ValueError:
-        return ""
-    if url.netloc != urlsplit(spec.endpoint).netloc:
-        return ""
-    path = quote(f"{url.path.rstrip('/')}/{(check.path or '/health').lstrip('/')}", safe=punctuation)
-    return path if len(path) <= _MAX_PATH else ""
+def _ends_requests(provider: InferenceProvider) -> bool:
+    """Return whether the provider asks gateways to end requests at its silent server. A paid API cannot."""
+    check = provider.spec.health_check
+    is_own = CATEGORIES.get(provider.spec.backend_kind) in (BackendKind.LOCAL, BackendKind.REMOTE)
+    return is_own and check is not None and check.ends_requests is True
 
 
 def consumer_clusters(

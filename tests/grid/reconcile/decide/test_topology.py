@@ -279,19 +279,23 @@ def test_a_paid_api_takes_no_name_that_another_site_may_need(others, name):
     assert api_cluster("us", "east-api", others) == f"gateway-{name}"
 
 
+ENDS = {"endsRequests": True}
+
+
 @pytest.mark.parametrize(
     ("spec", "path"),
     [
-        pytest.param({"healthCheck": {}}, "/health", id="the default path"),
+        pytest.param({"healthCheck": {}}, None, id="not asked for"),
+        pytest.param({"healthCheck": ENDS}, "/v1/praxis-edge-alive", id="asked for"),
         pytest.param(
-            {"healthCheck": {"path": "models"}, "endpoint": "http://a/v1"}, "/v1/models", id="a path"
+            {"healthCheck": ENDS, "endpoint": "http://a/gpu1/v1"}, "/gpu1/v1/praxis-edge-alive", id="a path"
         ),
         pytest.param({"healthCheck": None}, None, id="no check"),
-        pytest.param({"healthCheck": {"timeout": "60s"}}, None, id="it may be silent for long"),
-        pytest.param({"healthCheck": {"endpoint": "http://other:1"}}, None, id="a check elsewhere"),
-        pytest.param({"healthCheck": {}, "backendKind": "api_provider"}, None, id="a paid API"),
+        pytest.param({"healthCheck": ENDS, "backendKind": "api_provider"}, None, id="a paid API"),
     ],
 )
-def test_a_gateway_may_check_only_the_own_servers_that_the_operator_checks(spec, path):
+def test_a_gateway_ends_requests_only_at_the_own_servers_that_ask_for_it(spec, path):
+    """A gateway of 0.11.0 ends requests wherever there is a `health_path`."""
     world, _ = settle(provider_cluster(provider(**spec)))
-    assert [each.get("health_path") for each in stored(world, ROUTES)["clusters"]] == [path]
+    (cluster,) = stored(world, ROUTES)["clusters"]
+    assert (cluster.get("health_path"), cluster.get("ends_requests", False)) == (path, path is not None)
