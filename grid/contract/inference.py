@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 
 # People paste the URL of one endpoint as often as the base URL.
-PASTED_ENDPOINT = re.compile(r"/(chat/completions|completions|embeddings|messages|responses)$")
+PASTED_ENDPOINT = re.compile(r"/(chat/completions|completions|embeddings|messages|rerank|responses)$")
 TIMEOUT_S = 600  # as the OpenAI and Anthropic SDKs wait
 FROZEN_AFTER_S = 30  # of answering neither checks nor requests
 ALIVE_PATH = "/praxis-edge-alive"  # no server implements it, so none does any work to answer
@@ -40,8 +40,8 @@ PATH_ALIASES = dict.fromkeys(("/rerank", "/v2/rerank", "/v1/reranking"), "/v1/re
 def without_endpoint(url: str) -> str:
     """Strip a known API endpoint from a URL, so `http://host/v1/chat/completions` becomes `http://host/v1`.
 
-    The known endpoints are chat completions, completions, embeddings, messages and responses. A trailing
-    slash after `/v1` is removed too. Any other URL is returned unchanged.
+    The known endpoints are chat completions, completions, embeddings, messages, rerank and responses. A
+    trailing slash after `/v1` is removed too. Any other URL is returned unchanged.
     """
     base = PASTED_ENDPOINT.sub("", url.rstrip("/"))
     return base if base.endswith("/v1") else url

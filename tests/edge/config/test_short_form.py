@@ -35,6 +35,10 @@ ENVIRON = {"PAID_KEY": "canary", "EMPTY": "", "GPU": "127.0.0.2"}
             "/openai/deployments/d",
         ),
         ("https://a.test/chat/completions", "a.test:443", "a.test", ""),
+        ("https://a.test/v1/rerank", "a.test:443", "a.test", "/v1"),
+        ("https://a.test/v2/rerank", "a.test:443", "a.test", "/v2"),
+        ("https://a.test/rerank", "a.test:443", "a.test", ""),
+        ("https://a.test/rerank/v1", "a.test:443", "a.test", "/rerank/v1"),
     ],
 )
 def test_urls(url, address, host, path):
