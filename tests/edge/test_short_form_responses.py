@@ -76,7 +76,8 @@ async def test_a_conversation_follows_its_server(tmp_path, before, after, reache
         office.model["servers"] = servers(after)
         await office.reload()
         status, second = await respond(office, first["id"])
-    assert (status, second.get("url")) == ((200, *servers(reached)) if reached else (503, None))
+    assert (status, second.get("url")) == ((200, *servers(reached)) if reached else (404, None))
+    assert reached or "no longer configured" in second["error"]["message"]
     assert not paid.backend.received
 
 

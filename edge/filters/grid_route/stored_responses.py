@@ -138,7 +138,8 @@ class StoredResponses:
         """Return the error for a request whose stored response is at a provider that cannot take it.
 
         The error is 429 if the tenant's budget rules that provider out. It is 400 if the provider is
-        available for the stored response's model but not for *model*, and otherwise 503.
+        available for the stored response's model but not for *model*, 404 if the static candidates no longer
+        have it, and otherwise 503.
         """
         if exchange.tenant in snapshot.overlay.exhausted_tenants:
             with_paid = self.routing.snapshot_for(exchange.tenant, model)
@@ -147,6 +148,10 @@ class StoredResponses:
         if self._holder(snapshot, stored, stored.model) is not None:
             why = "The provider that holds the previous response or item does not serve this model."
             return refuse(exchange, 400, "model_not_at_provider", why, param="model")
+        configured = (*self._candidates(stored.model), *self._candidates(model))
+        if self.marks is not None and stored.provider not in map(provider_tag, configured):
+            why = "The server of this response or item is no longer configured. Send its content instead."
+            return refuse(exchange, 404, "response_not_found", why)
         why = "The provider that holds this response or item is unavailable. Try again later."
         return refuse(exchange, 503, "response_unavailable", why, retry_after_s=1)
 
