@@ -22,7 +22,7 @@ from grid.reconcile.observe.latency import LatencyWindow
 from grid.reconcile.observe.metrics_parser import MAX_BYTES, ScrapeRejected, ScrapeResult, read_exposition
 from grid.reconcile.observe.periodic import PeriodicTasks
 from grid.reconcile.observe.probe_credentials import ProbeCredentials
-from grid.reconcile.observe.probe_settings import ProviderProbe, provider_probes, urls_to_try
+from grid.reconcile.observe.probe_settings import HEALTH_EVERY_S, ProviderProbe, provider_probes, urls_to_try
 from grid.reconcile.observe.replica_load import ReplicaHistory, combine, concurrency, with_counters
 from grid.reconcile.observe.replicas import ReplicaFinder, Replicas
 from grid.reconcile.observed_state import NO_ANSWER, UNTRUSTED, MetricsSample, ScrapeReason
@@ -162,7 +162,11 @@ class ProviderScraper:
         """Check whether every probe has run at least once."""
         return self._completed.issuperset(self._tasks.plans())
 
-    async def _probe(self, key: tuple[str, str], probe: ProviderProbe) -> None:
+    async def _probe(self, key: tuple[str, str], probe: ProviderProbe) -> float | None:
+        """Run one probe, and return a shorter pause if a new provider needs more good ones to be available.
+
+        Requests wait only 30 s for a new server before they go to a paid API.
+        """
         name = key[0]
         before = self._summary(name), key in self._completed
         if probe.config is None:
@@ -172,6 +176,10 @@ class ProviderScraper:
         self._completed.add(key)
         if before != (self._summary(name), True):
             self.on_change()
+        health = self.health.get(name) if probe.sets_health else None
+        if health is not None and health.phase is ProviderPhase.PENDING and health.successes:
+            return min(probe.every_s, HEALTH_EVERY_S)
+        return None
 
     def scrape_errors(self) -> dict[str, str]:
         """Return the scrape error of each provider that has failed several times in a row."""

@@ -15,13 +15,13 @@ P = TypeVar("P")
 class PeriodicTasks(Generic[K, P]):
     """A keyed set of periodic tasks.
 
-    check: runs one iteration and must not raise.
+    check: runs one iteration and must not raise. It may return another pause for this time.
     every_s: returns the pause between iterations.
     random: returns 0..1, to stagger the first iterations.
     sleep: waits for a number of seconds.
     """
 
-    check: Callable[[K, P], Awaitable[None]]
+    check: Callable[[K, P], Awaitable[float | None]]
     every_s: Callable[[P], float]
     random: Callable[[], float]
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep
@@ -47,5 +47,5 @@ class PeriodicTasks(Generic[K, P]):
         pause_s = self.every_s(plan)
         await self.sleep(min(pause_s, 1.0) * self.random())
         while True:
-            await self.check(key, plan)
-            await self.sleep(pause_s)
+            other_pause_s = await self.check(key, plan)
+            await self.sleep(other_pause_s or pause_s)

@@ -28,6 +28,7 @@ from tests.kit.backends import backend
 from tests.kit.certs import Authority, server_context
 from tests.kit.eventually import soon
 from tests.kit.names import silent_first
+from tests.kit.virtual_time import VirtualTimeLoop
 
 pytestmark = pytest.mark.slow
 
@@ -280,6 +281,21 @@ async def test_removed_targets_are_forgotten() -> None:
         scraper.sync(group, {("b", "health"): health(url)})
         assert (set(scraper.health), set(scraper.readings)) == ({"b"}, set())
         scraper.stop()
+
+
+@pytest.mark.parametrize(("status", "checks"), [("200 OK", 2), ("503 Service Unavailable", 1)])
+def test_a_new_healthy_server_does_not_wait_a_long_interval_for_its_second_check(status, checks) -> None:
+    async def check_for_half_a_minute() -> int:
+        async with serving(said(status)) as url, session() as http, asyncio.TaskGroup() as group:
+            scraper = ProviderScraper(http, lambda: 7.0, lambda: None, lambda: 0.0)
+            scraper.sync(group, {("p", "health"): ProviderProbe(url, 60.0, 5.0)})
+            await asyncio.sleep(30)
+            health = scraper.health["p"]
+            scraper.stop()
+        return health.successes + health.failures
+
+    with asyncio.Runner(loop_factory=VirtualTimeLoop) as runner:
+        assert runner.run(check_for_half_a_minute()) == checks
 
 
 async def test_only_changed_results_trigger_a_reconcile() -> None:
