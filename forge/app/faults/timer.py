@@ -3,6 +3,9 @@
 The command that injects them starts this process first, in a session of its own, so they also end if that
 command is killed. The timer follows the state, and exits when none of its faults has a deadline any more. If
 it fails or dies, `status` and `fault list` report the fault as overdue.
+
+The timer only waits, and a new process restores the faults. If Forge is upgraded meanwhile, the modules that
+the timer has loaded would not fit those that a restore loads.
 """
 
 from __future__ import annotations
@@ -26,10 +29,14 @@ from forge.errors import ForgeError, OperationFailed
 from forge.plan.faults.records import Fault
 
 LOG: Final = "runtime/.fault-timer.log"
+_MODULE: Final = "forge.app.faults.timer"
 _POLL_S: Final = 0.5
 _SUSPENDED_POLL_S: Final = 2.0
 _RETRY_S: Final = 5.0
 _ATTEMPTS: Final = 12
+_RESTORE: Final = "--restore"
+_HEAD_START_S: Final = 1.0
+"""How long before a deadline the restoring process starts, because it takes time to load."""
 
 
 @contextmanager
@@ -43,7 +50,7 @@ def started(lab: LocatedLab, names: Collection[str]) -> Iterator[None]:
         (lab.state_dir / LOG).parent.mkdir(mode=0o700, exist_ok=True)
         with (lab.state_dir / LOG).open("ab") as log:
             process = subprocess.Popen(
-                [sys.executable, "-P", "-m", __name__, str(lab.config), str(lab.state_dir), *names],
+                [sys.executable, "-P", "-m", _MODULE, str(lab.config), str(lab.state_dir), *names],
                 # The timer gets the whole environment, because forge.yaml may read any variable.
                 env={**os.environ, "PYTHONPATH": os.pathsep.join(packages)},
                 stdin=subprocess.PIPE,
@@ -100,23 +107,41 @@ def _not_ended(faults: Collection[Fault], why: str) -> OperationFailed:
     return OperationFailed("FG0828", f"cannot end {', '.join(map(str, faults))}", why=why)
 
 
+def _seconds_left(faults: Collection[Fault]) -> float:
+    return min((fault.until or 0.0 for fault in faults), default=0.0) - now()
+
+
 def main(config: str, state_dir: str, *names: str) -> None:
     # This blocks until the injecting command closes the pipe, which happens when it has finished or died.
     sys.stdin.read()
-    lab, failures = LocatedLab(Path(config), Path(state_dir), LabOptions()), 0
+    lab = LocatedLab(Path(config), Path(state_dir), LabOptions())
+    restore = [sys.executable, "-P", "-m", _MODULE, _RESTORE, config, state_dir, *names]
+    failures = 0
     while failures < _ATTEMPTS and (faults := _timed(lab, names)):
+        wait_s = _seconds_left(faults) - _HEAD_START_S
         # A suspended lab cannot be restored. Faults that become due meanwhile end right after `resume`.
         if _is_suspended(lab):
             time.sleep(_SUSPENDED_POLL_S)
-            continue
-        time.sleep(max(0.0, min(_POLL_S, *((fault.until or 0.0) - now() for fault in faults))))
-        try:
-            end_expired(lab, names)
-        except ForgeError as error:
+        elif wait_s > 0:
+            time.sleep(min(_POLL_S, wait_s))
+        elif subprocess.call(restore) != 0:
             failures += 1
-            sys.stderr.write(f"{time.strftime('%F %T')} {error}\n")
             time.sleep(_RETRY_S if _timed(lab, names) else 0.0)
 
 
+def _restore(config: str, state_dir: str, *names: str) -> None:
+    """Wait for a deadline that is about to pass, and end the faults that are due."""
+    lab = LocatedLab(Path(config), Path(state_dir), LabOptions())
+    try:
+        time.sleep(max(0.0, min(_HEAD_START_S, _seconds_left(_timed(lab, names)))))
+        if not _is_suspended(lab):
+            end_expired(lab, names)
+    except ForgeError as error:
+        sys.exit(f"{time.strftime('%F %T')} {error}")
+
+
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    if sys.argv[1] == _RESTORE:
+        _restore(*sys.argv[2:])
+    else:
+        main(*sys.argv[1:])

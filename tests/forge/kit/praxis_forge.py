@@ -115,15 +115,18 @@ def processes_with(marker: str) -> dict[int, str]:
 def processes_left(folder: Path) -> dict[int, str]:
     """Return a lab's processes after `down`, once the supervisor launchers of a killed `up` have exited.
 
-    A launcher notices that it is orphaned only after Python has started. A daemon gets no such wait.
+    A launcher notices that it is orphaned only after Python has started. A fault's timer also needs a moment
+    to see that its fault has ended. A daemon gets no such wait.
     """
 
-    def is_launcher(pid: int, line: str) -> bool:
+    def is_ending(pid: int, line: str) -> bool:
+        if "forge.app.faults.timer" in line:
+            return True
         try:
             return "forge.embedded.process --dir" in line and os.getsid(pid) != pid
         except ProcessLookupError:
             return True  # it has just exited; look again
 
     return eventually(
-        lambda: processes_with(str(folder)), lambda found: not any(map(is_launcher, found, found.values()))
+        lambda: processes_with(str(folder)), lambda found: not any(map(is_ending, found, found.values()))
     )
