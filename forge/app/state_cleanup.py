@@ -26,6 +26,8 @@ _GENERATED_FILES = (
     "cache/image-parents.*",
     "cache/mount-listings.*",
     "cache/copied-files.*",
+    "cache/code-of-*.json",
+    "cache/source-listings.*",
     "evidence/*.tmp",
     "evidence/*.json",
     "logs/*.failed.log",
@@ -56,7 +58,7 @@ def delete_state(store: StateStore, kept: Collection[str], *, has_kept_data: boo
 
     The lock file stays, and so do the entries of the `runtime` folder that *kept* lists. With
     *has_kept_data*, which says that `down` has kept a volume or other data, `--name` and the values of
-    `--set` stay too, because one may be the password to that data.
+    `--set` stay too, because one may be the password to that data. .gitignore stays while anything else does.
     """
     for path in runtime_entries(store, kept):
         if path.is_dir() and not path.is_symlink():
@@ -75,8 +77,7 @@ def delete_state(store: StateStore, kept: Collection[str], *, has_kept_data: boo
     for file in (store.path, store.backup, store.log, store.key_path):
         atomic.remove(file)
     _remove_if_empty(store.directory / "volumes")
-    private = ("volumes", "secrets/_forge", OVERRIDES_FILE)
-    if not any((store.directory / name).exists() for name in private):
+    if {path.name for path in store.directory.glob("*")} <= {".gitignore", "lock"}:
         store.remove_gitignore()
 
 

@@ -48,8 +48,18 @@ def test_a_state_directory_with_only_forge_files_is_removed(
     fake = FakeLab(tmp_path / "lab")
     fake.write(file("name: web, args: [serve]"))
     fake.up()
+    write_files(fake.folder / ".forge/cache", {"code-of-web.json": "{}", "source-listings.json": "{}"})
     fake.down()
     assert [p.name for p in fake.folder.iterdir()] == ["forge.yaml"]
+
+
+def test_git_ignores_whatever_stays_in_the_state_directory(tmp_path):
+    lab = FakeLab(tmp_path)
+    lab.write(file("name: web, args: [serve]"))
+    lab.up()
+    write_files(tmp_path / ".forge", {"dump.sql": ""})
+    lab.down()
+    assert sorted(path.name for path in (tmp_path / ".forge").iterdir()) == [".gitignore", "dump.sql"]
 
 
 def test_a_full_disk_does_not_block_removal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
