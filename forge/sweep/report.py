@@ -129,7 +129,9 @@ def findings(result: SweepResult, hold_s: float) -> Iterator[str]:
     if judged and all(row.outcome is Outcome.UNAFFECTED for row in judged):
         yield "No fault failed a request. Check that the request depends on these targets."
     elif judged and all(row.has_survived for row in judged):
-        yield "No fault caused an outage."
+        slowest = max(judged, key=lambda row: row.recovered_after_s or 0.0)
+        gap = f"{slowest.recovered_after_s or 0.0:.1f} s, with {slowest.experiment}"
+        yield f"All faults were survived, but requests failed. The longest gap was {gap}."
 
 
 def _failures(rows: Sequence[Row], hold_s: float) -> Iterator[str]:

@@ -245,7 +245,7 @@ def test_a_round_is_judged_only_with_its_one_fault(faults):
     ("outcomes", "last_line"),
     [
         ("unaffected skipped", "No fault failed a request."),
-        ("unaffected recovered", "No fault caused an outage."),
+        ("unaffected recovered", "All faults were survived, but requests failed."),
         ("unaffected down", "Single points of failure"),
         ("unaffected broken", "The lab never recovered from kill:db."),
         ("unaffected not-judged", "1 of 2 faults were judged."),
@@ -270,3 +270,9 @@ def test_a_longer_rest_is_not_advised_for_a_lab_that_stays_broken(final_problem,
     intervals = [Interval("the baseline", 9, 0), Interval("after the last round", 9, 9)]
     result = SweepResult([], LabSurvey(ResetMethod.NONE), intervals, final_problem)
     assert ("raise --rest" in " ".join(findings(result, 5))) == is_advised
+
+
+def test_a_sweep_that_was_survived_ends_with_its_longest_gap():
+    rows = [Row(KILL, Outcome.RECOVERED, recovered_after_s=seconds) for seconds in (3.0, 52.0)]
+    *_, last_line = findings(SweepResult([*rows, Row(KILL, Outcome.UNAFFECTED)]), 60.0)
+    assert last_line.endswith("The longest gap was 52.0 s, with kill:db.")
