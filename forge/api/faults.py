@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, Literal, Self
 
 from forge.api import verdicts
@@ -27,7 +28,7 @@ from forge.app.faults.kinds import KINDS as REGISTRY
 from forge.app.faults.targets import parse_target
 from forge.app.logs.bundle import workload_logs
 from forge.app.systems import system_of
-from forge.errors import LockHeld, UsageError
+from forge.errors import ForgeError, LockHeld, UsageError
 from forge.plan.faults.records import Fault, FaultMode, matching_faults
 
 Way = Literal["both", "out", "in"]
@@ -51,6 +52,8 @@ class Injection:
     faults: tuple[Fault, ...]
     _restore: Callable[[], None] = field(repr=False)
     _settle: Callable[[], None] = field(repr=False)
+    _explain: Callable[[], None] = field(default=lambda: None, repr=False)
+    """Warns of what may have made the block fail."""
 
     def restore(self) -> None:
         """End the faults that this injection added and that are still active.
@@ -68,6 +71,9 @@ class Injection:
         try:
             if kind is None:
                 self._settle()
+            elif not issubclass(kind, KeyboardInterrupt):
+                with suppress(ForgeError):  # the test's own failure matters more
+                    self._explain()
         finally:
             self._restore()
 
@@ -398,7 +404,10 @@ class Faults:
             fault for fault in earlier if identities([fault]) <= identities(faults) and fault not in faults
         ]
         began = time.time()
-        return Injection(faults, lambda: self._end(own, replaced), lambda: self._confirm(faults, began))
+        explain = partial(self._timeline.warn_of_unaffected_client, faults)
+        return Injection(
+            faults, lambda: self._end(own, replaced), lambda: self._confirm(faults, began), explain
+        )
 
     def _confirm(self, faults: Sequence[Fault], began: float) -> None:
         """At the end of a fault's `with` block, let running traffic send requests, and check the faults.

@@ -8,6 +8,7 @@ from typing import Any
 
 from forge.embedded.process.client import SupervisorClient
 from forge.errors import OperationFailed, ToolMissing, UsageError
+from forge.host.embedded.refusals import OLDER_SUPERVISOR
 from forge.plan.values import Key
 
 _SHORT_CONNECTION_S = 1.0
@@ -35,7 +36,8 @@ def prepare(supervisor: SupervisorClient, service: Key, *, is_cut: bool) -> list
             "FG0992",
             f"cannot slow an open connection from this machine to {service}",
             why=f"it leads straight to {address}:{port}, where the embedded runtime can only cut it",
-            hint="connect after the fault has begun, or publish the port in `ports` and connect to that",
+            hint=f'call `lab.address("{service.name}")` before you connect, connect after the fault has '
+            "begun, or publish the port in `ports` and connect to that",
             changed=False,
         )
     return list(_warnings(service, survey))
@@ -47,7 +49,7 @@ def _survey(supervisor: SupervisorClient, service: Key, *, is_cut: bool) -> dict
     except OperationFailed as error:
         if error.code != "FG0506":
             raise
-        survey = {"error": "an older Forge started the lab's supervisor"}
+        survey = {"error": OLDER_SUPERVISOR}
     if survey is None:
         survey = {"error": "the lab's supervisor is not running"}
     if survey["error"]:

@@ -47,7 +47,7 @@ class EmbeddedLinks:
         why = report.get("error") or "; ".join(unseen)
         if why:
             what = "cannot impair the traffic between two services"
-            hint = "connect to the service by its name" if bypasses else _hint()
+            hint = "connect to the service by its name" if bypasses else _hint(why)
             raise ToolMissing("FG0795", what, why=why, hint=hint, changed=False)
 
     def prepare_host(self, wanted: Topology, service: Key, *, is_cut: bool) -> list[str]:  # noqa: ARG002 - the supervisor uses service names
@@ -109,7 +109,11 @@ class EmbeddedLinks:
         of_pods = f"the embedded runtime cannot refuse the connections of the pods in {clusters}"
         why = refusals.why_escaped(refusal, self._report())
         if why or (clusters and not refusal.is_for_all):
-            raise ToolMissing("FG0795", what, why=why or of_pods, hint=_hint(), changed=False)
+            hint = _hint(why)
+            if why.endswith(refusals.ONLY_HOST):
+                peers = " ".join(f"--peer {peer.name}" for peer in (*refusal.peers, HOST))
+                hint = f"refuse this machine too, with {peers}"
+            raise ToolMissing("FG0795", what, why=why or of_pods, hint=hint, changed=False)
         if HOST in refusal.peers:
             host_peer.prepare(SupervisorClient(self._supervisor.folder), refusal.target, is_cut=True)
         return [of_pods] if clusters else []
@@ -155,7 +159,7 @@ class EmbeddedLinks:
         except OperationFailed as error:
             if error.code != "FG0506":
                 raise
-            return {"unseen": {}, "error": "an older Forge started the lab's supervisor"}
+            return {"unseen": {}, "error": refusals.OLDER_SUPERVISOR}
         return report or {"unseen": {}, "error": "the lab's supervisor is not running"}
 
     def _peers(self, own: Key, wanted: Topology) -> dict[str, Any]:
@@ -187,11 +191,13 @@ def refusal(link: str, paths: Paths, spec: Environment) -> ToolMissing | None:
         opted_out = [f"service {end.name} sets {OPT_OUT}" for end in pair if end.name in direct]
         why = why_unsupported() or "; ".join(opted_out)
         if why:
-            return ToolMissing("FG0795", f"cannot apply {link}", why=why, hint=_hint(), changed=False)
+            return ToolMissing("FG0795", f"cannot apply {link}", why=why, hint=_hint(why), changed=False)
     return None
 
 
-def _hint() -> str:
+def _hint(why: str) -> str:
+    if why == refusals.OLDER_SUPERVISOR:
+        return "run `praxis-forge stop`, and then `praxis-forge start`"
     if why_unsupported() not in ("", FOREIGN_LISTENER):
         return "in a container, add the capability SYS_PTRACE; or use --runtime docker"
     return "see `praxis-forge explain FG0795`, or use --runtime docker"

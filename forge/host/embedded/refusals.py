@@ -8,6 +8,9 @@ from typing import Any
 from forge.plan.faults.links import Refusal
 from forge.plan.faults.records import HOST
 
+OLDER_SUPERVISOR = "an older Forge started the lab's supervisor"
+ONLY_HOST = "a published port, where only the peer `host` is refused"
+
 
 def callers(refusal: Refusal) -> list[str]:
     """Return the peers that the supervisor can refuse, by its names for them."""
@@ -18,7 +21,7 @@ def callers(refusal: Refusal) -> list[str]:
 def why_escaped(refusal: Refusal, report: Mapping[str, Any]) -> str:
     """Return how a peer's connections would bypass the fault, or "". *report* is `Switch.report`."""
     if "refused" not in report:
-        return str(report.get("error") or "an older Forge started the lab's supervisor")
+        return str(report.get("error") or OLDER_SUPERVISOR)
     target = refusal.target.name
     peers = callers(refusal)
     for name, why in report["unseen"].items():
@@ -31,7 +34,7 @@ def why_escaped(refusal: Refusal, report: Mapping[str, Any]) -> str:
         if port not in report["published"][receiver]:
             return f"{way}, a port that the kernel chose, where Forge does not relay it"
         if HOST not in refusal.peers:
-            return f"{way}, a published port, where only the peer `host` is refused"
+            return f"{way}, {ONLY_HOST}"
     return ""
 
 

@@ -120,6 +120,13 @@ def test_it_outlasts_the_restores_of_both_ends_and_ends_on_time(lab):
     assert dial(lab, "web", "db") == "held"
 
 
+@pytest.mark.parametrize("lab", ["embedded"], indirect=True)
+def test_a_block_that_fails_says_that_the_tests_own_client_was_spared(lab, caplog):
+    with connect(tuple(lab.address("db"))), pytest.raises(LookupError), lab.fault.refuse("db"):
+        raise LookupError
+    assert 'lab.fault.refuse("db", peers="host")' in caplog.text
+
+
 def test_it_is_rejected_while_a_partition_would_drop_its_resets(lab):
     with lab.fault.partition("web", peers="db"):
         with pytest.raises(UsageError, match="partition:web:db would drop the resets"):
@@ -175,6 +182,7 @@ def test_a_process_that_calls_another_at_localhost_is_refused_or_the_fault_fails
             with pytest.raises(ToolMissing) as failure:
                 lab.fault.refuse("db", peers="web")
             assert obstacle in failure.value.why
+            assert ("--peer web --peer host" in failure.value.hint) == (way == "published")
         if way != "free":
             (tmp_path / "ConnectionResetError").unlink(missing_ok=True)
             with lab.fault.refuse("db", peers=["web", "host"] if obstacle else "web"):
