@@ -22,6 +22,7 @@ from forge.errors import ForgeError
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.objects import Object
+from forge.spec.redaction.private_keys import SEARCHED_LINES, last_lines
 from forge.stack.pods.pod_containers import PodContainer, containers_of, is_selected, workload_of
 
 
@@ -78,7 +79,7 @@ def watch_service_crashes(lab: LocatedLab, report: Callable[[Crash], None], canc
 
 
 def _pod_log(lab: LocatedLab, kube: Kube, container: PodContainer) -> list[str]:
-    query = replace(container.log, tail=LOG_LINES, previous=container.is_running)
+    query = replace(container.log, tail=SEARCHED_LINES, previous=container.is_running)
     lines = _masked(lab, (text for _, text in kube.timed_log(query)))
     # The kubelet may have started the next run since it reported the exit. The crash is then in the previous
     # log.
@@ -92,7 +93,7 @@ def service_log(lab: LocatedLab, name: str) -> list[str]:
     """
 
     def lines() -> Iterator[str]:
-        for line in LabLogs(lab, LogRequest((name,), LOG_LINES, only_services=True)).stored():
+        for line in LabLogs(lab, LogRequest((name,), SEARCHED_LINES, only_services=True)).stored():
             yield line.text
 
     return _masked(lab, lines())
@@ -101,7 +102,7 @@ def service_log(lab: LocatedLab, name: str) -> list[str]:
 def _masked(lab: LocatedLab, log: Iterable[str]) -> list[str]:
     masker = Masker()
     with suppress(ForgeError):
-        lines = list(log)
+        lines = last_lines(list(log), LOG_LINES)
         if lines:
             masker.learn(all_secrets(lab, skip_unreachable=True))
             return masker.log(lines).split("\n")

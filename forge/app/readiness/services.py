@@ -32,6 +32,7 @@ from forge.plan.resources import HealthCheck, ProbeType, ServiceResource
 from forge.plan.values import Condition, Desired, Key, Observed, Phase
 from forge.probes.result import ProbeResult
 from forge.spec.lifetime import Lifetime
+from forge.spec.redaction.private_keys import SEARCHED_LINES, last_lines
 from forge.threads import in_background
 
 LOG_LINES = 20
@@ -229,9 +230,10 @@ class ServiceTarget:
         if self._live is None:
             return ()
         try:
-            return tuple(line.text for line in self._host.logs(self._live, tail=LOG_LINES))
+            log = [line.text for line in self._host.logs(self._live, tail=SEARCHED_LINES)]
         except ForgeError:
             return ()
+        return tuple(last_lines(log, LOG_LINES))
 
 
 def _state_of(live: Observed, host: Host) -> ContainerState:

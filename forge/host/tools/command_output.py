@@ -12,6 +12,7 @@ from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.tools import CommandResult
 from forge.spec.redaction.logs import LogRedactor
 from forge.spec.redaction.private_keys import PrivateKeyLines
+from forge.spec.redaction.values import MASK
 
 KEPT_LINES = 40
 """How many of a command's last output lines are kept for an error message; enough for a traceback."""
@@ -53,8 +54,11 @@ def follow(
         # A very long line arrives in parts, and only the first is shown. A later part may begin in the middle
         # of a secret, which the redactor would then not recognize.
         if is_line_start[stream] and (text := line.decode("utf-8", "replace").rstrip()):
-            tail.append(redactor.text(key_lines[stream].mask(text), patterns=False)[:MAX_LINE])
-            progress(tail[-1])
+            shown = redactor.text(key_lines[stream].mask(text), patterns=False)[:MAX_LINE]
+            # A key's many lines must not push the error out of the tail.
+            if not (tail and tail[-1] == shown == MASK):
+                tail.append(shown)
+            progress(shown)
         is_line_start[stream] = line.endswith(b"\n")
     return CommandResult(running.code or 0, tuple(tail), bytes(output), is_truncated)
 

@@ -34,6 +34,7 @@ _CREDENTIALS = (
         re.IGNORECASE,
     ),
     re.compile(r"(?<![\w-])(eyJ[\w-]+\.[\w-]+\.[\w-]+)"),  # a JWT
+    re.compile(r"""["'](?:[dpq]|dp|dq|qi)\\?["']:[ ]?\\?["']([\w-]{43,})"""),  # the private parts of a JWK
     re.compile(r'://([^\s/"]+)@'),
 )
 _ESCAPE = r"(?:%(?:25)?[0-9A-Fa-f]{2}|\\{1,4}(?:u[0-9A-Fa-f]{4}|x[0-9A-Fa-f]{2}|[0-7]{3}|[tbf])|&#?\w{1,8};)"

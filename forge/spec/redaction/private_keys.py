@@ -31,6 +31,7 @@ _KEY_START = re.compile(
     r"|MC4CAQAwBQYDK2V"  # Ed25519 and X25519
     r"|b3BlbnNzaC1rZXktdjE"  # OpenSSH
     r"|LS0tLS1CRUdJTiB(?:QUklWQVRF|SU0EgUFJJVkFU|FQyBQUklWQVRF|PUEVOU1NIIFBS)"  # a whole PEM file in base64
+    r"|(?:ewogICJ0eXBlIjogInNlcnZpY2Vf|eyJ0eXBlIjo(?:ic2VydmljZV9h|gInNlcnZpY2Vf))"  # Google's JSON key
 )
 _FIRST_CHARACTERS = ("MI", "MH", "MC", "b3Bl")
 """How an unencrypted key's body begins, even if its lines are too short for `_KEY_START`."""
@@ -39,6 +40,8 @@ _USUAL_WIDTHS = (64, _OPENSSH_WIDTH, 76)
 """The lengths of a full line of a key's body: in PEM, from OpenSSH, and from `base64`."""
 _NARROWEST = 16
 _WIDE = 40
+SEARCHED_LINES = 200
+"""How many of a log's last lines to read for an excerpt, so that a few keys do not fill them."""
 _LONGEST_GAP = 200
 """How many other lines may come between two lines of a key."""
 
@@ -226,6 +229,22 @@ def private_keys_in(text: str) -> list[Span]:
                 end = starts[number + 1] + marker.end()
         spans.append((start, end))
     return spans
+
+
+def last_lines(lines: Sequence[str], count: int) -> Sequence[str]:
+    """Return a log's last *count* lines, where a private key counts as the one line that masking leaves.
+
+    The result is not masked, because a known secret that contains a key must be found whole.
+    """
+    masked = PrivateKeyLines().mask_all(lines)
+    starts = []
+    is_in_key = False
+    for number, line in enumerate(lines):
+        follows_key = is_in_key
+        is_in_key = masked[number] != line or (follows_key and not line.strip())
+        if not (follows_key and is_in_key):
+            starts.append(number)
+    return lines[starts[-count:][0] :] if starts else ()
 
 
 def _lines_before_ends(lines: Sequence[str]) -> set[int]:

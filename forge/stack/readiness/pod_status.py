@@ -11,6 +11,7 @@ from forge.errors import ForgeError, OperationFailed
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.objects import Object, ObjectRef
 from forge.plan.readiness.states import Cause, Program, State, judge
+from forge.spec.redaction.private_keys import SEARCHED_LINES, last_lines
 from forge.stack.pods import in_place
 from forge.stack.pods.pod_states import pod_states
 from forge.stack.pods.workload_fields import pod_selector
@@ -117,8 +118,12 @@ def diagnostics(kube: Kube, objects: Sequence[Object], pods: Sequence[Object], n
             spec = pod.get("spec") or {}
             for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
                 with suppress(ForgeError):  # a container that never started has no log
-                    log = kube.pod_log(ref.namespace, ref.name, container=container["name"], tail=_LOG_LINES)
-                    lines += [f"{ref.name} {container['name']}: {line}" for line in log]
+                    log = kube.pod_log(
+                        ref.namespace, ref.name, container=container["name"], tail=SEARCHED_LINES
+                    )
+                    lines += [
+                        f"{ref.name} {container['name']}: {line}" for line in last_lines(log, _LOG_LINES)
+                    ]
         for one in () if pods else objects[:1]:
             lines += [f"event: {line}" for line in events(ObjectRef.of(one))]
     return tuple(lines)

@@ -9,7 +9,7 @@ from urllib.parse import quote
 import pytest
 
 from forge.spec.redaction.logs import LogRedactor
-from forge.spec.redaction.private_keys import PrivateKeyLines
+from forge.spec.redaction.private_keys import PrivateKeyLines, last_lines
 
 BEGIN, END = "-----BEGIN RSA PRIVATE KEY-----", "-----END RSA PRIVATE KEY-----"
 ORDINARY = [
@@ -162,3 +162,31 @@ def test_a_key_without_its_markers_or_in_base64_is_masked():
     bare = "MIIEvQIBADANBgkqhkiG9w0" + "".join(body(1))
     encoded = base64.b64encode("\n".join([BEGIN, *body(1), END]).encode()).decode()
     assert as_text([f"key: {bare}", f"tls.key: {encoded}"]) == "key: ***\ntls.key: ***"
+
+
+@pytest.mark.parametrize("form", ["plain", "with empty lines", "with a prefix", "as JSON lines"])
+def test_a_key_does_not_push_the_exception_out_of_an_excerpt(form):
+    key = body(1) * 5
+    log = [*["old"] * 30, "ValueError: bad key", *FORMS[form]([BEGIN, *key, END]), "exiting"]
+    excerpt = LogRedactor(()).lines(last_lines(log, 20))
+    assert "ValueError: bad key" in excerpt
+    assert 0 < excerpt.count("old") < 20
+    assert not any(line in "".join(excerpt) for line in key)
+
+
+def test_an_excerpt_without_a_key_is_the_last_lines():
+    log = [*ORDINARY, "", "", *ORDINARY]
+    assert [list(last_lines(lines, 7)) for lines in (log, log[:2], [])] == [log[-7:], log[:2], []]
+
+
+@pytest.mark.parametrize("dump", [json.dumps, repr, lambda key: json.dumps(json.dumps(key))])
+def test_only_the_private_part_of_a_jwk_is_masked(dump):
+    public, private = (base64.urlsafe_b64encode(random.Random(n).randbytes(32)).decode()[:43] for n in (1, 2))
+    masked = LogRedactor(()).text(dump({"kty": "EC", "x": public, "d": private}))
+    assert (public in masked, private in masked) == (True, False)
+
+
+@pytest.mark.parametrize("style", [{}, {"indent": 2}, {"separators": (",", ":")}])
+def test_a_service_accounts_key_file_in_base64_is_masked(style):
+    file = json.dumps({"type": "service_account", "private_key": "\n".join([BEGIN, *body(1), END])}, **style)
+    assert LogRedactor(()).text(f"loaded {base64.b64encode(file.encode()).decode()}") == "loaded ***"
