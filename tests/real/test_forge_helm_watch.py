@@ -156,3 +156,62 @@ def test_a_fix_reaches_a_stateful_set_whose_pod_crashes(lab, steps):
     lab.configure(*steps)
     up(lab, {"web:1": READY}, "--wait", "--timeout", "90")
     assert lab.get("pod/web-0", ".spec.containers[0].image") == "web:1"
+
+
+def was_ready(status):
+    """Add the conditions of a pod that turned unready some time after its start."""
+    unready = {"type": "Ready", "status": "False", "lastTransitionTime": "2020-01-01T00:05:00Z"}
+    return {**status, "startTime": "2020-01-01T00:00:00Z", "conditions": [unready]}
+
+
+def edit_three_members(lab, steps, status):
+    """Bring up a StatefulSet of three, give its pods *status*, edit it, and return the pods' UIDs."""
+
+    def write(image):
+        text = (WORKLOAD % "StatefulSet").replace("{{ .Values.image }}", image)
+        text = text.replace("spec:\n", "spec:\n  replicas: 3\n", 1)
+        lab.write("chart/templates/web.yaml", text)
+        lab.write("m.yaml", text.replace("{name: web}", "{name: web, namespace: NS}"))
+
+    write("web:1")
+    lab.configure(*steps)
+    up(lab, {"web:1": READY}, "--wait")
+    patch = json.dumps({"status": status}, separators=(",", ":"))
+    for ordinal in range(3):
+        lab.run(f"kubectl patch pod/web-{ordinal} --subresource=status --type=merge -p {patch}")
+    write("web:2")
+    return lab.get("pods", "..metadata.uid")
+
+
+WAIT = "type: wait, resource: statefulset/web, namespace: NS, condition: available"
+EVERY_WAIT = pytest.mark.parametrize(
+    "steps",
+    [
+        pytest.param([MANIFEST], id="a manifest"),
+        pytest.param([f"{HELM}, wait: true"], id="helm waits", marks=pytest.mark.long),
+        pytest.param([MANIFEST, f"{WAIT}, timeout: 20s"], id="a wait step", marks=pytest.mark.long),
+    ],
+)
+
+
+@EVERY_WAIT
+def test_members_that_run_but_are_unready_stay_and_the_printed_command_settles_it(lab, steps):
+    running = {"phase": "Running", **in_state(running={"startedAt": "2020-01-01T00:00:01Z"})}
+    pods = edit_three_members(lab, steps, was_ready(running))
+    said = up(lab, {}, "--timeout", "6", check=6)
+    assert lab.get("pods", "..metadata.uid") == pods
+    command = said.partition("run `praxis-forge ")[2].partition("`")[0]
+    assert "delete pod web-0 web-1 web-2" in command, said
+    lab.forge(*command.split())
+    up(lab, {"web:2": READY}, "--wait")
+
+
+@pytest.mark.long
+@EVERY_WAIT
+def test_members_that_keep_exiting_are_replaced_only_while_the_new_ones_work(lab, steps):
+    exiting = {**CRASHING, "containerStatuses": [{**CRASHING["containerStatuses"][0], "restartCount": 4}]}
+    edit_three_members(lab, steps, was_ready(exiting))
+    up(lab, {}, "--timeout", "8", check=6)
+    assert lab.get("pods", "..spec..image") == "web:2 web:1 web:1"
+    up(lab, {"web:2": READY}, "--wait")
+    assert lab.get("pods", "..spec..image") == "web:2 web:2 web:2"

@@ -25,6 +25,7 @@ from forge.stack.readiness.objects import program_of
 from forge.stack.readiness.owned_runs import is_run, judge_run
 from forge.stack.readiness.pod_status import creation_refusal, diagnostics, pods_of
 from forge.stack.readiness.rollout import KINDS
+from forge.stack.readiness.unblock import stuck_rollout_hint
 
 _EVENT_DELAY_S = 2.0
 """How long after a Job's deletion its last status or Event may still arrive."""
@@ -178,7 +179,9 @@ class WorkloadTarget:
                 )
             name = f"{self.ref.kind.lower()}/{self.ref.name}"
             return f"if this failure no longer matters: {kubectl} delete {name}"
-        return f"run: {kubectl} get pods"
+        cluster = str(self.owner.cluster)
+        stuck = "" if self.root else stuck_rollout_hint(self._objects, self.lab.kube(cluster), cluster)
+        return stuck or f"run: {kubectl} get pods"
 
 
 @dataclass(eq=False)

@@ -112,6 +112,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
         secrets=masking.secrets,
         is_live_update=prepared.restarts.is_live_update,
         note=note,
+        crashing_pods=prepared.restarts.crashing_pods,
     )
     executor = Executor(tools, journal, desired_state.resources, prepared.observed, cancel, timeout_s)
     events = TaskEvents(on_event, masking)

@@ -52,6 +52,7 @@ class ExecutorContext:
         is_live_update: Returns whether a service's image changes by a live update in this run.
         note: Prints a warning.
         grace_s: If set, the seconds that a service gets to stop, in place of its own grace period.
+        crashing_pods: As in `ApplyContext`.
     """
 
     host: Host
@@ -68,6 +69,7 @@ class ExecutorContext:
     is_live_update: Callable[[Desired], bool] = lambda _: False
     note: Callable[[str], None] = lambda _: None
     grace_s: float | None = None
+    crashing_pods: Callable[[str], Mapping[str, str]] = lambda _: {}
 
 
 class Executor:
@@ -288,6 +290,7 @@ class Executor:
             secrets=lambda: self._tools.secrets().texts(only_secret=True),
             note=self._tools.note,
             desired=self.desired,
+            crashing_pods=self._tools.crashing_pods,
         )
 
 

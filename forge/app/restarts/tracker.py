@@ -85,6 +85,9 @@ class RestartTracker:
     def cluster_of(self, key: Key) -> WorkloadRestarts:
         return self._clusters[str(key.cluster)]
 
+    def crashing_pods(self, cluster: str) -> Mapping[str, str]:
+        return self._clusters[cluster].crashing_pods
+
     def triggers(self) -> list[RestartTrigger]:
         """Return a restart trigger for each image, config and file that a running program read at its start.
 

@@ -33,7 +33,7 @@ from forge.stack.pods.pod_inputs import IMAGE, PodInput, pod_inputs, short_refer
 from forge.stack.pods.pod_states import has_probe
 from forge.stack.pods.workload_fields import pod_selector
 from forge.stack.readiness.objects import program_of
-from forge.stack.readiness.unblock import RolloutUnblocker
+from forge.stack.readiness.unblock import RolloutUnblocker, crashing_pods
 
 
 class WorkloadRestarts:
@@ -46,6 +46,7 @@ class WorkloadRestarts:
         updated: Maps each workload that this run has updated, such as `deployment/web`, to `reloaded` or
             `restarted`.
         changed_at: By UID, the Unix time at which this run created, edited or restarted a workload.
+        crashing_pods: By UID, the StatefulSets' pods that were crashing before the run.
     """
 
     def __init__(self, store: InputDigests, live_updates: LiveUpdates, built: Collection[str] = ()) -> None:
@@ -64,7 +65,8 @@ class WorkloadRestarts:
         """By step, the UIDs of the workloads that must become ready again."""
         self._unprobed_builds: set[str] = set()
         self.changed_at: dict[str, float] = {}
-        self.unblocker = RolloutUnblocker()
+        self.crashing_pods: dict[str, str] = {}
+        self.unblocker = RolloutUnblocker(self.crashing_pods)
         self.made = MadeWorkloads(store)
         self.once_ready = OnceReady(store)
         self._with_new_image: list[ObservedWorkload] = []
@@ -100,6 +102,8 @@ class WorkloadRestarts:
         triggers = []
         for workload in self._observed.values():
             step, name = workload.step.key, str(workload)
+            if workload.kind == "StatefulSet":
+                self.crashing_pods.update(crashing_pods(workload.live, kube))
             if workload.is_rolling:
                 self._rolling.setdefault(step, set()).add(workload.uid)
                 triggers.append(
@@ -188,13 +192,12 @@ class WorkloadRestarts:
                 if workload.changed:
                     self._update(kube, workload, progress)
                 rolling = bool(workload.changed) or workload.is_rolling or (is_edited and _was_ready(before))
-                if rolling:
-                    self._rolling.setdefault(workload.step.key, set()).add(workload.uid)
                 is_ours = workload.changed or not any(map(is_foreign_ref, workload.step.objects))
                 if workload.kind == "StatefulSet" and is_ours:
-                    self.unblocker.unblock(
-                        workload.ref, kube, progress, cancel, has_failed=workload.is_rolling
-                    )
+                    rollout = self.unblocker.unblock(workload.ref, kube, progress, cancel)
+                    rolling = rolling or bool(rollout and rollout.unready_old_pods())
+                if rolling:
+                    self._rolling.setdefault(workload.step.key, set()).add(workload.uid)
                 rolling = rolling or workload.uid in self._rolling.get(workload.step.key, ())
                 save_digests(self._store, workload.uid, workload.digests, rolling=rolling)
 

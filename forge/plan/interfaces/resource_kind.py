@@ -113,6 +113,7 @@ class ApplyContext:
         secrets: Returns the values to mask in a command's output, before its lines are truncated.
         note: Prints a permanent line, whereas the next *progress* message replaces the last.
         desired: The desired state of all resources of the run.
+        crashing_pods: Returns a cluster's StatefulSet pods that were crashing before the run, by UID.
     """
 
     host: Host
@@ -134,6 +135,7 @@ class ApplyContext:
     secrets: Callable[[], Collection[str]] = tuple
     note: Callable[[str], None] = lambda _: None
     desired: Mapping[Key, Desired] = field(default_factory=dict)
+    crashing_pods: Callable[[str], Mapping[str, str]] = lambda _: {}
 
     @property
     def clusters(self) -> Clusters:

@@ -13,14 +13,15 @@ from functools import partial
 
 from forge.errors import ForgeError, Interrupted, OperationFailed, Unhealthy
 from forge.plan.objects import HelmRelease, Object, ObjectRef
-from forge.retry import Deadline
+from forge.retry import Deadline, poll_until
 from forge.stack.helm import awaited
 from forge.stack.helm.awaited import Unready
 from forge.stack.helm.pulls import FailedPull, PullHistory
 from forge.stack.helm.storage import decode
 from forge.stack.objects.other_labs import revisions
+from forge.stack.readiness.old_pods import StatefulRollout
 from forge.stack.readiness.pod_status import diagnostics
-from forge.stack.readiness.unblock import RolloutUnblocker
+from forge.stack.readiness.unblock import RolloutUnblocker, stuck_rollout_hint
 from forge.stack.task import StepTask
 from forge.threads import repeating
 
@@ -51,7 +52,8 @@ class ReleaseWatch:
         self._may_stop_helm = task.step.await_ready and task.resource.step.await_ready
         self._reported = ""
         self._pulls = PullHistory(self._pod_events)
-        self._unblocker = RolloutUnblocker()
+        self._crashing_before = task.context.crashing_pods(task.cluster)
+        self._unblocker = RolloutUnblocker(self._crashing_before)
         self._objects: dict[str, list[ObjectRef]] = {}  # by the UID of a revision's Secret
         self._last_hook: Unready | None = None
         self._hook_output: dict[ObjectRef, tuple[str, ...]] = {}
@@ -89,10 +91,14 @@ class ReleaseWatch:
             raise
 
     def explain_failure(self, error: ForgeError) -> None:
-        """If a hook made helm fail, add the reason and the last log lines of the hook's pod to the error."""
+        """Add to helm's error the hook that made it fail, with its log, or the cure for a stuck rollout."""
         with suppress(ForgeError):
-            record = self._newest_record()
-            for ref in awaited.started_hooks(record, only_failed=True) if record else ():
+            secret = self._newest_secret()
+            if secret is None:
+                return
+            error.hint = self._stuck_rollout_hint(self._unready(secret)) or error.hint
+            record = decode(secret["data"]["release"])
+            for ref in awaited.started_hooks(record, only_failed=True):
                 hook = awaited.check_hook(ref, self._task.kube)
                 if hook is None and self._last_hook is not None and self._last_hook.ref == ref:
                     hook = self._last_hook  # helm has deleted it
@@ -102,11 +108,21 @@ class ReleaseWatch:
                     error.hint = "fix the hook, and then run `praxis-forge up` again"
 
     def unblock_after_failure(self) -> bool:
-        """Delete the old pods that block the failed revision, and return True if the step has deleted any."""
+        """Let the failed revision replace its broken old pods, and return True if helm may now succeed."""
         secret = self._newest_secret()
-        if secret is not None:
-            self._unblock(secret)
-        return self._unblocker.has_deleted
+        if secret is None:
+            return False
+        rollouts = self._unblock(secret)
+        if not self._crashing_before and not self._unblocker.has_deleted:
+            return False
+
+        def pending() -> str:
+            rollouts[:] = self._unblock(secret)
+            is_pending = any(one.awaits_repair(self._crashing_before) for one in rollouts)
+            return "waiting for broken old pods to be replaced" if is_pending else ""
+
+        poll_until(pending, self._task.deadline, self._task.context.progress, slowest_s=_INTERVAL_S)
+        return not any(one.unready_old_pods() or one.has_broken_new_pod() for one in rollouts)
 
     def _look(self, *, owned: bool) -> None:
         selector = f"owner=helm,name={self._release.name},{_IN_PROGRESS}"
@@ -141,12 +157,18 @@ class ReleaseWatch:
             self._objects[uid] = awaited.objects_with_readiness(decode(secret["data"]["release"]))
         return self._objects[uid]
 
-    def _unblock(self, secret: Object) -> None:
+    def _unblock(self, secret: Object) -> list[StatefulRollout]:
         """Let a fix reach the revision's StatefulSets, which `--wait` or a hook may be waiting for."""
         task = self._task
+        rollouts = []
         for ref in self._objects_of(secret):
             if ref.kind == "StatefulSet":
-                self._unblocker.unblock(ref, task.kube, task.context.progress, task.deadline)
+                rollouts.append(self._unblocker.unblock(ref, task.kube, task.context.progress, task.deadline))
+        return list(filter(None, rollouts))
+
+    def _stuck_rollout_hint(self, unready: list[Unready]) -> str:
+        objects = [one.live for one in unready if one.live]
+        return stuck_rollout_hint(objects, self._task.kube, self._task.cluster)
 
     def _report(self, unready: list[Unready]) -> None:
         text = f"waiting for release {self._release.name}"
@@ -236,16 +258,13 @@ class ReleaseWatch:
             stopped.detail = tuple(map(str, unready))
             for one in unready[:_DIAGNOSED]:
                 stopped.detail += self._diagnostics(one)
-            stopped.hint = timeout_advice(unready, self._task.cluster, has_own=bool(self._task.step.timeout))
+            advice = timeout_advice(unready, self._task.cluster, has_own=bool(self._task.step.timeout))
+            stopped.hint = self._stuck_rollout_hint(unready) or advice
 
     def _newest_secret(self) -> Object | None:
         """Return the Secret of the last revision that this step has made, if it has made any."""
         secrets = revisions(self._release, self._task.kube)
         return secrets[0] if secrets and _revision(secrets[0]) > self._last_revision else None
-
-    def _newest_record(self) -> Object | None:
-        secret = self._newest_secret()
-        return decode(secret["data"]["release"]) if secret else None
 
 
 def timeout_advice(unready: list[Unready], cluster: str, *, has_own: bool) -> str:

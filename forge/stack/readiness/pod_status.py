@@ -40,6 +40,10 @@ class ConditionCheck:
     _result: WaitResult | None = None
 
     @property
+    def objects(self) -> Sequence[Object]:
+        return self._objects
+
+    @property
     def pods(self) -> Sequence[Object]:
         """The pods, of the current revision, of the workloads that the last call of `check` looked at."""
         return self._pods

@@ -1,21 +1,23 @@
-"""Delete the broken old pods that keep a fix from reaching a StatefulSet.
+"""Delete the broken old pods that keep a fix from reaching a StatefulSet, or say how to delete them.
 
-The StatefulSet controller replaces a pod only once it is ready. A pod that crashes or cannot pull its image
-would therefore keep its old template for ever.
+With `OrderedReady`, the controller replaces no pod while one is unready. A pod that crashes or cannot pull
+its image would therefore keep its old template for ever.
 """
 
 from __future__ import annotations
 
+import time
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
 from forge import delete
-from forge.errors import OperationFailed
+from forge.errors import ForgeError, OperationFailed
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.objects import Object, ObjectRef
 from forge.retry import Deadline, poll_until
 from forge.stack.pods.workload_fields import pod_selector
-from forge.stack.readiness.old_pods import blocking_pods
+from forge.stack.readiness.old_pods import StatefulRollout
 from forge.stack.readiness.status_conditions import is_status_stale
 
 _CONTROLLER_S = 30.0
@@ -26,9 +28,13 @@ class RolloutUnblocker:
     """Deletes the pods that block the rollouts of StatefulSets, each at most once for a revision.
 
     The controller may create a deleted pod with the old template again, so deleting more often would not end.
+
+    Args:
+        crashing_before: The result of `crashing_pods` before the run changed anything.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, crashing_before: Mapping[str, str]) -> None:
+        self._crashing_before = crashing_before
         self._deleted: set[tuple[str, str, str]] = set()
 
     @property
@@ -36,33 +42,32 @@ class RolloutUnblocker:
         return bool(self._deleted)
 
     def unblock(
-        self, ref: ObjectRef, kube: Kube, progress: Progress, cancel: Cancel, *, has_failed: bool = False
-    ) -> None:
-        """Delete the blocking pods of the StatefulSet *ref*. A refused or failed request deletes nothing.
+        self, ref: ObjectRef, kube: Kube, progress: Progress, cancel: Cancel
+    ) -> StatefulRollout | None:
+        """Delete the pods of the StatefulSet *ref* that may be deleted now, and return its rollout.
 
-        Args:
-            has_failed: As in `blocking_pods`.
+        Returns None if the rollout cannot be read. A refused or failed request deletes nothing.
         """
-        blocking: list[Object] = []
-        revision = ""
+        rollout = None
 
-        def find_blocking() -> str:
-            nonlocal blocking, revision
+        def read() -> str:
+            nonlocal rollout
             live = kube.get(*ref.address)
-            pods = kube.find("pods", ref.namespace, selector=pod_selector(live)) if live else ()
-            blocking = blocking_pods(live, pods, has_failed=has_failed) if live else []
-            if live is None or not blocking:
+            rollout = _rollout_of(live, kube) if live else None
+            if live is None or rollout is None or not is_status_stale(live):
                 return ""
-            revision = (live.get("status") or {}).get("updateRevision", "")
             # Only the controller can tell whether an edit has changed the pods' template.
-            return "the controller has not seen the edit" if is_status_stale(live) else ""
+            has_unready, rollout = bool(rollout.unready_pods()), None
+            return "the controller has not seen the edit" if has_unready else ""
 
         # The wait for the StatefulSet reports it if it stays unready.
         with suppress(OperationFailed):
-            if poll_until(find_blocking, Deadline(cancel, _CONTROLLER_S)):
-                return
+            poll_until(read, Deadline(cancel, _CONTROLLER_S))
+            if rollout is None:
+                return None
+            revision = rollout.revision
             doomed = []
-            for pod in blocking:
+            for pod in rollout.to_delete(self._crashing_before):
                 name = pod["metadata"]["name"]
                 if (ref.namespace, name, revision) not in self._deleted:
                     progress(f"deleting pod {name}, which blocks the rollout of {ref}")
@@ -70,3 +75,45 @@ class RolloutUnblocker:
             if doomed:
                 delete.broken_pods(doomed, kube, cancel)
                 self._deleted.update((pod.namespace, pod.name, revision) for pod in doomed)
+                read()
+        return rollout
+
+
+def crashing_pods(stateful_set: Object, kube: Kube) -> dict[str, str]:
+    """Map the UID of each of a StatefulSet's crashing pods to the StatefulSet's present revision."""
+    with suppress(OperationFailed):  # no pod is then deleted for its crashes
+        return _rollout_of(stateful_set, kube).crashing()
+    return {}
+
+
+def stuck_rollout_hint(objects: Iterable[Object], kube: Kube, cluster: str) -> str:
+    """Return the hint for a failed wait on a StatefulSet whose rollout is stuck behind old pods, or ""."""
+    for live in objects:
+        if (live["apiVersion"], live["kind"]) != ("apps/v1", "StatefulSet") or is_status_stale(live):
+            continue
+        with suppress(ForgeError):
+            rollout = _rollout_of(live, kube)
+            if rollout.unready_old_pods() and not rollout.has_broken_new_pod():
+                return _advice(rollout, ObjectRef.of(live), cluster)
+    return ""
+
+
+def _advice(rollout: StatefulRollout, ref: ObjectRef, cluster: str) -> str:
+    old = rollout.unready_old_pods()
+    names = " ".join(pod["metadata"]["name"] for pod in old)
+    steps = [f"the rollout of {ref} is stuck, with unready pods of the old template"]
+    for pod in rollout.unready_new_pods()[:1]:
+        steps.append(f"first check pod {pod['metadata']['name']}, which has the new one and is unready too")
+    if rollout.would_stay_old(old[0]):
+        steps.append("set its updateStrategy.rollingUpdate.partition to 0, or deleted pods return unchanged")
+    steps.append(
+        "if the old pods may lose what they hold in memory and in an emptyDir, run "
+        f"`praxis-forge cluster kubectl {cluster} -- delete pod {names} --namespace {ref.namespace}`"
+    )
+    return "; ".join(steps)
+
+
+def _rollout_of(stateful_set: Object, kube: Kube) -> StatefulRollout:
+    namespace = stateful_set["metadata"]["namespace"]
+    pods = kube.find("pods", namespace, selector=pod_selector(stateful_set))
+    return StatefulRollout(stateful_set, pods, time.time())

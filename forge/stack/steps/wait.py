@@ -19,6 +19,7 @@ from forge.stack.readiness.custom_resources import is_custom
 from forge.stack.readiness.deleted_jobs import LookupWithDeletedJobs, names_jobs
 from forge.stack.readiness.jobs import has_finished
 from forge.stack.readiness.pod_status import ConditionCheck
+from forge.stack.readiness.unblock import stuck_rollout_hint
 from forge.stack.step import ObjectLookup
 from forge.stack.task import StepResult, StepTask
 
@@ -95,11 +96,12 @@ class WaitStep(WaitingStep):
         what = f"{self._target} did not become {self.condition}"
         why = reason if state is WaitState.FAILED else f"after {self.timeout}: {reason}"
         where = f"-n {self.namespace} " if self.namespace else ""
+        describe = f"run: praxis-forge cluster kubectl {task.cluster} -- describe {where}{self._target}"
         raise Unhealthy(
             "FG0737" if state is WaitState.FAILED else "FG0736",
             f"{task.name}: {what}",
             why=why,
-            hint=f"run: praxis-forge cluster kubectl {task.cluster} -- describe {where}{self._target}",
+            hint=stuck_rollout_hint(seen.objects, task.kube, task.cluster) or describe,
             changed=True,
             detail=seen.diagnostics(),
         )

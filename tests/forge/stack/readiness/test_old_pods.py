@@ -1,36 +1,143 @@
 """Which pods Forge deletes so that a StatefulSet's rollout can go on."""
 
+from datetime import UTC, datetime
+
 import pytest
 
-from forge.stack.readiness.old_pods import blocking_pods
+from forge.stack.readiness.old_pods import StatefulRollout
+
+STARTED, NOW = 1000, 5000
+ORDERED, PARALLEL = {}, {"podManagementPolicy": "Parallel"}
 
 
-def pod(revision="old", owner="db", restarts=0, *, ready=False):
-    metadata = {"labels": {"controller-revision-hash": revision}, "ownerReferences": [{"uid": owner}]}
+def at(seconds):
+    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def state(ready, changed, *, up_s=None, restarts=0, waiting="CrashLoopBackOff", probe=True):
+    """Return the spec and status of a pod as a kubelet reports them. Without *up_s*, its container is down."""
+    current = {"waiting": {"reason": waiting}} if up_s is None else {"running": {"startedAt": at(NOW - up_s)}}
+    container = {"name": "db", "ready": ready, "restartCount": restarts, "state": current}
+    if restarts:
+        run = {"exitCode": 1, "startedAt": at(NOW - 62), "finishedAt": at(NOW - 60)}
+        container["lastState"] = {"terminated": run}
+    condition = {"type": "Ready", "status": str(ready), "lastTransitionTime": at(changed)}
     return {
-        "metadata": metadata,
-        "status": {"containerStatuses": [{"ready": ready, "restartCount": restarts}]},
+        "spec": {"containers": [{"name": "db", "readinessProbe": {"exec": {}} if probe else None}]},
+        "status": {"startTime": at(STARTED), "conditions": [condition], "containerStatuses": [container]},
     }
+
+
+STATES = {
+    "ready": state(True, STARTED + 1, up_s=3000),
+    "unready": state(False, NOW - 30, up_s=3000),
+    "exiting": state(False, NOW - 30, restarts=4),
+    "exiting-since-its-first-second": state(False, STARTED + 1, restarts=4),
+    "exited-once": state(False, NOW - 1),
+    "between-crashes": state(True, NOW - 2, up_s=2, restarts=4, probe=False),
+    "just-started-without-probe": state(True, NOW - 2, up_s=2, probe=False),
+    "never-crashing": state(False, STARTED, restarts=4),
+    "never-pulled": state(False, STARTED, waiting="ImagePullBackOff"),
+    "never-running": state(False, STARTED, up_s=3000),
+    "never-starting": state(False, STARTED, up_s=5),
+    "never-scheduled": {"spec": {}, "status": {"phase": "Pending"}},
+}
+
+
+def rollout(members, spec=ORDERED, revision="new"):
+    """Build a StatefulSet of three from words such as `old:ready`. `-` is a missing pod."""
+    pods = []
+    for ordinal, member in enumerate(members.split()):
+        if member == "-":
+            continue
+        own_revision, name, *marks = member.split(":")
+        metadata = {
+            "name": f"db-{ordinal}",
+            "uid": f"{ordinal}-{own_revision}",
+            "labels": {"controller-revision-hash": own_revision},
+            "ownerReferences": [{"uid": "other" if "foreign" in marks else "db"}],
+            "deletionTimestamp": at(NOW) if "terminating" in marks else None,
+        }
+        pods.append({"metadata": metadata, **STATES[name]})
+    live = {
+        "metadata": {"uid": "db"},
+        "spec": {"replicas": 3, **spec},
+        "status": {"updateRevision": revision},
+    }
+    return StatefulRollout(live, pods, NOW)
+
+
+def deleted(members, spec=ORDERED, before=None):
+    """Return the ordinals to delete. By default, the pods were in the same state before the edit."""
+    before = before or rollout(members, spec, revision="old")
+    return [int(pod["metadata"]["name"][-1]) for pod in rollout(members, spec).to_delete(before.crashing())]
 
 
 @pytest.mark.parametrize(
-    ("candidate", "strategy", "has_failed", "blocks"),
+    ("members", "ordered", "parallel"),
     [
-        pytest.param(pod(), {}, False, True, id="old and unready"),
-        pytest.param(pod(restarts=2, ready=True), {}, True, True, id="between two crashes"),
-        pytest.param(pod(restarts=2, ready=True), {}, False, False, id="recovered long ago"),
-        pytest.param(pod(ready=True), {}, True, False, id="serving"),
-        pytest.param(pod("new"), {}, True, False, id="starting with the fix"),
-        pytest.param(pod(owner="other"), {}, True, False, id="another workload's"),
-        pytest.param(pod(), {"type": "OnDelete"}, True, False, id="left to the user"),
-        pytest.param(pod(), {"rollingUpdate": {"partition": 1}}, True, False, id="partitioned"),
+        ("old:never-crashing old:never-pulled old:never-scheduled", [0, 1, 2], [0, 1, 2]),
+        ("old:never-running - -", [0], []),
+        ("old:unready old:unready old:never-crashing", [2], [2]),
+        ("new:unready new:unready old:never-crashing", [2], [2]),
+        ("old:exiting old:exiting old:never-crashing", [2], [2]),
+        ("old:never-crashing:foreign new:never-crashing -", [], []),
+        # Members with a wrong probe may work, so they wait until the new template has stayed up.
+        ("old:never-running old:never-running old:never-running:terminating", [], []),
+        ("old:never-running old:never-running new:never-crashing", [], []),
+        ("old:never-running old:never-running new:never-starting", [], []),
+        ("old:never-running old:never-running new:never-running", [0, 1], [0, 1]),
+        # Members that have been ready go one at a time, in the order in which the controller needs them.
+        ("old:exiting old:exiting old:exiting", [0], [2]),
+        ("old:exiting-since-its-first-second old:exiting-since-its-first-second -", [0], []),
+        ("new:ready old:exiting new:ready", [1], [1]),
+        ("old:exiting old:exiting old:exiting:terminating", [], []),
+        ("- old:exiting old:exiting", [], []),
+        ("new:never-starting old:exiting old:exiting", [], []),
+        ("new:just-started-without-probe old:exiting old:exiting", [], []),
+        ("old:exiting old:exiting new:between-crashes", [], []),
+        ("old:unready old:exiting old:unready", [], []),
+        ("old:exited-once old:ready old:exited-once", [], []),
+        ("old:between-crashes old:ready old:between-crashes", [], []),
+        ("old:unready old:unready new:never-crashing", [], []),
+        ("old:unready old:unready new:ready", [], []),
+        ("old:ready old:ready old:ready", [], []),
     ],
 )
-def test_only_a_broken_pod_that_was_to_be_replaced_blocks(candidate, strategy, has_failed, blocks):
-    stateful_set = {
-        "kind": "StatefulSet",
-        "metadata": {"uid": "db"},
-        "spec": {"updateStrategy": strategy},
-        "status": {"updateRevision": "new"},
-    }
-    assert bool(blocking_pods(stateful_set, [candidate], has_failed=has_failed)) == blocks
+def test_which_old_pods_are_deleted(members, ordered, parallel):
+    assert (deleted(members, ORDERED), deleted(members, PARALLEL)) == (ordered, parallel)
+
+
+@pytest.mark.parametrize(
+    ("before", "revision", "now", "expected"),
+    [
+        pytest.param("old:ready old:ready old:ready", "old", "new:ready", [], id="this edit crashed it"),
+        pytest.param("old:unready old:unready old:ready", "old", "new:ready", [], id="it was only unready"),
+        pytest.param(
+            "old:between-crashes old:ready old:ready", "old", "new:ready", [0], id="it looked ready"
+        ),
+        pytest.param(
+            "old:exiting old:exiting bad:never-crashing", "bad", "-", [], id="the last edit's victim"
+        ),
+        pytest.param("old:exiting old:exiting -", "new", "-", [], id="that victim, one run later"),
+        pytest.param(
+            "old:exiting old:exiting bad:never-crashing", "bad", "new:ready", [0], id="a proven fix"
+        ),
+    ],
+)
+def test_the_state_before_the_run_decides_about_a_pod_that_keeps_exiting(before, revision, now, expected):
+    assert deleted(f"old:exiting old:exiting {now}", before=rollout(before, revision=revision)) == expected
+
+
+@pytest.mark.parametrize(
+    ("strategy", "members", "expected"),
+    [
+        ({"type": "OnDelete"}, "old:never-crashing - -", []),
+        ({"rollingUpdate": {"partition": 1}}, "old:never-crashing - -", []),
+        ({"type": "RollingUpdate"}, "old:exiting old:exiting old:exiting", []),
+        ({"type": "RollingUpdate"}, "new:ready new:ready old:exiting", [2]),
+        ({"type": "RollingUpdate", "rollingUpdate": {}}, "old:exiting old:exiting old:exiting", [0]),
+    ],
+)
+def test_no_pod_is_deleted_that_would_return_with_the_old_template(strategy, members, expected):
+    assert deleted(members, {"updateStrategy": strategy}) == expected
