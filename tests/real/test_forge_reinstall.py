@@ -270,3 +270,80 @@ def test_an_unfinished_job_that_is_named_after_the_revision_gets_the_fix(lab):
     lab.write("chart/templates/job.yaml", MIGRATION % "migrate:1")
     lab.forge("up")
     assert lab.get("job/migrate-1", "..image") == "migrate:1"
+
+
+NEEDS_ITS_PASSWORD = '{{ if .Release.IsUpgrade }}{{ fail "give the existing password" }}{{ end }}'
+
+
+@BOTH_HELMS
+def test_a_release_is_installed_after_its_failed_pre_install_hook_is_turned_off(lab):
+    lab.write("chart/templates/hook.yaml", BAD_HOOK.replace("post-install", "pre-install"))
+    lab.write("chart/templates/secret.yaml", NEEDS_ITS_PASSWORD + SECRET % ("", GENERATED))
+    lab.configure(HELM)
+    assert "pre-install" in lab.forge("up", check=1).stderr
+    lab.write("chart/templates/hook.yaml", "")
+    lab.forge("up")
+    assert statuses(lab) == ["failed", "deployed"]
+
+
+@pytest.mark.long
+@BOTH_HELMS
+def test_turning_off_a_hook_keeps_the_password_that_an_earlier_hook_has_made(lab):
+    lab.write("chart/templates/secret.yaml", HOOK_SECRET)
+    lab.write("chart/templates/claim.yaml", CLAIM % ("rows", "helm.sh/hook: pre-install"))
+    lab.write(
+        "chart/templates/hook.yaml", BAD_HOOK.replace("post-install", "pre-install, helm.sh/hook-weight: '9'")
+    )
+    lab.configure(HELM)
+    lab.forge("up", check=1)
+    password = lab.get("secret/db")
+    lab.write("chart/templates/hook.yaml", "")
+    lab.forge("up")
+    assert password
+    assert lab.get("secret/db") == password
+
+
+@BOTH_HELMS
+def test_a_changed_password_beside_a_claim_is_named_with_the_revision_that_has_it(lab):
+    lab.write("chart/templates/secret.yaml", SECRET % ("", GENERATED))
+    lab.write("chart/templates/claim.yaml", CLAIM % ("rows", ""))
+    assert "helm has changed" not in lab.up(f"{HELM}, awaitReady: false").stderr
+    first = lab.get("secret/db")
+
+    said = " ".join(lab.up(f"{HELM}, awaitReady: false, values: {{a: 2}}").stderr.split())
+    assert f"helm has changed v in Secret {lab.namespace}/db" in said
+    assert first in lab.cluster.run(*said.partition("(`")[2].partition("`")[0].split())
+    assert first not in said
+    assert lab.get("secret/db") not in said
+
+    never = "type: wait, resource: cm/absent, namespace: NS, condition: exists, timeout: 1s"
+    lab.configure(f"{HELM}, awaitReady: false, values: {{a: 3}}", never)
+    error = " ".join(lab.forge("up", check=6).stderr.split()).partition("FG0736")[2]
+    assert "revision 2 still has it" in error
+    assert "revision 1 an earlier one" in error
+
+
+@pytest.mark.long
+@BOTH_HELMS
+def test_helms_timeout_repeats_that_a_password_has_changed(lab):
+    lab.write("chart/templates/secret.yaml", SECRET % ("", GENERATED))
+    lab.write("chart/templates/claim.yaml", CLAIM % ("rows", ""))
+    lab.configure(f"{HELM}, wait: true, timeout: 8s")
+    assert "helm has changed" not in lab.forge("up", check=6).stderr
+    error = " ".join(lab.forge("up", check=6).stderr.split()).partition("FG0758")[2]
+    assert "revision 1 still has it" in error
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "templates",
+    [
+        pytest.param([SECRET % ("", GENERATED)], id="no claim"),
+        pytest.param([PASSWORD, CLAIM % ("rows", "")], id="the password is looked up"),
+        pytest.param([PASSWORD + "  key-{{ .Values.a }}: b2xk\n", CLAIM % ("rows", "")], id="other keys"),
+    ],
+)
+def test_there_is_no_warning_if_no_data_can_be_locked_out(lab, templates):
+    lab.write("chart/templates/db.yaml", "---\n".join(templates))
+    lab.up(f"{HELM}, awaitReady: false, values: {{a: 1}}")
+    assert "helm has changed" not in lab.up(f"{HELM}, awaitReady: false, values: {{a: 2}}").stderr

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing
 from dataclasses import dataclass, replace
 from functools import partial
@@ -28,7 +28,7 @@ from forge.app.reconcile.masking import RunMasking
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.restarts.code_recorder import CodeRecorder
 from forge.app.shutdown import service_dependencies
-from forge.errors import ForgeError
+from forge.errors import ForgeError, Unhealthy
 from forge.plan.data_safety.deletion_policy import SAVE, DeletionPolicy
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults.records import KIND as FAULT
@@ -138,6 +138,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     with closing(awaiting.jobs):
         outcome = apply(plan.schedule, desired_state.resources, work, parallel=parallel, cancel=cancel)
     outcome = awaiting.services.conclude(events.without_tasks(outcome), note)
+    _repeat_suspects(tools.suspects, outcome)
     _clear_restored_faults(journal, prepared, outcome)
     warnings = [*prepared.restarts.outdated(journal.state.resources), *map(masking.text, awaiting.remarks)]
     if outcome.is_complete:
@@ -149,6 +150,15 @@ def apply_plan(  # noqa: PLR0913 - independent options
     if not no_op or outcome.failed:
         _record_outcome(journal, outcome)
     return replace(plan, desired=executor.desired), outcome
+
+
+def _repeat_suspects(suspects: Iterable[tuple[str, str]], outcome: RunOutcome) -> None:
+    """Put a step's warning in front of the hint of its own error, and of each failed wait in its cluster."""
+    for step, warning in suspects:
+        for key, error in outcome.failed.items():
+            is_in_cluster = step.startswith(f"step/{key.cluster}/")
+            if str(key) == step or (is_in_cluster and isinstance(error, Unhealthy)):
+                error.hint = f"{warning}; otherwise {error.hint}" if error.hint else warning
 
 
 def _started_on_demand(prepared: PreparedPlan) -> list[str]:

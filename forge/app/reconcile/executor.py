@@ -52,7 +52,7 @@ class ExecutorContext:
         is_live_update: Returns whether a service's image changes by a live update in this run.
         note: Prints a warning.
         grace_s: If set, the seconds that a service gets to stop, in place of its own grace period.
-        crashing_pods: As in `ApplyContext`.
+        crashing_pods, suspects: As in `ApplyContext`.
     """
 
     host: Host
@@ -70,6 +70,7 @@ class ExecutorContext:
     note: Callable[[str], None] = lambda _: None
     grace_s: float | None = None
     crashing_pods: Callable[[str], Mapping[str, str]] = lambda _: {}
+    suspects: list[tuple[str, str]] = field(default_factory=list)
 
 
 class Executor:
@@ -291,6 +292,7 @@ class Executor:
             note=self._tools.note,
             desired=self.desired,
             crashing_pods=self._tools.crashing_pods,
+            suspects=self._tools.suspects,
         )
 
 

@@ -114,6 +114,7 @@ class ApplyContext:
         note: Prints a permanent line, whereas the next *progress* message replaces the last.
         desired: The desired state of all resources of the run.
         crashing_pods: Returns a cluster's StatefulSet pods that were crashing before the run, by UID.
+        suspects: The run's warnings that may explain a later failure, each after its step's key.
     """
 
     host: Host
@@ -136,6 +137,7 @@ class ApplyContext:
     note: Callable[[str], None] = lambda _: None
     desired: Mapping[Key, Desired] = field(default_factory=dict)
     crashing_pods: Callable[[str], Mapping[str, str]] = lambda _: {}
+    suspects: list[tuple[str, str]] = field(default_factory=list)
 
     @property
     def clusters(self) -> Clusters:

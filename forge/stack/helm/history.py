@@ -70,6 +70,12 @@ def pending_install_hooks(
     return pending
 
 
+def ended_in_pre_install(record: Object) -> bool:
+    """Whether helm has started a `pre-install` hook of this revision, and has not recorded its success."""
+    hooks = [hook for hook in hooks_of(record, "install") if "pre-install" in hook["events"]]
+    return any(_phase(hook) not in ("", "Succeeded") for hook in hooks)
+
+
 def hooks_of(record: Object, action: str) -> list[Object]:
     """Return a revision's hooks that run before or after an *action*, which is `install` or `upgrade`."""
     events = {f"pre-{action}", f"post-{action}"}

@@ -166,7 +166,7 @@ def _items(value: object) -> list[object]:
 
 def _regenerated_secrets(wanted: Object, render_again: Callable[[], Object], kube: Kube) -> list[ObjectRef]:
     """Return the existing Secrets in which the installation would replace a value with a generated one."""
-    first = _secret_data(ordinary_objects(wanted))
+    first = secret_data(ordinary_objects(wanted))
     changing: dict[ObjectRef, list[str]] = {}
     for ref, data in first.items():
         live = kube.get(*ref.address) or {}
@@ -175,7 +175,7 @@ def _regenerated_secrets(wanted: Object, render_again: Callable[[], Object], kub
             changing[ref] = keys
     if not changing:
         return []
-    second = _secret_data(ordinary_objects(render_again()))
+    second = secret_data(ordinary_objects(render_again()))
     generated = []
     for ref, keys in changing.items():
         if any(second.get(ref, {}).get(key) != first[ref][key] for key in keys):
@@ -190,7 +190,7 @@ def _keeps_secrets(
 
     *upgraded* is helm's record of that upgrade. Many charts generate a password in an upgrade too.
     """
-    wanted = _secret_data([*ordinary_objects(upgraded), *hook_objects(upgraded, "upgrade")])
+    wanted = secret_data([*ordinary_objects(upgraded), *hook_objects(upgraded, "upgrade")])
     for ref in (*hooks, *ordinary):
         live = kube.get(*ref.address)
         if live is None:
@@ -204,7 +204,7 @@ def _keeps_secrets(
     return True
 
 
-def _secret_data(manifests: Iterable[Object]) -> dict[ObjectRef, Object]:
+def secret_data(manifests: Iterable[Object]) -> dict[ObjectRef, Object]:
     """Return the base64 values of each Secret among *manifests*."""
     found = {}
     for secret in filter(is_secret, manifests):

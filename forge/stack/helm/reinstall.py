@@ -6,7 +6,8 @@ over, but it deletes the chart's volume claims. So Forge runs `helm install --re
 objects that the failed attempt has left. Unlike `upgrade --install`, it also works after `helm uninstall
 --keep-history` with every version of helm and any number of revisions.
 
-A second installation may generate new passwords, so a release that has no hook left to run is upgraded.
+A second installation may generate new passwords, so a release that has objects, and no hook left to run, is
+upgraded.
 """
 
 from __future__ import annotations
@@ -22,7 +23,13 @@ from forge.plan.interfaces.tools import CommandResult
 from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.stack.helm.awaited import check_hook
 from forge.stack.helm.fields import reapply
-from forge.stack.helm.history import failed_attempts, ordinary_objects, pending_install_hooks, record_of
+from forge.stack.helm.history import (
+    ended_in_pre_install,
+    failed_attempts,
+    ordinary_objects,
+    pending_install_hooks,
+    record_of,
+)
 from forge.stack.helm.kept_data import is_secret, live_hooks, storage_of
 from forge.stack.helm.storage import located_objects
 from forge.stack.objects.handover import release_of
@@ -59,7 +66,26 @@ def needs_install(release: HelmRelease, wanted: Object, kube: Kube) -> bool:
             return False
         return not any(check_hook(ref, kube) for ref in refs if ref.kind in ("Job", "Pod"))
 
-    return bool(pending_install_hooks(wanted, attempts, has_completed))
+    if pending_install_hooks(wanted, attempts, has_completed):
+        return True
+    # The hook that failed may have been turned off. There is then nothing to upgrade, and a chart that
+    # demands its existing password in an upgrade would fail for ever.
+    return all(map(ended_in_pre_install, attempts)) and not _has_left_state(release, attempts, kube)
+
+
+def _has_left_state(release: HelmRelease, attempts: Sequence[Object], kube: Kube) -> bool:
+    """Whether failed attempts have left an ordinary object, or a hook's object that data depends on."""
+    for attempt in attempts:
+        for manifest in ordinary_objects(attempt):
+            live = kube.get(*ObjectRef.of(manifest).address)
+            if live is not None and release_of(live) == release:
+                return True
+        hooks = live_hooks(attempt, kube, "install")
+        if any(is_secret(live) or holds_data(ObjectRef.of(live)) for live in hooks) and storage_of(
+            release, kube
+        ):
+            return True
+    return False
 
 
 def delete_leftover_hooks(task: StepTask, release: HelmRelease, action: str) -> None:

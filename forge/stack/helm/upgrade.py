@@ -14,6 +14,7 @@ from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.plan.reports.run import VERBOSE_ONLY
 from forge.stack.exec.commands import command_failed, kube_contexts
 from forge.stack.helm import kept_data, reinstall
+from forge.stack.helm.changed_secrets import warning_of_changed_secrets
 from forge.stack.helm.chart import ChartOptions, chart_arguments, render
 from forge.stack.helm.client import HelmClient
 from forge.stack.helm.handover import ReleaseObjects, reset_adopted, take_into_chart
@@ -117,7 +118,8 @@ def upgrade(
             return helm(command, progress=report, cancel=watch)
 
     run = partial(outlast_webhooks, task, client, run_once)
-    result = _run_with_repairs(task, release, watch, run) if owned else run()
+    with warning_of_changed_secrets(task, release):
+        result = _run_with_repairs(task, release, watch, run) if owned else run()
     if result.exit_code:
         error = _helm_failed(task, release, result)
         watch.explain_failure(error)
