@@ -3,23 +3,24 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from operator import not_
 from typing import Literal, Self, final
 
 from pydantic import Field, model_validator
 
 from forge.errors import OperationFailed, Unhealthy
-from forge.plan.objects import Object
+from forge.plan.objects import Object, ObjectRef
 from forge.spec.fields import Duration, Label, NonBlank, field_error
 from forge.stack.inputs import StepInput
+from forge.stack.objects.drift import is_foreign_ref
 from forge.stack.polling import WaitingStep, poll
 from forge.stack.readiness.conditions import InvalidCondition, WaitState, parse_condition
 from forge.stack.readiness.custom_resources import is_custom
 from forge.stack.readiness.deleted_jobs import LookupWithDeletedJobs, names_jobs
 from forge.stack.readiness.jobs import has_finished
 from forge.stack.readiness.pod_status import ConditionCheck
-from forge.stack.readiness.unblock import stuck_rollout_hint
+from forge.stack.readiness.unblock import RolloutUnblocker, stuck_rollout_hint
 from forge.stack.step import ObjectLookup
 from forge.stack.task import StepResult, StepTask
 
@@ -78,6 +79,7 @@ class WaitStep(WaitingStep):
                 changed=False,
             ) from None
         seen = ConditionCheck(task.kube, condition)
+        unblocker = RolloutUnblocker(task.context.crashing_pods(task.cluster))
         lookup: ObjectLookup = task.view
         if condition.type != "deleted":
             lookup = LookupWithDeletedJobs(task.view, task.cluster, task.context.records())
@@ -88,6 +90,8 @@ class WaitStep(WaitingStep):
                 found = tuple(filter(_counts_as_match, found))
                 if not found:
                     return WaitState.WAITING, f"no {self.resource} match {self.selector} yet"
+            for ref in _own_stateful_sets(found, task) if condition.is_workload else ():
+                unblocker.unblock(ref, task.kube, task.context.progress, task.deadline)
             return seen.check(found)
 
         state, reason = poll(task, check, _MAX_INTERVAL_S)
@@ -121,6 +125,13 @@ class WaitStep(WaitingStep):
 
     def may_install_cni(self) -> bool:
         return "loadBalancer" not in self.condition
+
+
+def _own_stateful_sets(objects: Iterable[Object], task: StepTask) -> Iterator[ObjectRef]:
+    """Yield those of *objects* that are StatefulSets, and that a step of the lab has applied."""
+    uids = {live["metadata"]["uid"] for live in objects if live["kind"] == "StatefulSet"}
+    for record in task.context.records().values():
+        yield from (ref for ref in record.objects if ref.uid in uids and not is_foreign_ref(ref))
 
 
 def _counts_as_match(live: Object) -> bool:
