@@ -119,7 +119,9 @@ def test_a_timeout_names_every_object_and_await_ready_is_honoured(lab):
         "service/front",
         "persistentvolumeclaim/rows",
         "storage class",
+        "deployment/web cannot pull web:1",
     )
+    assert "raise --timeout" not in error
     assert [words for words in expected if words not in error] == [], said
     assert "waiting for release web: " in said
     assert "Installing it now" not in said

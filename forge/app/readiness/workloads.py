@@ -180,7 +180,11 @@ class WorkloadTarget:
             name = f"{self.ref.kind.lower()}/{self.ref.name}"
             return f"if this failure no longer matters: {kubectl} delete {name}"
         cluster = str(self.owner.cluster)
-        stuck = "" if self.root else stuck_rollout_hint(self._objects, self.lab.kube(cluster), cluster)
+        stuck = (
+            ""
+            if self.root
+            else stuck_rollout_hint(self._objects, self.lab.kube(cluster), cluster, time.time())
+        )
         return stuck or f"run: {kubectl} get pods"
 
 

@@ -66,7 +66,7 @@ class WorkloadRestarts:
         self._unprobed_builds: set[str] = set()
         self.changed_at: dict[str, float] = {}
         self.crashing_pods: dict[str, str] = {}
-        self.unblocker = RolloutUnblocker(self.crashing_pods)
+        self.unblocker = RolloutUnblocker(self.crashing_pods, time.time)
         self.made = MadeWorkloads(store)
         self.once_ready = OnceReady(store)
         self._with_new_image: list[ObservedWorkload] = []
@@ -103,7 +103,7 @@ class WorkloadRestarts:
         for workload in self._observed.values():
             step, name = workload.step.key, str(workload)
             if workload.kind == "StatefulSet":
-                self.crashing_pods.update(crashing_pods(workload.live, kube))
+                self.crashing_pods.update(crashing_pods(workload.live, kube, time.time()))
             if workload.is_rolling:
                 self._rolling.setdefault(step, set()).add(workload.uid)
                 triggers.append(

@@ -16,7 +16,7 @@ from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.retry import Deadline, poll_until
 from forge.stack.helm import awaited
 from forge.stack.helm.awaited import Unready
-from forge.stack.helm.pulls import FailedPull, PullHistory
+from forge.stack.helm.pulls import FailedPull, PullHistory, failed_pulls
 from forge.stack.helm.storage import decode
 from forge.stack.objects.other_labs import revisions
 from forge.stack.readiness.old_pods import StatefulRollout
@@ -31,6 +31,7 @@ _FAILED_HOOK_S = 10.0
 _IN_PROGRESS = "status in (pending-install,pending-upgrade)"
 _NAMED_IN_PROGRESS = 3
 _DIAGNOSED = 3
+_PULL_ADVICE = "correct the image's name, or list it in spec.images with `load`"
 
 
 class ReleaseWatch:
@@ -53,7 +54,7 @@ class ReleaseWatch:
         self._reported = ""
         self._pulls = PullHistory(self._pod_events)
         self._crashing_before = task.context.crashing_pods(task.cluster)
-        self._unblocker = RolloutUnblocker(self._crashing_before)
+        self._unblocker = RolloutUnblocker(self._crashing_before, task.context.tools.now)
         self._objects: dict[str, list[ObjectRef]] = {}  # by the UID of a revision's Secret
         self._last_hook: Unready | None = None
         self._hook_output: dict[ObjectRef, tuple[str, ...]] = {}
@@ -168,7 +169,9 @@ class ReleaseWatch:
 
     def _stuck_rollout_hint(self, unready: list[Unready]) -> str:
         objects = [one.live for one in unready if one.live]
-        return stuck_rollout_hint(objects, self._task.kube, self._task.cluster)
+        return stuck_rollout_hint(
+            objects, self._task.kube, self._task.cluster, self._task.context.tools.now()
+        )
 
     def _report(self, unready: list[Unready]) -> None:
         text = f"waiting for release {self._release.name}"
@@ -238,7 +241,7 @@ class ReleaseWatch:
             "FG0980",
             f"{self._task.name}: release {self._release.name} cannot pull an image",
             why=f"{one.name} needs {pull.image} ({pull.reason})",
-            hint="correct the image's name, or list it in spec.images with `load`; then run `up` again",
+            hint=f"{_PULL_ADVICE}; then run `up` again",
             changed=True,
             detail=self._diagnostics(one, pull.pod),
         )
@@ -270,7 +273,7 @@ class ReleaseWatch:
 def timeout_advice(unready: list[Unready], cluster: str, *, has_own: bool) -> str:
     """Return the hint for a helm step that timed out, based on the objects that were not ready.
 
-    More time cannot help if nothing will provide a Service's address or a claim's volume.
+    More time cannot help if nothing will provide a Service's address, a claim's volume or an image.
 
     Args:
         has_own: True if the step sets its own `timeout`.
@@ -281,7 +284,13 @@ def timeout_advice(unready: list[Unready], cluster: str, *, has_own: bool) -> st
         advice.append("set spec.network.loadBalancer, or give the Service another type than LoadBalancer")
     if "PersistentVolumeClaim" in kinds:
         advice.append("check that the claim's storage class exists, and that a pod uses the claim")
-    others = [one for one in unready if one.ref.kind not in ("Service", "PersistentVolumeClaim")]
+    others = []
+    for one in unready:
+        pulls = [pull for pod in one.pods for pull in failed_pulls(pod)]
+        if pulls:
+            advice.append(f"{one.name} cannot pull {pulls[0].image}: {_PULL_ADVICE}")
+        elif one.ref.kind not in ("Service", "PersistentVolumeClaim"):
+            others.append(one)
     if others or not advice:
         first = (others or unready)[0]
         subject = "the hook" if first.is_hook else "the workload" if first.pods else "the object"

@@ -89,7 +89,11 @@ class StatefulRollout:
         return any(_was_never_ready(pod) or self._was_crashing(pod, crashing_before) for pod in waiting[:1])
 
     def has_broken_new_pod(self) -> bool:
-        return any(self._verdict(pod).cause >= Cause.BLOCKED for pod in self._new)
+        for pod in self.unready_new_pods():
+            has_crashed = any(one.restarts > 0 for one in pod_states(pod))
+            if has_crashed or self._verdict(pod).cause >= Cause.BLOCKED:
+                return True
+        return False
 
     def would_stay_old(self, pod: Object) -> bool:
         """Whether the controller would create this pod with the old template again, if it were deleted.

@@ -6,8 +6,7 @@ its image would therefore keep its old template for ever.
 
 from __future__ import annotations
 
-import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
 from forge import delete
@@ -33,7 +32,8 @@ class RolloutUnblocker:
         crashing_before: The result of `crashing_pods` before the run changed anything.
     """
 
-    def __init__(self, crashing_before: Mapping[str, str]) -> None:
+    def __init__(self, crashing_before: Mapping[str, str], now: Callable[[], float]) -> None:
+        self._now = now
         self._crashing_before = crashing_before
         self._deleted: set[tuple[str, str, str]] = set()
 
@@ -53,7 +53,7 @@ class RolloutUnblocker:
         def read() -> str:
             nonlocal rollout
             live = kube.get(*ref.address)
-            rollout = _rollout_of(live, kube) if live else None
+            rollout = _rollout_of(live, kube, self._now()) if live else None
             if live is None or rollout is None or not is_status_stale(live):
                 return ""
             # Only the controller can tell whether an edit has changed the pods' template.
@@ -79,20 +79,20 @@ class RolloutUnblocker:
         return rollout
 
 
-def crashing_pods(stateful_set: Object, kube: Kube) -> dict[str, str]:
+def crashing_pods(stateful_set: Object, kube: Kube, now: float) -> dict[str, str]:
     """Map the UID of each of a StatefulSet's crashing pods to the StatefulSet's present revision."""
     with suppress(OperationFailed):  # no pod is then deleted for its crashes
-        return _rollout_of(stateful_set, kube).crashing()
+        return _rollout_of(stateful_set, kube, now).crashing()
     return {}
 
 
-def stuck_rollout_hint(objects: Iterable[Object], kube: Kube, cluster: str) -> str:
+def stuck_rollout_hint(objects: Iterable[Object], kube: Kube, cluster: str, now: float) -> str:
     """Return the hint for a failed wait on a StatefulSet whose rollout is stuck behind old pods, or ""."""
     for live in objects:
         if (live["apiVersion"], live["kind"]) != ("apps/v1", "StatefulSet") or is_status_stale(live):
             continue
         with suppress(ForgeError):
-            rollout = _rollout_of(live, kube)
+            rollout = _rollout_of(live, kube, now)
             if rollout.unready_old_pods() and not rollout.has_broken_new_pod():
                 return _advice(rollout, ObjectRef.of(live), cluster)
     return ""
@@ -113,7 +113,7 @@ def _advice(rollout: StatefulRollout, ref: ObjectRef, cluster: str) -> str:
     return "; ".join(steps)
 
 
-def _rollout_of(stateful_set: Object, kube: Kube) -> StatefulRollout:
+def _rollout_of(stateful_set: Object, kube: Kube, now: float) -> StatefulRollout:
     namespace = stateful_set["metadata"]["namespace"]
     pods = kube.find("pods", namespace, selector=pod_selector(stateful_set))
-    return StatefulRollout(stateful_set, pods, time.time())
+    return StatefulRollout(stateful_set, pods, now)

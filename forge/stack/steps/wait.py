@@ -79,7 +79,8 @@ class WaitStep(WaitingStep):
                 changed=False,
             ) from None
         seen = ConditionCheck(task.kube, condition)
-        unblocker = RolloutUnblocker(task.context.crashing_pods(task.cluster))
+        now = task.context.tools.now
+        unblocker = RolloutUnblocker(task.context.crashing_pods(task.cluster), now)
         lookup: ObjectLookup = task.view
         if condition.type != "deleted":
             lookup = LookupWithDeletedJobs(task.view, task.cluster, task.context.records())
@@ -90,8 +91,9 @@ class WaitStep(WaitingStep):
                 found = tuple(filter(_counts_as_match, found))
                 if not found:
                     return WaitState.WAITING, f"no {self.resource} match {self.selector} yet"
-            for ref in _own_stateful_sets(found, task) if condition.is_workload else ():
-                unblocker.unblock(ref, task.kube, task.context.progress, task.deadline)
+            if condition.is_workload:
+                for ref in _own_stateful_sets(found, task):
+                    unblocker.unblock(ref, task.kube, task.context.progress, task.deadline)
             return seen.check(found)
 
         state, reason = poll(task, check, _MAX_INTERVAL_S)
@@ -105,7 +107,7 @@ class WaitStep(WaitingStep):
             "FG0737" if state is WaitState.FAILED else "FG0736",
             f"{task.name}: {what}",
             why=why,
-            hint=stuck_rollout_hint(seen.objects, task.kube, task.cluster) or describe,
+            hint=stuck_rollout_hint(seen.objects, task.kube, task.cluster, now()) or describe,
             changed=True,
             detail=seen.diagnostics(),
         )

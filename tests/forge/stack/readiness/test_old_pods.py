@@ -37,6 +37,7 @@ STATES = {
     "between-crashes": state(True, NOW - 2, up_s=2, restarts=4, probe=False),
     "just-started-without-probe": state(True, NOW - 2, up_s=2, probe=False),
     "never-crashing": state(False, STARTED, restarts=4),
+    "never-restarting": state(False, STARTED, up_s=9, restarts=1),
     "never-pulled": state(False, STARTED, waiting="ImagePullBackOff"),
     "never-running": state(False, STARTED, up_s=3000),
     "never-starting": state(False, STARTED, up_s=5),
@@ -141,3 +142,11 @@ def test_the_state_before_the_run_decides_about_a_pod_that_keeps_exiting(before,
 )
 def test_no_pod_is_deleted_that_would_return_with_the_old_template(strategy, members, expected):
     assert deleted(members, {"updateStrategy": strategy}) == expected
+
+
+@pytest.mark.parametrize(
+    ("new_pod", "is_broken"),
+    [("never-crashing", True), ("never-restarting", True), ("never-pulled", True), ("never-starting", False)],
+)
+def test_old_pods_are_not_blamed_while_a_new_one_is_broken(new_pod, is_broken):
+    assert rollout(f"old:unready old:unready new:{new_pod}").has_broken_new_pod() == is_broken
