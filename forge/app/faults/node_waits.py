@@ -80,7 +80,10 @@ def await_pods(lab: LocatedLab, adapters: LabAdapters, fault: Fault, note: Progr
 def _pending_pods(kube: Kube, fault: Fault, run: ContainerRun) -> str:
     pods = kube.select("pods", "")
     slices = kube.select("endpointslices.discovery.k8s.io", "")
-    return node_recovery.pending_pods(fault.target.name, run.started_at, fault.at, pods, slices)
+    stateful_sets = kube.select("statefulsets.apps", "")
+    return node_recovery.pending_pods(
+        fault.target.name, run.started_at, fault.at, pods, slices, stateful_sets
+    )
 
 
 def _wait(

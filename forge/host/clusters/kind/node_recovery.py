@@ -5,7 +5,7 @@ Kubernetes may not have noticed the fault yet, and then still serves the status 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from forge.host.clusters.kind import recovery
 from forge.host.clusters.kind.recovery import is_ready_since, ready_condition, seconds
@@ -29,13 +29,21 @@ def pending_node(node: Object, started_at: float) -> str:
 
 
 def pending_pods(
-    node: str, started_at: float, fault_at: float, pods: Sequence[Object], slices: Sequence[Object]
+    node: str,
+    started_at: float,
+    fault_at: float,
+    pods: Sequence[Object],
+    slices: Sequence[Object],
+    stateful_sets: Sequence[Object],
 ) -> str:
     """Describe a pod of a restored node that does not serve yet, or return "".
 
-    A pod that has finished, or that was already unready before the fault, is not waited for.
+    A pod that has finished, or that was already unready before the fault, is not waited for. Nor is one on
+    another node whose StatefulSet is newer than the fault.
     """
-    awaited = [pod for pod in pods if _is_awaited(pod, node, fault_at)]
+    metadata_of_sets = [one["metadata"] for one in stateful_sets]
+    older_sets = {one["uid"] for one in metadata_of_sets if seconds(one["creationTimestamp"]) <= fault_at}
+    awaited = [pod for pod in pods if _is_awaited(pod, node, fault_at, older_sets)]
     for pod in awaited:
         metadata = pod["metadata"]
         name = f"pod {metadata['namespace']}/{metadata['name']}"
@@ -47,11 +55,11 @@ def pending_pods(
     return recovery.pending_endpoints(awaited, slices)
 
 
-def _is_awaited(pod: Object, node: str, fault_at: float) -> bool:
+def _is_awaited(pod: Object, node: str, fault_at: float, older_sets: Collection[str]) -> bool:
     metadata = pod["metadata"]
     is_on_node = pod["spec"].get("nodeName") == node
     # A StatefulSet replaces an evicted pod only once the node has ended it, and perhaps on another node.
-    is_member = any(owner["kind"] == "StatefulSet" for owner in metadata.get("ownerReferences") or ())
+    is_member = any(owner["uid"] in older_sets for owner in metadata.get("ownerReferences") or ())
     if "deletionTimestamp" in metadata:
         return is_on_node and is_member and not metadata.get("finalizers")
     is_replacement = is_member and seconds(metadata.get("creationTimestamp")) >= int(fault_at)

@@ -6,7 +6,9 @@ from forge.host.clusters.kind.node_recovery import pending_node, pending_pods
 
 FAULT_AT, RESTARTED_AT = 60.5, 120.5
 BEFORE, DURING, AFTER = "1970-01-01T00:00:30Z", "1970-01-01T00:01:30Z", "1970-01-01T00:02:30Z"
-MEMBER = {"ownerReferences": [{"kind": "StatefulSet"}]}
+STATEFUL_SETS = [{"metadata": {"uid": created, "creationTimestamp": created}} for created in (BEFORE, DURING)]
+MEMBER = {"ownerReferences": [{"uid": BEFORE}]}
+NEW_MEMBER = {"ownerReferences": [{"uid": DURING}]}
 UNREADY = "pod shop/web to become ready"
 
 
@@ -41,10 +43,13 @@ def pod(*, ready=True, changed=AFTER, started=AFTER, phase="Running", node="lost
         pytest.param(
             pod(ready=False, node="other", creationTimestamp=AFTER, **MEMBER), UNREADY, id="its replacement"
         ),
+        pytest.param(
+            pod(ready=False, node="other", creationTimestamp=AFTER, **NEW_MEMBER), "", id="a new workload"
+        ),
     ],
 )
 def test_which_pods_a_restore_waits_for(found, expected):
-    assert pending_pods("lost", RESTARTED_AT, FAULT_AT, [found], []) == expected
+    assert pending_pods("lost", RESTARTED_AT, FAULT_AT, [found], [], STATEFUL_SETS) == expected
 
 
 @pytest.mark.parametrize(
