@@ -296,7 +296,7 @@ def refuse(
 
     To its callers, the target seems to restart. It keeps running, with its data, its health checks and the
     connections that it has opened itself. A service refuses this machine only with `--peer host`.
-    Workloads and pods need a kind cluster.
+    Workloads and pods need a kind cluster, and still accept `kubectl port-forward`.
 
     \b
     Examples:
