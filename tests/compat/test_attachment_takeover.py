@@ -9,7 +9,7 @@ from tests.forge.kit.released_forge import run_released
 pytestmark = pytest.mark.docker
 
 
-@pytest.mark.parametrize("version", ["0.10.0"])
+@pytest.mark.parametrize("version", [pytest.param("0.10.0", marks=pytest.mark.long), "0.11.0"])
 def test_the_faults_of_an_attached_project_hold_and_are_restored(docker, tmp_path, version):
     with running_project(docker, tmp_path) as project:
         before = project.fingerprint()
@@ -26,3 +26,15 @@ def test_the_faults_of_an_attached_project_hold_and_are_restored(docker, tmp_pat
         assert project.reaches("app-1", "my_db-1") == {True}
         assert httpx.get(url, trust_env=False, timeout=30).is_success
         assert project.fingerprint() == before
+
+
+@pytest.mark.long
+def test_a_refuse_fault_holds_and_is_restored(docker, tmp_path):
+    with running_project(docker, tmp_path) as project:
+        run_released(project, "0.11.0", "attach")
+        run_released(project, "0.11.0", "fault", "refuse", "my-db")
+
+        assert project.lapses() == [None]
+        assert project.reaches("app-1", "my_db-1") == {False}
+        project("detach")
+        assert project.reaches("app-1", "my_db-1") == {True}

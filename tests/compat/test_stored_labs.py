@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from forge.plan.faults.records import ContainerRun, FaultMode, TargetType
 from forge.plan.values import Key
 from forge.state import attachments, kept_data
 from forge.state.model import to_json
@@ -56,7 +57,7 @@ kept_data.write(folder, kept)
 """
 
 
-@pytest.fixture(params=["0.9.0", "0.10.0"])
+@pytest.fixture(params=["0.9.0", "0.10.0", "0.11.0"])
 def state_dir(request, tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "xdg"))
     folder = tmp_path / ".forge"
@@ -106,9 +107,10 @@ attachments.write(folder, attachment)
 """
 
 
-def test_an_attached_cluster_keeps_its_workloads_and_its_pod_fault(tmp_path):
+@pytest.mark.parametrize("version", ["0.10.0", "0.11.0"])
+def test_an_attached_cluster_keeps_its_workloads_and_its_pod_fault(version, tmp_path):
     subprocess.run(
-        [sys.executable, "-c", WRITE_ATTACHMENT, tmp_path], cwd=release.source("0.10.0"), check=True
+        [sys.executable, "-c", WRITE_ATTACHMENT, tmp_path], cwd=release.source(version), check=True
     )
     attachment = attachments.read(tmp_path)
     assert (str(attachment), attachment.workloads[0].uid) == ("the kind cluster dev", "uid-of-web")
@@ -116,3 +118,29 @@ def test_an_attached_cluster_keeps_its_workloads_and_its_pod_fault(tmp_path):
     traffic = fault.pod_traffic
     assert (traffic.chain, traffic.pods[0].node) == ("FORGE-POD-1", "dev-worker")
     assert (traffic.peers, traffic.api_endpoints) == (("dev/api",), (("10.96.0.1", 443),))
+
+
+WRITE_NODE_FAULT = """
+import sys
+from pathlib import Path
+from forge.plan.faults import ContainerRun, Fault, FaultMode
+from forge.plan.values import Owner
+from forge.state.model import State
+from forge.state.store import StateStore
+
+fault = Fault("dev/node/dev-worker", FaultMode.KILL, 1.0, container=ContainerRun("id-of-node", 0.5))
+StateStore(Path(sys.argv[1])).write(State(Owner("shop", "id-1"), runtime="docker", faults=(fault,)))
+"""
+
+
+def test_a_node_fault_keeps_the_run_that_it_has_hit(tmp_path):
+    subprocess.run(
+        [sys.executable, "-c", WRITE_NODE_FAULT, tmp_path], cwd=release.source("0.11.0"), check=True
+    )
+    (fault,) = StateStore(tmp_path).read().faults
+    assert (fault.mode, fault.target.type, fault.target.name) == (
+        FaultMode.KILL,
+        TargetType.NODE,
+        "dev-worker",
+    )
+    assert fault.container == ContainerRun("id-of-node", 0.5)

@@ -7,6 +7,7 @@ import os
 import secrets
 import shutil
 import subprocess
+import sys
 import sysconfig
 import venv
 from pathlib import Path
@@ -16,6 +17,7 @@ import yaml
 from kubernetes import client, config
 
 from tests.forge.kit import two_clusters
+from tests.forge.kit.runtime_labs import write_lab
 from tests.kind.fixtures import node_for_releases, use_test_node
 from tests.kit import release
 from tests.kit.backends import free_port
@@ -44,10 +46,13 @@ class Checkout:
         shutil.copy(release.ROOT / "praxis_shared_names.py", self.source)
 
     def forge(self, *arguments: str):
-        argv = [self.python, "-m", "forge", *arguments, "--output", "json"]
+        return json.loads(self.output(*arguments, "--output", "json"))["data"]
+
+    def output(self, *arguments: str) -> str:
+        argv = [self.python, "-m", "forge", *arguments]
         done = subprocess.run(argv, cwd=self.lab, env=self.env, capture_output=True, timeout=500, check=False)
         assert done.returncode == 0, (done.stdout + done.stderr).decode()
-        return json.loads(done.stdout)["data"]
+        return done.stdout.decode()
 
     def api(self, cluster: str) -> client.ApiClient:
         return config.new_client_from_config(str(self.lab / ".forge" / "clusters" / cluster / "kubeconfig"))
@@ -137,7 +142,8 @@ def test_a_released_lab_is_taken_over_with_nothing_lost(runtime, version, reques
         pytest.param("0.7.0", marks=pytest.mark.long),
         pytest.param("0.8.0", marks=pytest.mark.long),
         pytest.param("0.9.0", marks=pytest.mark.long),
-        "0.10.0",
+        pytest.param("0.10.0", marks=pytest.mark.long),
+        "0.11.0",
     ],
 )
 def test_a_lab_from_a_procfile_keeps_its_processes_and_runs_its_release_once(version, tmp_path) -> None:
@@ -159,3 +165,58 @@ def test_a_lab_from_a_procfile_keeps_its_processes_and_runs_its_release_once(ver
     finally:
         checkout.forge("down")
     assert (checkout.lab / "runs").read_text() == "migrated\n"
+
+
+SERVE = """
+import os, socket
+server = socket.create_server(("", int(os.environ["PORT"])))
+while True:
+    server.accept()[0].sendall(b"served")
+"""
+CALL = """
+import os, socket, sys, dns.message, dns.query
+answer = dns.query.udp(dns.message.make_query(sys.argv[1], "A"), "127.0.0.11", timeout=30).answer
+try:
+    print(socket.create_connection((answer[0][0].address, int(os.environ["PORT"])), 30).recv(6).decode())
+except ConnectionError:
+    print("refused")
+"""
+
+
+def test_a_released_supervisor_goes_on_working_while_its_source_is_replaced(tmp_path) -> None:
+    """The supervisor loads its name server on the first query, and other files whenever it starts a process."""
+    checkout = Checkout(tmp_path, "0.11.0", {"FORGE_RUNTIME": "embedded"})
+    checkout.lab = tmp_path / "shop"
+    checkout.lab.mkdir()
+    port = free_port()
+    service = {
+        "image": "server:1",
+        "network": "environment",
+        "args": [sys.executable, "-c", SERVE],
+        "env": {"PORT": str(port)},
+        "healthCheck": {"type": "tcp", "port": port, "interval": "200ms", "retries": 300},
+    }
+    services = [{"name": name, **service} for name in ("web", "db")]
+    write_lab(checkout.lab, images=[{"name": "server:1", "process": []}], services=services)
+
+    def call_db() -> str:
+        return checkout.output("service", "exec", "web", "--", sys.executable, "-c", CALL, "db").strip()
+
+    try:
+        checkout.forge("up")
+        checkout.forge("evidence", "mark")
+        checkout.forge("fault", "refuse", "db")
+
+        checkout.upgrade()
+        assert [fault["name"] for fault in checkout.forge("fault", "list")["faults"]] == ["refuse:db"]
+        assert call_db() == "refused"
+        checkout.forge("fault", "restore", "--all")
+        assert call_db() == "served"
+        assert checkout.forge("plan")["changes"] == []
+        assert checkout.forge("evidence", "diff")["differences"] == []
+
+        checkout.forge("fault", "kill", "db")
+        checkout.forge("up")
+        assert call_db() == "served"
+    finally:
+        checkout.forge("down")

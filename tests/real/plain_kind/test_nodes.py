@@ -8,6 +8,7 @@ import pytest
 from forge.api import open_lab
 from forge.errors import UsageError
 from tests.forge.kit.compose import HEAD
+from tests.forge.kit.released_forge import run_released
 from tests.kit.docker_engine import new_name
 from tests.kit.eventually import eventually
 from tests.real import node_loss
@@ -103,6 +104,17 @@ def test_detach_does_not_warn_about_the_pods_of_a_deleted_cluster(kind, tmp_path
     detached = forge("detach")
     assert "the cluster no longer exists" in detached.stdout + detached.stderr
     assert "cannot check" not in detached.stdout + detached.stderr
+
+
+@LONG
+def test_a_node_fault_of_a_release_is_restored(spread):
+    rules = spread.rules()
+    run_released(spread.forge, "0.11.0", "fault", "partition", spread.target)
+    assert spread.faults() == [spread.target]
+    assert spread.rules() != rules
+    spread.forge("fault", "restore", "--all")
+    assert spread.rules() == rules
+    spread.assert_whole()
 
 
 @LONG
