@@ -187,7 +187,9 @@ def _is_owned(pod: Object, workload: Object) -> bool:
 
 
 def _ordinal(pod: Object) -> int:
-    return int(pod["metadata"]["name"].rpartition("-")[2])
+    """Return the number at the end of a pod's name or, as the controller does, -1 if there is none."""
+    suffix = pod["metadata"]["name"].rpartition("-")[2]
+    return int(suffix) if suffix.isdigit() else -1
 
 
 def _revision(pod: Object) -> str:
