@@ -51,7 +51,7 @@ def _totals(snapshot: CallSnapshot, graph: CallGraph) -> Counter[Flow]:
     for call, activity in snapshot.calls.items():
         # The members of a store change their traffic whenever their roles change.
         if call.caller in graph.parts and call.caller not in graph.members:
-            totals[Flow(graph.service_of(call.caller), call.port)] += activity.packets or 0
+            totals[Flow(graph.service_of(call.caller), call.port)] += activity.packets
     return totals
 
 

@@ -32,7 +32,8 @@ class PodCallWatch:
         self._kube = kube
         self._namespaces = namespaces
         self._reader = reader
-        self._log = CallLog(counts_packets=False)
+        self._log = CallLog()
+        self._counter = pod_calls.ConnectionCounter()
         self._owners: dict[str, str] = {}
         self._services: Mapping[Endpoint, Collection[Endpoint]] = {}
         self._services_read_for: object = None
@@ -51,7 +52,7 @@ class PodCallWatch:
             self._closed_earlier = set()
             for table in tables.values():
                 self._closed_earlier.update(one for one in table if one.state == sockets.TIME_WAIT)
-        sightings: list[Sighting] = []
+        sightings: list[tuple[Endpoint, Sighting]] = []
         listening: dict[str, frozenset[int]] = {}
         for pod, target in watched.items():
             if pod not in tables:
@@ -62,9 +63,8 @@ class PodCallWatch:
             table = [one for one in tables[pod] if one not in self._closed_earlier]
             sightings += pod_calls.sightings(target, table, self._owners, self._services)
             listening[target] = listening.get(target, frozenset()) | sockets.listening_ports(table)
-        return self._log.add(
-            [one for one in sightings if one.call.caller not in self._jobs], listening, unobserved
-        )
+        counted = [one for one in self._counter.count(sightings) if one.call.caller not in self._jobs]
+        return self._log.add(counted, listening, unobserved)
 
     def _find_pods(self) -> tuple[dict[PodPlace, str], dict[str, str]]:
         """Return the target of each pod to watch, and why other targets cannot be watched."""

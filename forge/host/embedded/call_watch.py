@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from itertools import repeat
 from typing import Any
 
 from forge.embedded.process.client import SupervisorClient
@@ -51,7 +52,9 @@ class EmbeddedCallWatch:
         self._supervisor = supervisor
         self._names = {end.name: links.short_name(end, ends) for end in ends if end.kind == "service"}
         self._began = time.time()
-        self._log = CallLog(counts_packets=False)
+        self._log = CallLog()
+        self._last_calls: dict[tuple[str, str, Address], float] = {}
+        self._reads: dict[Ends, int] = {}
         if self._names and supervisor.calls() is None:
             why = "the lab's supervisor is not running, or an older Forge started it"
             hint = "run `praxis-forge stop`, and then `praxis-forge start`"
@@ -72,24 +75,40 @@ class EmbeddedCallWatch:
         # A socket that was opened or closed meanwhile would seem to belong to no service, and so to `host`.
         look.inodes = dict(before.items() & _inodes().items())
         sightings = []
-        for caller, callee, port, open_port in (*self._relayed(look), *_direct(look, of_supervisor)):
+        for one in (*self._past(look), *self._relayed(look), *_direct(look, of_supervisor)):
+            caller, callee = one.call.caller, one.call.callee
             if callee in self._names and (caller == HOST or caller in self._names):
-                call = Call(self._names.get(caller, HOST), self._names[callee], port)
-                sightings.append(Sighting(call, open_port))
+                call = Call(self._names.get(caller, HOST), self._names[callee], one.call.port)
+                sightings.append(replace(one, call=call))
         listening = {self._names[name]: frozenset(ports.values()) for name, ports in look.ports.items()}
         return self._log.add(sightings, listening, unobserved)
 
-    def _relayed(self, look: _Look) -> Iterator[tuple[str, str, int, int | None]]:
-        """Yield the caller, callee and port of each relayed call, and its source port if it is open."""
+    def _past(self, look: _Look) -> Iterator[Sighting]:
+        """Yield each call that has a new connection. The supervisor keeps only the last one's time."""
         for caller, callee, endpoint, at in look.report["past"]:
-            if at >= self._began:
-                yield caller, callee, look.port(callee, tuple(endpoint)), None
-        for caller, callee, endpoint, client, entrance in look.report["open"]:
-            inode = look.inodes.get((tuple(client), tuple(entrance)))
-            # A service may call another at a published port, where it is relayed like this machine.
-            if inode:
-                holder = look.holder(inode) if caller == HOST else caller
-                yield holder, callee, look.port(callee, tuple(endpoint)), client[1]
+            key = (caller, callee, tuple(endpoint))
+            if at > self._last_calls.get(key, self._began):
+                self._last_calls[key] = at
+                call = Call(caller, callee, look.port(callee, tuple(endpoint)))
+                is_as_host = [caller, callee] in look.report.get("localhost", ())
+                yield Sighting(call, new_packets=1, new_connections=1, is_as_host=is_as_host)
+
+    def _relayed(self, look: _Look) -> Iterator[Sighting]:
+        """Yield each open relayed connection. What the relay has read from its client counts as packets."""
+        earlier_reads = self._reads
+        self._reads = {}
+        # The supervisor of an older Forge counts no reads.
+        counted = zip(look.report["open"], look.report.get("reads") or repeat(0), strict=False)
+        for (caller, callee, endpoint, client, entrance), reads in counted:
+            ends = (tuple(client), tuple(entrance))
+            self._reads[ends] = reads
+            if inode := look.inodes.get(ends):
+                # A service may call another at a published port, where it is relayed like this machine.
+                is_as_host = caller == HOST
+                holder = look.holder(inode) if is_as_host else caller
+                call = Call(holder, callee, look.port(callee, tuple(endpoint)))
+                new_reads = max(0, reads - earlier_reads.get(ends, 0))
+                yield Sighting(call, client[1], new_packets=new_reads, is_as_host=is_as_host)
 
 
 def _add_service(look: _Look, name: str) -> str:
@@ -110,14 +129,15 @@ def _add_service(look: _Look, name: str) -> str:
     return ""
 
 
-def _direct(look: _Look, of_supervisor: set[int]) -> Iterator[tuple[str, str, int, int]]:
-    """Yield the caller, callee, port and source port of each open connection without a relay."""
+def _direct(look: _Look, of_supervisor: set[int]) -> Iterator[Sighting]:
+    """Yield each open connection without a relay."""
     for callee, ports in look.ports.items():
         for (server, client), inode in look.inodes.items():
             client_inode = look.inodes.get((client, server))
             is_accepted = inode in look.sockets[callee] and is_inbound(server, ports)
             if is_accepted and client_inode and client_inode not in of_supervisor:
-                yield look.holder(client_inode), callee, look.port(callee, server), client[1]
+                call = Call(look.holder(client_inode), callee, look.port(callee, server))
+                yield Sighting(call, client[1], is_as_host=True)
 
 
 def _inodes() -> dict[Ends, int]:

@@ -31,10 +31,11 @@ _WORKERS = 8
 
 @dataclass(frozen=True, slots=True)
 class _Reading:
-    """One look into a container. *new_packets* is keyed by the caller's address and the called port."""
+    """One look into a container. The counts are keyed by the caller's address and the called port."""
 
     sockets: Collection[sockets.TcpSocket] = ()
     new_packets: Mapping[tuple[str, int], int] = field(default_factory=dict)
+    new_connections: Mapping[tuple[str, int], int] = field(default_factory=dict)
     error: str = ""
 
 
@@ -46,7 +47,7 @@ class _Helper:
         self.machine = host_peer.addresses(container)
         self._table = f"inet forge_watch_{secrets.token_hex(6)}"
         self._shell = nft_image.shell_beside(engine, container.id, at_exit=nft.remove_script(self._table))
-        self._counted: Mapping[tuple[str, int], int] = {}
+        self._counted: dict[str, Mapping[tuple[str, int], int]] = {nft.PACKETS: {}, nft.ACCEPTED: {}}
         self.started = in_background(self._start)
 
     def _start(self) -> None:
@@ -61,10 +62,13 @@ class _Helper:
             output = self._shell.run(f"{SOCKET_TABLES}\nnft list table {self._table}")
         except EngineError as error:
             return _Reading(error=error.reason)
-        counted = nft.packet_counts(output)
-        new_packets = {key: count - self._counted.get(key, 0) for key, count in counted.items()}
-        self._counted = counted
-        return _Reading(sockets.parse_tables(output), new_packets)
+        table = sockets.parse_tables(output)
+        return _Reading(table, self._growth(output, nft.PACKETS), self._growth(output, nft.ACCEPTED))
+
+    def _growth(self, listing: str, counter: str) -> dict[tuple[str, int], int]:
+        before = self._counted[counter]
+        self._counted[counter] = nft.counts(listing, counter)
+        return {key: count - before.get(key, 0) for key, count in self._counted[counter].items()}
 
     def close(self) -> None:
         wait([self.started])
@@ -86,7 +90,7 @@ class ContainerCallWatch:
         self._helpers: dict[Key, _Helper] = {}
         self._closing: list[Future[None]] = []
         self._last_owners: dict[str, str] = {}
-        self._log = CallLog(counts_packets=True)
+        self._log = CallLog()
 
     def start(self) -> None:
         """Start the helpers, and wait until they count. Raises UsageError FG0826."""
@@ -169,6 +173,9 @@ def _sightings(
     for (address, port), count in reading.new_packets.items():
         if count and address in callers:
             yield Sighting(Call(callers[address], callee, port), new_packets=count)
+    for (address, port), count in reading.new_connections.items():
+        if count and address in callers:
+            yield Sighting(Call(callers[address], callee, port), new_connections=count)
     for one in sockets.inbound(reading.sockets):
         is_health_check = one.remote_address in machine and one.remote_port in PROBE_PORTS
         if one.state == sockets.ESTABLISHED and one.remote_address in callers and not is_health_check:

@@ -17,6 +17,9 @@ from forge.probes.exemption import PROBE_PORTS
 
 IS_SYN: Final = "tcp flags & (syn | ack) == syn"
 """Matches the packet that opens a connection."""
+PACKETS: Final = "calls"
+ACCEPTED: Final = "accepted"
+_TO_PROBE: Final = f"tcp dport >= {PROBE_PORTS[0]}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,29 +64,37 @@ def count_script(table: str, ports: Collection[int], machine: Collection[str]) -
     """Return a script that begins to count inbound packets that open a connection or carry data.
 
     They are counted by source address and called port. Only the listening *ports* count, and those that are
-    called later, because the answers to the container's own connections are no calls.
+    called later, because the answers to the container's own connections are no calls. Accepted connections
+    are counted too, by the packet with which the kernel accepts each.
     """
     rules = [*_health_checks(machine), f"{IS_SYN} add @ports {{ tcp dport }}"]
+    accept_rules = ["oif lo accept"]
+    for address in machine:
+        accept_rules.append(f"{'ip6' if ':' in address else 'ip'} daddr {address} {_TO_PROBE} accept")
     commands = [
         f"add table {table}",
         f"add set {table} ports {{ type inet_service; flags dynamic; size 65535; }}",
         *(f"add element {table} ports {{ {port} }}" for port in ports),
     ]
     for family, address_type in (("ip", "ipv4_addr"), ("ip6", "ipv6_addr")):
-        name = f"calls_{family}"
-        commands.append(
-            f"add set {table} {name} {{ type {address_type} . inet_service; flags dynamic; size 65535; }}"
-        )
-        count = f"update @{name} {{ {family} saddr . tcp dport counter }}"
+        settings = f"{{ type {address_type} . inet_service; flags dynamic; size 65535; }}"
+        commands += [f"add set {table} {name}_{family} {settings}" for name in (PACKETS, ACCEPTED)]
+        count = f"update @{PACKETS}_{family} {{ {family} saddr . tcp dport counter }}"
         rules.append(f"tcp dport @ports tcp flags & (syn | psh) != 0 {count}")
+        count = f"update @{ACCEPTED}_{family} {{ {family} daddr . tcp sport counter }}"
+        accept_rules.append(f"tcp flags & (syn | ack) == syn | ack {count}")
     # This chain comes before those that refuse, so a refused attempt counts too.
     commands.append(f"add chain {table} input {{ type filter hook input priority -20; }}")
-    return transaction([*commands, *(f"add rule {table} input {rule}" for rule in rules)])
+    commands += [f"add rule {table} input {rule}" for rule in rules]
+    commands.append(f"add chain {table} output {{ type filter hook output priority 0; }}")
+    commands += [f"add rule {table} output {rule}" for rule in accept_rules]
+    return transaction(commands)
 
 
-def packet_counts(listing: str) -> dict[tuple[str, int], int]:
-    """Return the counters of `count_script` by source address and called port, given the table's listing."""
-    found = re.findall(r"([0-9a-f.:]+) \. (\d+) counter packets (\d+)", listing)
+def counts(listing: str, counter: str) -> dict[tuple[str, int], int]:
+    """Return the counter PACKETS or ACCEPTED by caller's address and called port, from a table's listing."""
+    sets = "".join(re.findall(rf"set {counter}_ip6? {{[^}}]*", listing))
+    found = re.findall(r"([0-9a-f.:]+) \. (\d+) counter packets (\d+)", sets)
     return {(str(ip_address(address)), int(port)): int(count) for address, port, count in found}
 
 

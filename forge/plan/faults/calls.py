@@ -32,11 +32,16 @@ class CallActivity:
     Attributes:
         open: The source ports of the connections that are open now.
         packets: How many packets have opened a connection or carried data to the callee since the watch
-            began, or None where Forge cannot count them.
+            began. Where Forge cannot count packets, each new connection counts as one.
+        connections: How many connections the caller has opened since the watch began. Some short ones may be
+            missing.
+        is_as_host: The caller uses a port of this machine, so a fault cannot tell it from HOST.
     """
 
     open: frozenset[int] = frozenset()
-    packets: int | None = None
+    packets: int = 0
+    connections: int = 0
+    is_as_host: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,20 +76,23 @@ class Sighting:
 
     Attributes:
         open_port: The source port, if this is an open connection.
-        new_packets: The packets since the last look, if they are counted.
+        new_packets, new_connections: The counts since the last look.
     """
 
     call: Call
     open_port: int | None = None
     new_packets: int = 0
+    new_connections: int = 0
+    is_as_host: bool = False
 
 
 class CallLog:
     """Adds up the looks of one watch."""
 
-    def __init__(self, *, counts_packets: bool) -> None:
-        self._counts_packets = counts_packets
+    def __init__(self) -> None:
         self._packets: Counter[Call] = Counter()
+        self._connections: Counter[Call] = Counter()
+        self._as_host: set[Call] = set()
         self._servers: set[tuple[str, int]] = set()
 
     def add(
@@ -99,12 +107,15 @@ class CallLog:
         open_ports: dict[Call, set[int]] = {}
         for sighting in sightings:
             self._packets[sighting.call] += sighting.new_packets
+            self._connections[sighting.call] += sighting.new_connections
+            if sighting.is_as_host:
+                self._as_host.add(sighting.call)
             if sighting.open_port is not None:
                 open_ports.setdefault(sighting.call, set()).add(sighting.open_port)
         calls = {}
         for call, packets in sorted(self._packets.items()):
             # An attempt to reach a port on which nothing has ever listened is no dependency.
             if call.caller != call.callee and (call.callee, call.port) in self._servers:
-                counted = packets if self._counts_packets else None
-                calls[call] = CallActivity(frozenset(open_ports.get(call, ())), counted)
+                open_now = frozenset(open_ports.get(call, ()))
+                calls[call] = CallActivity(open_now, packets, self._connections[call], call in self._as_host)
         return CallSnapshot(calls, dict(listening), dict(unobserved))

@@ -7,6 +7,7 @@ that closed first. If that is the caller, its table may name a Service instead o
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
 from itertools import product
 
 from forge.plan.faults.calls import HOST, Call, Sighting
@@ -56,8 +57,8 @@ def sightings(
     table: Collection[TcpSocket],
     owners: Mapping[str, str],
     services: Mapping[Endpoint, Collection[Endpoint]],
-) -> Iterator[Sighting]:
-    """Yield the calls that the socket table of one of *target*'s pods shows.
+) -> Iterator[tuple[Endpoint, Sighting]]:
+    """Yield the calls that the socket table of one of *target*'s pods shows, each with the caller's end.
 
     Args:
         owners: The target of each pod address. Any other caller counts as this machine.
@@ -65,10 +66,11 @@ def sightings(
     """
     for one in sockets.inbound(table):
         call = Call(owners.get(one.remote_address, HOST), target, one.port)
+        source = (one.remote_address, one.remote_port)
         if one.state == sockets.ESTABLISHED:
-            yield Sighting(call, open_port=one.remote_port)
+            yield source, Sighting(call, open_port=one.remote_port)
         elif call.caller != HOST:
-            yield Sighting(call)
+            yield source, Sighting(call)
     listening = sockets.listening_ports(table)
     for one in table:
         if one.state != sockets.TIME_WAIT or one.port in listening:
@@ -76,4 +78,26 @@ def sightings(
         remote = (one.remote_address, one.remote_port)
         for address, port in services.get(remote, [remote]):
             if address in owners and address != one.address:
-                yield Sighting(Call(target, owners[address], port))
+                yield (one.address, one.port), Sighting(Call(target, owners[address], port))
+
+
+class ConnectionCounter:
+    """Counts each connection once, although it shows in several looks, and in the tables of both its ends."""
+
+    def __init__(self) -> None:
+        self._last: set[tuple[Endpoint, Call]] = set()
+        self._known: set[tuple[Endpoint, Call]] = set()
+
+    def count(self, look: Iterable[tuple[Endpoint, Sighting]]) -> list[Sighting]:
+        """Return the sightings of one look, with a count of 1 for each connection that is new."""
+        present = set()
+        counted = []
+        for source, sighting in look:
+            new = int((source, sighting.call) not in self._known)
+            present.add((source, sighting.call))
+            self._known.add((source, sighting.call))
+            counted.append(replace(sighting, new_packets=new, new_connections=new))
+        # A closing connection can be missing from one look, before it shows as closed.
+        self._known = present | self._last
+        self._last = present
+        return counted

@@ -231,7 +231,9 @@ class Switch:
         """Return the running services, and the TCP connections to them that the supervisor has seen.
 
         `open` has (caller, callee, endpoint, client's address, relay's address) for each relayed connection.
+        `reads` has, in the same order, how many times data has come from each client.
         `past` has (caller, callee, endpoint, time) for the last connection of each caller to an endpoint.
+        `localhost` has the callers and callees among those that use a port of this machine.
         """
         past = [(*call, at) for call, at in self._called.items()]
         relayed: list[tuple[str, str, Connection]] = []
@@ -240,7 +242,8 @@ class Switch:
         for name, link in self._host_links.items():
             relayed += [(HOST, name, one) for one in link.connections()]
             past += [(HOST, name, endpoint, at) for endpoint, at in link.called_at.items()]
-        for sender, receiver, port in self._localhost_connections():
+        at_localhost = self._localhost_connections()
+        for sender, receiver, port in at_localhost:
             endpoint = (self._addresses[receiver], self._members[receiver].published_ports.get(port, port))
             past.append((sender, receiver, endpoint, self._members[sender].localhost_ports[port]))
         return {
@@ -249,7 +252,9 @@ class Switch:
                 (caller, callee, one.endpoint, plain(one.peer), plain(one.sockets[0].getsockname()))
                 for caller, callee, one in relayed
             ],
+            "reads": [one.client_reads for _, _, one in relayed],
             "past": past,
+            "localhost": [(sender, receiver) for sender, receiver, _ in at_localhost],
         }
 
     def _route(self, sender: str, receiver: str) -> Route:

@@ -242,6 +242,11 @@ class Connection:
         """The relay's sockets toward the client and toward the server."""
         return self._client, self._server
 
+    @property
+    def client_reads(self) -> int:
+        """How many times data has come from the client."""
+        return self._pumps[0].reads if self._pumps else 0
+
     def follow(self, route: Route) -> None:
         """Apply the delay, loss, rate limit or refusal of *route* to this connection."""
         self._route = route
@@ -333,6 +338,7 @@ class _Pump:
         self._round_trip_s = 0.0
         self._queue: deque[tuple[float, memoryview | None]] = deque()
         self._queued = 0
+        self.reads = 0
         self.is_finished = False
         self._timer: asyncio.TimerHandle | None = None
         self._held = self._closed = self._at_eof = self._reading = self._writing = False
@@ -364,6 +370,7 @@ class _Pump:
         except OSError:
             pass
         size = len(data or b"")
+        self.reads += bool(size)
         sent_at = max(self._loop.time(), self._opens_at)
         due = shaper.stream_arrival(size, sent_at, self._round_trip_s) if shaper else self._opens_at
         self._queue.append((due, data))

@@ -57,12 +57,11 @@ def test_a_lasting_connection_from_this_machine_keeps_its_port_on_every_way(lab)
             eventually(lambda: not any(one.open for one in watch.read().calls.values()))
 
 
-def test_watching_resumes_after_a_restart_and_counts_add_up(lab, request):
-    is_counted = request.node.callspec.params["lab"] == "docker"
+def test_watching_resumes_after_a_restart_and_counts_add_up(lab):
     with watch_calls(lab) as watch, ExitStack() as stack:
         held = hold(stack, lab, "web", "db")
         assert is_still_held(held)
-        assert watch.read().calls[WEB_TO_DB].packets == (3 if is_counted else None)
+        assert watch.read().calls[WEB_TO_DB].packets == 3
         with lab.fault.kill("db"):
             seen = watch.read()
             assert seen.unobserved.keys() == {"db"}
@@ -70,4 +69,14 @@ def test_watching_resumes_after_a_restart_and_counts_add_up(lab, request):
         eventually(lambda: not watch.read().unobserved)
         hold(stack, lab, "web", "db")
         after = watch.read().calls[WEB_TO_DB]
-    assert (len(after.open), after.packets) == (1, 5 if is_counted else None)
+    assert (len(after.open), after.packets) == (1, 5)
+
+
+def test_new_connections_are_counted_and_the_use_of_an_old_one_is_not(lab):
+    with watch_calls(lab) as watch, ExitStack() as stack:
+        held = hold(stack, lab, "web", "db")
+        assert watch.read().calls[WEB_TO_DB].connections == 1
+        assert is_still_held(held)
+        assert watch.read().calls[WEB_TO_DB].connections == 1
+        assert lab.exec("web", *ECHO, "db").stdout == "hello"
+        assert watch.read().calls[WEB_TO_DB].connections == 2

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from forge.plan.faults.calls import Call, CallActivity, CallLog, Sighting
+from forge.plan.faults.pod_calls import ConnectionCounter
 from forge.plan.network import sockets
 from forge.plan.network.sockets import ESTABLISHED, LISTENING, TcpSocket
 
@@ -43,16 +44,30 @@ def test_inbound_connections(port, remote, is_inbound):
     assert found == [connection] * is_inbound
 
 
-@pytest.mark.parametrize(("counts_packets", "packets"), [(True, 5), (False, None)])
-def test_a_call_outlasts_its_connections_and_its_callee(counts_packets, packets):
-    log = CallLog(counts_packets=counts_packets)
+def test_a_call_outlasts_its_connections_and_its_callee():
+    log = CallLog()
     first = log.add([Sighting(CALL, open_port=1), Sighting(CALL, open_port=2, new_packets=2)], DB, {})
-    log.add([Sighting(CALL, new_packets=3)], DB, {})
+    log.add([Sighting(CALL, new_packets=3, new_connections=1)], DB, {})
     last = log.add([], {}, {"db": "it is not running"})
     assert first.calls[CALL].open == {1, 2}
-    assert last.calls == {CALL: CallActivity(frozenset(), packets)}
+    assert last.calls == {CALL: CallActivity(frozenset(), packets=5, connections=1)}
 
 
 def test_neither_a_closed_port_nor_a_call_to_itself_is_a_call():
     sightings = [Sighting(Call("web", "db", 1), new_packets=1), Sighting(Call("db", "db", 5432), open_port=1)]
-    assert CallLog(counts_packets=True).add(sightings, DB, {}).calls == {}
+    assert CallLog().add(sightings, DB, {}).calls == {}
+
+
+@pytest.mark.parametrize(
+    ("looks", "counts"),
+    [
+        pytest.param([[1], [1], [1, 2]], [1, 0, 1], id="a connection stays in the tables"),
+        pytest.param([[1, 1]], [1], id="both of its ends show it"),
+        pytest.param([[1], [], [1]], [1, 0, 0], id="it is missing while it closes"),
+        pytest.param([[1], [], [], [1]], [1, 0, 0, 1], id="its port is used again later"),
+    ],
+)
+def test_a_connection_between_pods_counts_once(looks, counts):
+    counter = ConnectionCounter()
+    seen = [counter.count([(("10.0.0.2", port), Sighting(CALL)) for port in look]) for look in looks]
+    assert [sum(one.new_connections for one in look) for look in seen] == counts
