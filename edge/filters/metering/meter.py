@@ -271,7 +271,7 @@ class TokenMeter(UsageReader):
         fault = exchange.fault
         if not self._is_billed_whole or not exchange.is_abandoned or fault is None or self.has_failed:
             return False
-        return exchange.is_written_off or fault.cause in (*_GIVEN_UP, Cause.IDLE_TIMEOUT)
+        return exchange.is_written_off or fault.cause in _GIVEN_UP or fault.cause is Cause.IDLE_TIMEOUT
 
     def _is_priced(self, exchange: Exchange) -> bool:
         """Return whether the attempt went to a paid upstream, which may bill for output that it hides.
