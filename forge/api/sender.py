@@ -81,7 +81,7 @@ class Sender:
         self.name = name
         self._call = call
         self._pause_s = 1 / rate
-        self._timeout_s = timeout_s
+        self.timeout_s = timeout_s
         self._inputs = None if inputs is None else iter(inputs)
         self._no_effect = no_effect
         self._epoch = 0.0
@@ -143,6 +143,12 @@ class Sender:
         count = self._begun
         self._await(range(count), math.inf)
         return [request for request in self.requests[:count] if request.at >= began]
+
+    def longest_wait_s(self) -> float:
+        """Return for how long the oldest open call has run, or 0 if none is open."""
+        with self._changed:
+            oldest = next(iter(self._open.values()), None)
+        return 0.0 if oldest is None else self._now() - oldest.at
 
     def recording(self) -> Recording:
         """Wait for the open calls to end, and return a `Recording` of all calls so far.
@@ -271,10 +277,10 @@ class Sender:
             self._changed.notify_all()
 
     def _expire(self) -> None:
-        limit = self._now() - self._timeout_s
+        limit = self._now() - self.timeout_s
         for number, begun in list(itertools.takewhile(lambda item: item[1].at <= limit, self._open.items())):
             del self._open[number]
-            self._finished[number] = replace(begun, took_s=self._timeout_s, error=TIMED_OUT)
+            self._finished[number] = replace(begun, took_s=self.timeout_s, error=TIMED_OUT)
 
     def _await(self, numbers: range, limit_s: float) -> None:
         deadline = time.monotonic() + limit_s

@@ -48,6 +48,7 @@ class RunFlags:
     Attributes:
         request_timeout_s: None leaves the choice to the command.
         repeated: The flags besides the request and the targets that a suggested command must repeat.
+        skipped_pairs: The values of a drill's `--skip` that have the form CALLER@DEPENDENCY.
     """
 
     url: str | None
@@ -62,6 +63,7 @@ class RunFlags:
     ignores_edits: bool = False
     may_restart: bool = False
     repeated: Sequence[str] = ()
+    skipped_pairs: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +89,7 @@ class FaultRun(ABC):
     Attributes:
         edited_code: The changed files that did not stop the run, as with `--ignore-edits`, by service.
         unread_edits: Services that were not restarted, each with its newer mounted files.
-        request_timeout_s: The time limit of a request. A command's may change during the run.
+        request_timeout_s: The time limit of a request. A drill changes it after its baseline.
     """
 
     def __init__(self, rounds: Rounds, console: Console, flags: RunFlags) -> None:
@@ -202,7 +204,7 @@ class FaultRun(ABC):
         if flags.url and not command:
             url = probes.parse_url(flags.url)
             may_move = not self.rounds.system.traits.keeps_addresses
-            arguments = (self.rounds.lab, url, self.request_timeout_s, flags.shape, self.landing)
+            arguments = (self.rounds.lab, url, lambda: self.request_timeout_s, flags.shape, self.landing)
             return partial(probes.url_probe, *arguments, may_move=may_move)
         if command and flags.shape != PLAIN_GET:
             hint = "give them to the program in --command"

@@ -1,12 +1,16 @@
-"""`fault drill`: make each dependency refuse its callers, and check that everything recovers by itself.
+"""`fault drill`: make each dependency refuse its callers, and check that each caller comes back by itself.
 
-It shares the sweep's requests (probes), waits (waits), repairs (repair) and report folder.
-
+baseline   finds a pace that the page sustains, and learns who calls whom
 targets    chooses the dependencies, from the observed calls
-steady     finds a worker whose traffic has stopped
-meter      reads the packet counters for that
-run        runs the baseline, and two refusals of each target
-findings   words what a refusal has left broken
-outcomes   holds the result for each target
-report     formats the table, the findings, JSON, JUnit and the top of the HTML report
+run        makes two refusals of each target, and collects what it sees
+meter      samples the connections and the packet counters
+callers    reads from those samples who has come back
+steady     reads from them whose traffic has stopped
+culprits   restarts the suspects of a broken system
+findings   words the result of that search
+jobs       tells a finished job from a worker that has quit
+verdict    decides the result of one refusal
+outcomes   holds the results of the targets and of their pairs
+summary    words the findings and the closing lines
+report     formats the table, JSON, JUnit and the top of the HTML report
 """

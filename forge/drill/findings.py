@@ -27,6 +27,8 @@ def findings_of(
         remarks: Further lines for the last finding.
     """
     notes = [note for note in (found.restart_note, *remarks) if note]
+    if sidecars := graph.with_sidecars(found.restarted)[len(set(found.restarted)) :]:
+        notes.append(f"That restarted {', '.join(sidecars)} too, which shares its address.")
     if not found.is_cured:
         notes += [f"{name} is never restarted, because {why}." for name, why in found.off_limits.items()]
 
@@ -56,7 +58,8 @@ def _first_errors(
     erring = erring_services(logs)
     lines: list[str] = []
     for service in services:
-        replicas = sorted(graph.replicas([service]), key=lambda name: name not in erring)
+        replicas = graph.replicas(graph.with_sidecars([service]))
+        replicas.sort(key=lambda name: name not in erring)
         for name in replicas[:1]:
             lines += error_lines(logs, crashing & {name}, [name])
     return tuple(lines)

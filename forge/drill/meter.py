@@ -13,6 +13,7 @@ from forge.plan.interfaces.calls import CallWatch
 from forge.threads import in_background
 
 _INTERVAL_S = 1.0
+_LEAST_PAUSE_S = 0.2
 
 
 class Meter:
@@ -23,15 +24,21 @@ class Meter:
         self._lock = threading.Lock()
         self._samples: list[Sample] = []
 
-    def read(self) -> Sample:
+    def read(self, *, is_scheduled: bool = False) -> Sample:
         """Take a sample now. Raises ForgeError."""
         with self._lock:
-            snapshot = self._watch.read()
-            self._samples.append(Sample(time.time(), snapshot))
+            began = time.time()
+            self._samples.append(Sample(began, self._watch.read(), is_scheduled))
             return self._samples[-1]
 
     def since(self, at: float) -> list[Sample]:
         return [sample for sample in tuple(self._samples) if sample.at >= at]
+
+    def last_two(self) -> list[Sample]:
+        """Take a sample now, and return it after the last one that is at least a second older."""
+        now = self.read()
+        older = [sample for sample in tuple(self._samples) if sample.at <= now.at - _INTERVAL_S]
+        return [older[-1], now]
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -39,10 +46,13 @@ class Meter:
         stop = threading.Event()
 
         def sample() -> None:
-            while not stop.wait(_INTERVAL_S):
+            wait_s = 0.0
+            while not stop.wait(wait_s):
+                began = time.monotonic()
                 # A missed sample only makes one interval longer.
                 with suppress(ForgeError):
-                    self.read()
+                    self.read(is_scheduled=True)
+                wait_s = max(_LEAST_PAUSE_S, began + _INTERVAL_S - time.monotonic())
 
         sampling = in_background(sample, "sample calls")
         try:

@@ -2,11 +2,55 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from enum import StrEnum
 
-from forge.drill.targets import Target
+from forge.drill.targets import Target, can_spare, shown_name, untested_pairs
+from forge.fault_run.callers import CallGraph
 from forge.fault_run.outcome import Outcome
+
+
+class PairOutcome(StrEnum):
+    """The result of a caller and one of its dependencies, as `drill.json` spells it. The worst is first."""
+
+    BROKEN = "broken"
+    DID_NOT_RECONNECT = "did-not-reconnect"
+    WENT_QUIET = "went-quiet"
+    NOT_JUDGED = "not-judged"
+    RECOVERED = "recovered"
+    NOT_TESTED = "not-tested"
+
+
+@dataclass(frozen=True, slots=True)
+class PairResult:
+    """The result of one calling service, with all its replicas, and one of its dependencies.
+
+    Attributes:
+        detail: Why the pair was not tested or not judged, or how far its traffic has fallen.
+        errors: The last error of a caller that stayed away. Secrets are masked.
+        is_quiet: The caller sent all the time before the refusal, and has stopped.
+    """
+
+    caller: str
+    dependency: str
+    outcome: PairOutcome
+    detail: str = ""
+    errors: tuple[str, ...] = ()
+    is_quiet: bool = False
+    was_restarted: bool = False
+
+    def __str__(self) -> str:
+        return f"{shown_name(self.caller)} -> {self.dependency}"
+
+    @property
+    def key(self) -> tuple[str, str]:
+        return self.caller, self.dependency
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether the caller may be idle or broken."""
+        return self.outcome in (PairOutcome.DID_NOT_RECONNECT, PairOutcome.WENT_QUIET)
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +79,7 @@ class TargetResult:
         outcome: `recovered`, `broken`, `skipped` or `not-judged`.
         refusals: How many refusals were made. The first finding ends them.
         recovered_after_s: The longest time for which requests kept failing after a restore.
+        has_hit: One of the refusals has reset or refused a connection.
     """
 
     target: Target
@@ -43,10 +88,37 @@ class TargetResult:
     recovered_after_s: float = 0.0
     findings: tuple[Finding, ...] = ()
     notes: tuple[str, ...] = ()
+    pairs: tuple[PairResult, ...] = ()
+    has_hit: bool = False
 
     @property
     def passes(self) -> bool:
         return self.outcome in (Outcome.RECOVERED, Outcome.SKIPPED)
+
+    @property
+    def doubts(self) -> list[PairResult]:
+        return [pair for pair in self.pairs if pair.is_in_doubt]
+
+    @property
+    def all_pairs(self) -> list[PairResult]:
+        """The judged pairs, and one for each other caller, as when the refusal could not be made."""
+        pairs = {pair.key: pair for pair in self.pairs}
+        is_skipped = self.outcome is Outcome.SKIPPED
+        outcome = PairOutcome.NOT_TESTED if is_skipped else PairOutcome.NOT_JUDGED
+        for caller in self.target.callers:
+            pair = PairResult(caller, self.target.part.service, outcome, "the refusal was not made")
+            pairs.setdefault(pair.key, pair)
+        return list(pairs.values())
+
+    def without_verdict(self, why: str) -> TargetResult:
+        """Return the result after an error of Forge's own. Findings and doubts stand, but no pass does."""
+        if self.findings:
+            return self.with_notes(why)
+        return replace(self, outcome=Outcome.NOT_JUDGED, pairs=tuple(self.doubts)).with_notes(why)
+
+    def with_restarted(self, service: str) -> TargetResult:
+        pairs = [replace(one, was_restarted=True) if one.caller == service else one for one in self.pairs]
+        return replace(self, pairs=tuple(pairs))
 
     def with_notes(self, *notes: str) -> TargetResult:
         return replace(self, notes=tuple(dict.fromkeys((*self.notes, *notes))))
@@ -63,6 +135,9 @@ class DrillResult:
         repeat_commands: The command that repeats the refusals of one target, by its label.
         command_for_rest: The command that drills the targets which a broken system has left untried.
         may_need_restart: `--restart` would have let the drill go on.
+        spared: The callers and dependencies that `--skip` names as pairs.
+        restart_commands: The command that restarts each calling service.
+        serial_limit_s: The time limit of the requests, if a slow page made the drill send one at a time.
     """
 
     rows: list[TargetResult] = field(default_factory=list)
@@ -72,9 +147,38 @@ class DrillResult:
     repeat_commands: Mapping[str, str] = field(default_factory=dict)
     command_for_rest: str = ""
     may_need_restart: bool = False
+    graph: CallGraph = field(default_factory=CallGraph)
+    spared: frozenset[tuple[str, str]] = frozenset()
+    restart_commands: Mapping[str, str] = field(default_factory=dict)
+    clusters: Sequence[str] = ()
+    serial_limit_s: float | None = None
+
+    @property
+    def pairs(self) -> list[PairResult]:
+        """Each pair once, with its worst result. Those that were left out or never called are among them."""
+        found = []
+        for row in self.rows:
+            found += row.all_pairs
+        for key, reason in untested_pairs(self.graph, self.spared).items():
+            found.append(PairResult(*key, PairOutcome.NOT_TESTED, reason))
+        worst: dict[tuple[str, str], PairResult] = {}
+        for pair in sorted(found, key=lambda one: list(PairOutcome).index(one.outcome)):
+            worst.setdefault(pair.key, pair)
+        return [worst[key] for key in sorted(worst)]
+
+    def can_skip(self, pair: PairResult) -> bool:
+        """Whether `--skip` would leave a pair alone, and another pair would remain to give a verdict."""
+        may_pass = (PairOutcome.RECOVERED, PairOutcome.NOT_JUDGED, PairOutcome.BROKEN)
+        has_another = any(other.outcome in may_pass for other in self.pairs)
+        return has_another and can_spare(self.graph, *pair.key, self.spared)
+
+    def is_left_broken_by(self, row: TargetResult) -> bool:
+        """Whether the drill has stopped at this row's finding, with a system that does not work."""
+        drilled = [one for one in self.rows if one.refusals]
+        return bool(self.final_problem and row.findings) and row is drilled[-1]
 
     @property
     def passes(self) -> bool:
-        """Whether everything recovered. A drill that has refused nothing has no verdict."""
+        """Whether a pair has recovered, and nothing is broken or in doubt."""
         has_verdict = any(row.outcome is Outcome.RECOVERED for row in self.rows)
         return has_verdict and all(row.passes for row in self.rows) and not self.final_problem

@@ -1,17 +1,17 @@
-"""Format a drill as text, JSON, JUnit XML and the opening of its HTML report. No I/O."""
+"""Format a drill as a table, JSON, JUnit XML and the opening of its HTML report. No I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from html import escape
 from typing import Any
 
 from forge import api
-from forge.drill.outcomes import DrillResult, Finding, TargetResult
-from forge.drill.targets import Target
+from forge.drill.outcomes import DrillResult, PairOutcome, PairResult, TargetResult
+from forge.drill.summary import doubt_lines, doubt_text, finding_lines, summary_lines, verdict_line
+from forge.drill.targets import Target, shown_name
 from forge.fault_run.outcome import Outcome
 from forge.fault_run.wording import printable
-from forge.plan.faults.calls import HOST
 from forge.render.style import Style
 
 _RESULTS = {
@@ -38,7 +38,7 @@ class Table:
     def lines(self, row: TargetResult) -> Iterator[str]:
         result = self._style.paint(_result(row), _COLOURS.get(row.outcome, "red"))
         yield self._line(row.target.label, _callers(row.target), result)
-        for note in row.notes:
+        for note in _notes(row):
             yield self._style.paint(f"  {printable(note)}", "dim")
 
     def _line(self, target: str, callers: str, result: str) -> str:
@@ -46,71 +46,22 @@ class Table:
 
 
 def _callers(target: Target) -> str:
-    return ", ".join(_caller_names(target))
-
-
-def _caller_names(target: Target) -> list[str]:
-    return ["host" if caller == HOST else caller for caller in target.callers]
+    return ", ".join(map(shown_name, target.callers))
 
 
 def _result(row: TargetResult) -> str:
     if row.outcome is Outcome.RECOVERED and row.recovered_after_s >= _NOTICEABLE_S:
         return f"recovered after {row.recovered_after_s:.0f} s"
+    if row.outcome is Outcome.NOT_JUDGED and row.doubts:
+        doubts = [f"{shown_name(pair.caller)} {doubt_text(pair)}" for pair in row.doubts]
+        return ", ".join(dict.fromkeys(doubts))
     return _RESULTS[row.outcome]
 
 
-def _headline(row: TargetResult, finding: Finding) -> str:
-    again = " a second time" if row.refusals > 1 else ""
-    subject = finding.service or "The system"
-    line = f"{subject} never recovered after {row.target.label} refused connections{again}."
-    return f"{line} Suspects: {', '.join(finding.suspects)}" if finding.suspects else line
-
-
-def _finding_lines(row: TargetResult, finding: Finding) -> list[str]:
-    details = (finding.symptom, *finding.errors, *finding.notes)
-    return [_headline(row, finding), *(f"  {printable(detail)}" for detail in details)]
-
-
-def summary_lines(result: DrillResult) -> Iterator[str]:
-    """Yield the lines below the table: the findings, what was not tested, and the verdict."""
-    for row in result.rows:
-        for finding in row.findings:
-            yield from _finding_lines(row, finding)
-        if row.findings:
-            yield f"  To repeat it: {result.repeat_commands[row.target.label]}"
-            yield ""
-    yield from _untested_lines(result.untested)
-    yield _verdict(result)
-    if result.final_problem:
-        yield f"The system does not work now: {printable(result.final_problem)}"
-    if result.repair_command:
-        yield f"To fix it, run {result.repair_command}."
-    if result.command_for_rest:
-        yield f"Once it works, drill the remaining targets: {result.command_for_rest}"
-    if result.may_need_restart:
-        yield "With --restart, the drill restarts the suspects itself to find the culprit, and goes on."
-
-
-def _untested_lines(untested: Mapping[str, str]) -> Iterator[str]:
-    by_reason: dict[str, list[str]] = {}
-    for service, reason in untested.items():
-        by_reason.setdefault(reason, []).append(service)
-    for reason, services in by_reason.items():
-        yield f"Not tested: {', '.join(services)} ({printable(reason)})."
-
-
-def _verdict(result: DrillResult) -> str:
-    outcomes = [row.outcome for row in result.rows]
-    judged = outcomes.count(Outcome.BROKEN) + outcomes.count(Outcome.RECOVERED)
-    if not outcomes:
-        return "There is no target, and so no verdict. The lines above say why each service was left out."
-    if Outcome.BROKEN in outcomes:
-        return f"{outcomes.count(Outcome.BROKEN)} of {judged} drilled targets left something broken."
-    if not result.passes:
-        return f"{judged} of {len(outcomes)} targets were judged, so there is no verdict."
-    if any(note.startswith("warning: ") for row in result.rows for note in row.notes):
-        return "Requests succeed again and all services run, but see the warnings above."
-    return "Everything recovered by itself. Hangs, lost work and start-up order were not tested."
+def _notes(row: TargetResult) -> list[str]:
+    """Return a row's notes, and one for each caller for which its result does not speak."""
+    untested = [pair for pair in row.pairs if pair.outcome is PairOutcome.NOT_TESTED]
+    return [*row.notes, *(f"{shown_name(pair.caller)} was not tested: {pair.detail}" for pair in untested)]
 
 
 def drill_json(result: DrillResult) -> dict[str, Any]:
@@ -120,6 +71,17 @@ def drill_json(result: DrillResult) -> dict[str, Any]:
         "targets": [_row_json(row) for row in result.rows],
         "notTested": [{"name": name, "reason": reason} for name, reason in result.untested.items()],
         "problemAfterDrill": result.final_problem or None,
+        "pairs": [_pair_json(pair) for pair in result.pairs],
+    }
+
+
+def _pair_json(pair: PairResult) -> dict[str, Any]:
+    return {
+        "caller": shown_name(pair.caller),
+        "dependency": pair.dependency,
+        "outcome": pair.outcome.value,
+        "detail": pair.detail or None,
+        "errors": list(pair.errors),
     }
 
 
@@ -137,32 +99,36 @@ def _row_json(row: TargetResult) -> dict[str, Any]:
     return {
         "name": row.target.label,
         "target": row.target.part.target,
-        "callers": _caller_names(row.target),
+        "callers": [shown_name(caller) for caller in row.target.callers],
         "outcome": row.outcome.value,
         "passed": row.passes,
         "refusals": row.refusals,
         "recoveredAfterSeconds": row.recovered_after_s if row.outcome is Outcome.RECOVERED else None,
         "findings": findings,
-        "notes": list(row.notes),
+        "notes": _notes(row),
     }
 
 
 def junit_xml(result: DrillResult) -> str:
     """Return a drill's JUnit XML: a test case for each target, and for each service that was not tested."""
-    cases = [_junit_case(row) for row in result.rows]
+    cases = [_junit_case(row, result) for row in result.rows]
     cases += [api.JUnitCase(f"refuse:{name}", skipped=reason) for name, reason in result.untested.items()]
     # CI must not show a green report for a drill that has failed.
     if not result.passes and all(row.passes for row in result.rows):
-        cases.append(api.JUnitCase("the drill has a verdict", error=result.final_problem or _verdict(result)))
+        cases.append(
+            api.JUnitCase("the drill has a verdict", error=result.final_problem or verdict_line(result))
+        )
     return api.junit_xml("fault drill", [api.JUnitSuite("fault drill", cases)])
 
 
-def _junit_case(row: TargetResult) -> api.JUnitCase:
+def _junit_case(row: TargetResult, result: DrillResult) -> api.JUnitCase:
     name = f"refuse:{row.target.label}"
     lines = []
     for finding in row.findings:
-        lines += _finding_lines(row, finding)
-    message = "\n".join([*(lines or [_result(row)]), *row.notes])
+        lines += finding_lines(row, finding, result)
+    for pair in row.doubts:
+        lines += doubt_lines(row, pair, result)
+    message = "\n".join([*(lines or [_result(row)]), *_notes(row)])
     if row.outcome is Outcome.SKIPPED:
         return api.JUnitCase(name, skipped=message)
     if row.outcome is Outcome.NOT_JUDGED:
@@ -177,7 +143,7 @@ def opening_html(result: DrillResult) -> str:
         style = {Outcome.RECOVERED: "ok", Outcome.SKIPPED: "dim"}.get(row.outcome, "bad")
         parts.append(f"<tr><td>{escape(row.target.label)}<td>{escape(_callers(row.target))}")
         parts.append(f'<td class="{style}">{escape(_result(row))}')
-        parts.append(f'<td class="dim">{"<br>".join(map(escape, row.notes))}</tr>')
+        parts.append(f'<td class="dim">{"<br>".join(map(escape, _notes(row)))}</tr>')
     summary = escape("\n".join(summary_lines(result)))
     parts.append(f'</table><pre style="white-space:pre-wrap">{summary}</pre><h2>Timeline</h2>')
     return "".join(parts)

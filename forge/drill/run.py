@@ -1,357 +1,318 @@
-"""Run a drill: watch the calls, and then make each target refuse its callers twice."""
+"""Make each target of a drill refuse its callers, and collect the observations that verdict.py judges."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import ExitStack
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 
-from forge.api import Traffic
-from forge.api.call_watch import watch_calls
 from forge.api.faults import Injection
-from forge.api.observations import Request
-from forge.api.traffic import sender_of
-from forge.drill import steady
-from forge.drill.findings import findings_of
+from forge.api.sender import Sender
+from forge.drill import callers, steady, verdict
+from forge.drill.baseline import Baseline
+from forge.drill.culprits import CulpritSearch
 from forge.drill.jobs import possible_jobs
 from forge.drill.meter import Meter
-from forge.drill.outcomes import Finding, TargetResult
-from forge.drill.steady import Flow
+from forge.drill.outcomes import TargetResult
+from forge.drill.steady import Flow, Sample
 from forge.drill.targets import Target
+from forge.drill.verdict import Caller, Round
 from forge.errors import ForgeError, ToolMissing, UsageError
 from forge.fault_run import health
-from forge.fault_run.callers import CallGraph, call_graph
-from forge.fault_run.error_lines import erring_services, error_lines
+from forge.fault_run.error_lines import ServiceLog, last_error
 from forge.fault_run.outcome import DOES_NOT_APPLY, Outcome
-from forge.fault_run.repair import Diagnosis, Repairer
 from forge.fault_run.rounds import Rounds
-from forge.fault_run.waits import Aftermath, Judge, Timing, failure_text, hold
+from forge.fault_run.waits import Judge, failure_text, hold
 from forge.plan.faults.calls import HOST
 
-BASELINE_S = 6.5
 REFUSALS = 2
-"""Some clients recover once, and then never again."""
 _LONGEST_REFUSAL_S = 60.0
 """How long a refusal waits for a whole run of a slow `--command`. A longer one could cause failovers."""
 _HOST_IS_OUT_OF_REACH = "FG0990"
-_DECLARE_JOBS = "In forge.yaml, give a job `job: true`, and others `job: false`"
-_ATTACH_AGAIN = (
-    "If that is a job, record it as one and drill again: praxis-forge detach && praxis-forge attach. "
-    "If it should keep running, it has a recovery bug"
-)
-_START_UP_LOOKS_ALIKE = (
-    "It had started only {age_s:.0f} s before. If it has work that ends after a start, such as indexing, "
-    "let that end and repeat the drill."
-)
-_LONGEST_START_UP_S = 180.0
-"""An older service is unlikely to finish the work of its start just during a refusal."""
-_LAST_SECONDS = 2 * steady.WINDOW
-_HOST_CLIENT = "A program on this machine keeps a connection to the target, and Forge cannot restart it."
 _POLL_S = 0.2
 
 
-class Drill:
-    """Runs the baseline and the refusals of a drill, on a system that is up and receives its requests.
-
-    Args:
-        may_restart: Given the names of some services, returns whether they may be restarted.
+@dataclass(slots=True)
+class _Refusal:
+    """The record of one refusal, which is filled in as it goes. Times are Unix seconds.
 
     Attributes:
-        graph: Who calls whom, once `watch_baseline` has returned.
-        problem: Why the system does not work now, or an empty string.
-        unrepaired: The services whose restart should repair it in that case.
-        lacks_permission: A restart was needed, but not allowed.
+        samples: Two samples from before the refusal, and then one from just after the reset.
+        returned_before_restart: For each service that was restarted, whether it had connected again by then.
+    """
+
+    target: Target
+    began: float
+    samples: list[Sample]
+    held_until: float = 0.0
+    restored_at: float = 0.0
+    why_host_is_spared: str = ""
+    notes: list[str] = field(default_factory=list)
+    returned_before_restart: dict[str, bool] = field(default_factory=dict)
+
+
+class Drill:
+    """Runs the refusals of a drill, on a system that has passed its baseline.
+
+    Args:
+        restarts_quiet_workers: Restart a worker whose traffic has stopped, so that the drill can go on.
     """
 
     def __init__(
         self,
         rounds: Rounds,
-        traffic: Traffic,
-        timing: Timing,
-        progress: Callable[[str], None],
-        may_restart: Callable[[Sequence[str]], bool],
+        judge: Judge,
+        sender: Sender,
+        meter: Meter,
+        baseline: Baseline,
+        search: CulpritSearch,
+        *,
+        restarts_quiet_workers: bool,
     ) -> None:
         self._lab = rounds.lab
         self._rounds = rounds
-        self._sender = sender_of(traffic)
-        self._timing = timing
-        self._progress = progress
-        self._may_restart = may_restart
-        self._judge = Judge(rounds, traffic, timing)
-        self._steady: dict[Flow, float] = {}
+        self._judge = judge
+        self._sender = sender
+        self._meter = meter
+        self._graph = baseline.graph
+        self._usual_flows = baseline.flows
+        self._flows = dict(baseline.flows)  # without those that have gone quiet
+        self._search = search
+        self._restarts_quiet_workers = restarts_quiet_workers
         self._completed: set[str] = set()
-        self._held_until = 0.0
-        self.graph = CallGraph()
-        self.problem = ""
-        self.unrepaired: Sequence[str] = ()
-        self.lacks_permission = False
 
-    def watch_baseline(self, stack: ExitStack) -> Sequence[Request]:
-        """Check that the system works, learn who calls whom, and return the requests of that time.
-
-        Raises Unhealthy FG0940. The watch goes on until *stack* closes.
-        """
-        self._progress("checking the baseline")
-        self._judge.require_working()
-        self._progress("watching who calls whom")
-        self._meter = Meter(stack.enter_context(watch_calls(self._lab)))
-        first = self._meter.read()
-        with self._meter.running():
-            requests = self._judge.check_baseline(BASELINE_S)
-        seconds = self._meter.since(first.at)
-        self.graph = call_graph(self._rounds.parts(), first.snapshot, self._meter.read().snapshot)
-        self._steady = steady.steady_flows(steady.rates(seconds, self.graph))
-        if self._steady:
-            stack.enter_context(self._meter.running())
-        self._repairer = Repairer(self._rounds, self._judge, self.graph, self._progress)
-        return requests
-
-    def results(self, targets: Sequence[Target]) -> Iterator[TargetResult]:
+    def results(self, targets: Sequence[Target], progress: Callable[[str], None]) -> Iterator[TargetResult]:
         """Drill the targets in turn, until the system stays broken, and yield the result of each."""
         for number, target in enumerate(targets, 1):
-            if self.problem:
+            if self._search.problem:
                 return
+            result = TargetResult(target, Outcome.SKIPPED)
             try:
-                yield self._drill(target, f"{number} of {len(targets)}: {target.label}")
+                for count in range(1, REFUSALS + 1):
+                    title = f"{number} of {len(targets)}: {target.label}"
+                    progress(f"{title} refuses its callers ({count} of {REFUSALS})")
+                    result, goes_on = self._refuse(result)
+                    if not goes_on:
+                        break
+                result = self._with_quiet_workers_restarted(result)
             except ForgeError as error:
-                note = failure_text(error, self._judge.mask)
-                self.problem = self._judge.after_error()
-                yield TargetResult(target, Outcome.NOT_JUDGED, notes=(note,))
+                result = result.without_verdict(failure_text(error, self._judge.mask))
+                self._search.problem = self._judge.after_error()
+            yield result
 
-    def _drill(self, target: Target, title: str) -> TargetResult:
-        result = TargetResult(target, Outcome.SKIPPED)
-        for number in range(1, REFUSALS + 1):
-            self._progress(f"{title} refuses its callers ({number} of {REFUSALS})")
-            try:
-                result = self._refuse(replace(result, refusals=number))
-            except (UsageError, ToolMissing) as refusal:
-                self._sender.pause()
-                outcome = Outcome.SKIPPED if refusal.code == DOES_NOT_APPLY else Outcome.NOT_JUDGED
-                note = failure_text(refusal, self._judge.mask)
-                return replace(result, outcome=outcome, refusals=number - 1).with_notes(note)
-            if not result.passes or self.problem:
-                break
-        return result
-
-    def _refuse(self, result: TargetResult) -> TargetResult:
-        """Make one refusal, wait for the system to recover, and return the target's result so far."""
-        target = result.target
-        restarts_before = health.restart_counts(self._judge.last_status)
-        self._rounds.name_next_fault(f"refuse:{target.label}")
+    def _refuse(self, so_far: TargetResult) -> tuple[TargetResult, bool]:
+        """Make one refusal. Return the target's result, and whether another refusal should follow."""
+        samples = self._meter.last_two()
+        self._rounds.name_next_fault(f"refuse:{so_far.target.label}")
         # A run of a slow command must begin after the refusal, or the refusal would have to wait for two.
-        began = time.time() if self._timing.is_serial else self._sender.resume()
-        injection, notes = self._inject(target)
-        in_effect_at = self._sender.resume()
-        after = self._judge.outlast(injection, partial(self._hold, in_effect_at, notes), restarts=False)
-        self.problem = after.damage
+        began = time.time() if self._judge.timing.is_serial else self._sender.resume()
+        refusal = _Refusal(so_far.target, began, samples)
+        try:
+            injection = self._inject(refusal)
+        except (UsageError, ToolMissing) as error:
+            self._sender.pause()
+            note = failure_text(error, self._judge.mask)
+            if error.code in (DOES_NOT_APPLY, _HOST_IS_OUT_OF_REACH) and not so_far.refusals:
+                return so_far.with_notes(note), False
+            return so_far.without_verdict(note), False
+        seen = self._observe(refusal, injection)
+        result = verdict.judge(replace(so_far, refusals=so_far.refusals + 1), seen)
+        return result.with_notes(*refusal.notes), verdict.needs_another_refusal(seen)
 
-        restarts = health.restart_counts(self._judge.last_status)
-        restarted = [name for name, count in restarts.items() if count > restarts_before.get(name, count)]
-        result = result.with_notes(*notes)
-        if not after.damage:
-            services = self.graph.services_of(restarted)
-            result = result.with_notes(
-                *(f"{one} exited, and its restart policy started it again" for one in services)
-            )
-        if after.lapse and not self._has_crashed(target, restarted):
-            return replace(result, outcome=Outcome.NOT_JUDGED).with_notes(self._judge.mask(after.lapse))
-        if not after.damage and (ended := self._ended_with_zero()):
-            doubt = f"{', '.join(ended)} exited with 0. {_DECLARE_JOBS}"
-            return replace(result, outcome=Outcome.NOT_JUDGED).with_notes(doubt)
-        if after.damage and (jobs := self._possible_jobs(target, began)):
-            doubt = f"{', '.join(jobs)} exited with 0, and was not restarted. {_ATTACH_AGAIN}"
-            return replace(result, outcome=Outcome.NOT_JUDGED).with_notes(doubt)
-        if after.damage:
-            self._rounds.keep_logs(f"refuse:{target.label}", target.part.target)
-            result = self._with_findings(result, self._find_culprits(target, began, after))
-        elif not after.has_hit and not after.lapse:
-            return result.with_notes(f"nobody called it during refusal {result.refusals}")
-        else:
-            failures = [one for one in self._sender.requests_since(began) if not one.ok]
-            late_s = max((one.at - after.restored_at for one in failures), default=0.0)
-            recovered_after_s = max(result.recovered_after_s, late_s)
-            result = replace(result, outcome=Outcome.RECOVERED, recovered_after_s=recovered_after_s)
-        return result if self.problem else self._with_quiet_workers(result, began, after)
-
-    def _inject(self, target: Target) -> tuple[Injection, list[str]]:
-        """Make the target refuse its callers, and return the fault with a note on any that is spared."""
+    def _inject(self, refusal: _Refusal) -> Injection:
+        target = refusal.target
         refuse = partial(self._lab.fault.refuse, target.part.target)
         services = [peer for peer in target.peers if peer != HOST]
         # Processes share this machine's ports, so a port cannot refuse one of them and serve the machine.
-        is_process = self._lab.runtime == "embedded"
+        includes_host = self._lab.runtime == "embedded" and not target.spares_host
         try:
-            return refuse(peers=[*services, HOST] if is_process else target.peers), []
+            return refuse(peers=[*services, HOST] if includes_host else target.peers)
         except UsageError as error:
             if error.code != _HOST_IS_OUT_OF_REACH or not services:
                 raise
-            note = f"warning: the programs on this machine were not refused: {error.why or error.what}"
-            return refuse(peers=services), [note]
+            refusal.why_host_is_spared = "Forge cannot refuse the programs on this machine"
+            why = error.why or error.what
+            refusal.notes.append(f"warning: the programs on this machine were not refused: {why}")
+            return refuse(peers=services)
 
-    def _hold(self, began: float, notes: list[str]) -> None:
+    def _observe(self, refusal: _Refusal, injection: Injection) -> Round:
+        """Hold a refusal, restore it, and wait for the system and the callers. Repair what stays broken."""
+        search = self._search
+        restarts_before = health.restart_counts(self._judge.last_status)
+        while_held = partial(self._hold, refusal, self._sender.resume())
+        after = self._judge.outlast(
+            injection, while_held, restarts=False, on_restore=partial(self._note_restore, refusal)
+        )
+        search.problem = after.damage
+        if not after.damage and not after.lapse:
+            self._await_callers(refusal)
+
+        ailing = self._judge.ailments()
+        restarts = health.restart_counts(self._judge.last_status)
+        restarted = [name for name, count in restarts.items() if count > restarts_before.get(name, count)]
+        name = refusal.target.part.name
+        failures = [one for one in self._sender.requests_since(refusal.began) if not one.ok]
+        seen = Round(
+            has_hit=after.has_hit,
+            lapse=self._judge.mask(after.lapse),
+            has_target_crashed=name in restarted
+            or any(one.name == name and one.has_exited for one in ailing),
+            damage=search.problem,
+            possible_jobs=self._possible_jobs(refusal, [one.name for one in ailing]),
+            failed_for_s=max([0.0, *(one.at - refusal.restored_at for one in failures)]),
+        )
+        exits = [
+            f"{service} exited, and its restart policy started it again"
+            for service in self._graph.services_of(set(restarted) - self._judge.periodic)
+        ]
+        if not verdict.why_no_verdict(seen):
+            if after.lapse and not search.problem:
+                self._await_callers(refusal)
+            if search.problem:
+                seen = self._with_findings(seen, refusal, exits)
+        if not seen.findings:
+            refusal.notes += exits
+        return self._with_callers(seen, refusal)
+
+    def _hold(self, refusal: _Refusal, in_effect_at: float) -> None:
         """Wait for `--hold`, and until one whole run of a command has met the refusal."""
-        hold(self._timing.hold_s)
-        longest_s = max(self._timing.hold_s, _LONGEST_REFUSAL_S)
-        while self._timing.is_serial and not any(one.at >= began for one in self._sender.requests):
-            if time.time() > began + longest_s:
-                notes.append(f"no run of the command ended within the refusal's {longest_s:g} s")
+        timing = self._judge.timing
+        refusal.samples.append(self._meter.read())
+        hold(in_effect_at + timing.hold_s - time.time())
+        longest_s = max(timing.hold_s, _LONGEST_REFUSAL_S)
+        while timing.is_serial and not any(one.at >= in_effect_at for one in self._sender.requests):
+            if time.time() > in_effect_at + longest_s:
+                refusal.notes.append(f"no run of the command ended within the refusal's {longest_s:g} s")
                 break
             time.sleep(_POLL_S)
-        self._held_until = time.time()
+        refusal.held_until = time.time()
 
-    def _possible_jobs(self, target: Target, began: float) -> list[str]:
-        """Return the services of an attachment that count as down, but may just have finished their work."""
+    def _note_restore(self, refusal: _Refusal) -> None:
+        refusal.restored_at = time.time()
+        self._meter.read()
+
+    def _await_callers(self, refusal: _Refusal) -> None:
+        """Send requests until the callers are back or their time is up, and check that all still works."""
+        self._meter.read()
+        self._await(lambda: not any(caller.is_missed for caller in self._callers(refusal)))
+
+    def _await(self, is_done: Callable[[], bool]) -> None:
+        if is_done():
+            return
+        began = self._sender.resume()
+        deadline = began + self._judge.timing.recovery_s + (steady.WINDOW if self._flows else 0)
+        while not is_done() and time.time() < deadline:
+            hold(_POLL_S)
+        self._search.problem = self._judge.await_working(since=began)
+
+    def _possible_jobs(self, refusal: _Refusal, down: Collection[str]) -> list[str]:
+        """Return the services that have exited with 0, and may just have finished their work."""
+        status = self._judge.last_status
+        if not self._search.problem:
+            completed = health.completed_services(status) & self._graph.parts.keys()
+            new = completed - self._completed
+            self._completed |= new
+            return sorted(new)
         if self._rounds.system.traits.is_declared:
             return []
-        down = {one.name for one in self._judge.ailments()}
-        exits = {name: at for name, at in health.clean_exits(self._judge.last_status).items() if name in down}
-        return possible_jobs(exits, self.graph, target.part.name, (began, self._held_until))
+        exits = {name: at for name, at in health.clean_exits(status).items() if name in down}
+        held = (refusal.began, refusal.held_until)
+        return possible_jobs(exits, self._graph, refusal.target.part.name, held)
 
-    def _ended_with_zero(self) -> list[str]:
-        """Return the services that have just ended without an error, and are not known to be servers.
+    def _with_findings(self, seen: Round, refusal: _Refusal, exits: Sequence[str]) -> Round:
+        """Search for the culprit of a broken system, and after a cure wait for the other callers."""
+        target = refusal.target
+        damage = self._search.problem
+        has_waited = time.time() >= refusal.restored_at + self._judge.timing.recovery_s
 
-        Such a service is a job that has finished, or a worker that quits when it loses its connection.
-        """
-        completed = health.completed_services(self._judge.last_status) & self.graph.parts.keys()
-        new = completed - self._completed
-        self._completed |= new
-        return sorted(new)
+        def before_restart(services: Sequence[str]) -> None:
+            self._meter.read()
+            for service in services:
+                has_returned = callers.has_returned(service, target, self._graph, self._looks(refusal))
+                refusal.returned_before_restart.setdefault(service, has_returned)
 
-    def _has_crashed(self, target: Target, restarted: Collection[str]) -> bool:
-        """Whether the target itself exited, as a server may when its connections are reset.
-
-        That ends the refusal early, but only after it has had its effect.
-        """
-        name = target.part.name
-        return name in restarted or any(one.name == name and one.has_exited for one in self._judge.ailments())
-
-    def _with_findings(self, result: TargetResult, findings: Sequence[Finding]) -> TargetResult:
-        return replace(result, outcome=Outcome.BROKEN, findings=(*result.findings, *findings))
-
-    def _find_culprits(self, target: Target, began: float, after: Aftermath) -> list[Finding]:
-        """Explain why the system has not recovered, and repair it if restarts are allowed."""
-        graph = self.graph
-        ailing = self._judge.ailments()
-        logs = self._rounds.logs_since(began, after.restored_at, graph.parts)
-        seconds = self._seconds_since(after.restored_at)
-        quiet_flows = steady.quiet_flows(self._steady, seconds) if len(seconds) > steady.WINDOW else []
-        quiet = [flow.service for flow in quiet_flows]
-        found = self._repairer.diagnose(
-            target.part.name, erring_services(logs), spares_target=True, quiet=quiet
+        self._rounds.keep_logs(f"refuse:{target.label}", target.part.target)
+        missed = [one.name for one in self._callers(refusal) if has_waited and one.is_missed]
+        *findings, last = self._search.explain(target, self._logs(refusal), missed, before_restart)
+        findings.append(replace(last, notes=(*(f"{one}." for one in exits), *last.notes)))
+        if not self._search.problem:
+            self._await_callers(refusal)
+        is_cured = not self._search.problem
+        return replace(
+            seen, damage=damage, findings=findings, is_cured=is_cured, has_waited=has_waited or is_cured
         )
-        notes: list[str] = []
-        if found.can_be_repaired and self._is_allowed(found.restartable):
-            found, notes = self._repair(found)
-        # A restart of what is off limits may lose data, so it is suggested only after an exit.
-        self.unrepaired = () if found.is_cured else found.exited or found.restartable
-        if HOST in target.callers and not found.is_cured and not found.exited:
-            notes.append(_HOST_CLIENT)
-        return findings_of(found, after.damage, ailing, logs, graph, notes)
 
-    def _repair(self, found: Diagnosis) -> tuple[Diagnosis, list[str]]:
-        """Restart the suspects, and return the result with the lines that explain a failure."""
-        began = time.time()
-        try:
-            found = self._repairer.repair(found, self._await_recovery)
-        except ForgeError as error:  # the finding stands, even if a restart fails
-            return found, [failure_text(error, self._judge.mask)]
-        if found.is_cured:
-            return found, []
-        # A service may have another bug, such as one that requests during its start bring out.
-        restarted = self.graph.replicas(found.restarted)
-        logs = self._rounds.logs_since(began, began, restarted)
-        last_logs = {name: logs[name] for name in erring_services(logs) if name in restarted}
-        return found, [f"Since then: {line}" for line in error_lines(last_logs, last_logs, ())]
+    def _with_callers(self, seen: Round, refusal: _Refusal) -> Round:
+        """Add what each caller has done, and stop waiting for the traffic that has gone quiet."""
+        unobserved = self._meter.read().snapshot.unobserved
+        name = refusal.target.part.name
+        found = self._callers(refusal)
+        logs = self._logs(refusal) if any(caller.is_missed for caller in found) else {}
+        for index, caller in enumerate(found):
+            if caller.is_missed:
+                replicas = self._graph.replicas(self._graph.with_sidecars([caller.name]))
+                found[index] = replace(caller, errors=tuple(last_error(logs, replicas)))
+        for flow in self._quiet_flows(self._flows, refusal.restored_at):
+            del self._flows[flow]
+        why = unobserved.get(name) or unobserved.get(name.partition("/")[0], "")
+        return replace(seen, callers=found, unobserved=why)
 
-    def _is_allowed(self, services: Sequence[str]) -> bool:
-        is_allowed = self._may_restart(services)
-        self.lacks_permission |= not is_allowed
-        return is_allowed
+    def _callers(self, refusal: _Refusal) -> list[Caller]:
+        """Describe the target's callers, and any other service whose steady traffic has stopped."""
+        target = refusal.target
+        looks = self._looks(refusal)
+        restarted = refusal.returned_before_restart
+        seconds = steady.rates(looks.later, self._graph)
+        silences = {}
+        for flow in steady.quiet_flows(self._flows, seconds):
+            silences[flow.caller, flow.callee] = steady.describe(flow, self._flows[flow], seconds)
+        found = []
+        for name in target.callers:
+            why_spared = refusal.why_host_is_spared if name == HOST else ""
+            had_connection = callers.had_lasting_connection(name, target, self._graph, looks)
+            caller = Caller(
+                name,
+                target.part.service,
+                had_connection=had_connection and not why_spared,
+                has_returned=callers.has_returned(name, target, self._graph, looks),
+                silence=silences.pop((name, target.part.service), ""),
+                why_spared=why_spared,
+            )
+            if name in restarted:
+                caller = replace(
+                    caller, had_connection=False, has_returned=restarted[name], was_restarted=True
+                )
+            found.append(caller)
+        return [*found, *(Caller(*pair, silence=silence) for pair, silence in silences.items())]
 
-    def _await_recovery(self) -> str:
-        self._sender.resume()
-        self.problem = self._judge.await_working(self._judge.min_uptime_s)
-        return self.problem
+    def _looks(self, refusal: _Refusal) -> callers.Looks:
+        earlier, before, *during = refusal.samples
+        later = self._meter.since(refusal.restored_at)
+        return callers.Looks(earlier, before, during[0] if during else later[0], later)
 
-    def _seconds_since(self, at: float) -> list[dict[Flow, float]]:
-        return steady.rates(self._meter.since(at), self.graph)
+    def _logs(self, refusal: _Refusal) -> Mapping[str, ServiceLog]:
+        return self._rounds.logs_since(refusal.began, refusal.restored_at, self._graph.parts)
 
-    def _await_traffic(self, flows: Mapping[Flow, float], since: float) -> list[Flow]:
-        """Send requests until these flows are back, and return those that stay quiet for `--recovery`."""
-        quiet = steady.quiet_flows(flows, self._seconds_since(since))
-        if not quiet:
-            return []
-        began = self._sender.resume()
-        deadline = began + self._timing.recovery_s + steady.WINDOW
-        while quiet and time.time() < deadline:
-            hold(_POLL_S)
-            quiet = steady.quiet_flows(flows, self._seconds_since(since))
-        self._sender.pause()
-        return quiet
+    def _quiet_flows(self, flows: Mapping[Flow, float], since: float) -> list[Flow]:
+        return steady.quiet_flows(flows, steady.rates(self._meter.since(since), self._graph))
 
-    def _with_quiet_workers(self, result: TargetResult, began: float, after: Aftermath) -> TargetResult:
-        """Add a finding for each service whose traffic only a restart brings back, and else a warning."""
-        quiet = self._await_traffic(self._steady, after.restored_at)
-        services = {flow.service for flow in quiet}
-        name = result.target.part.name
-        found = self._repairer.diagnose(name, spares_target=True, quiet=services) if quiet else Diagnosis()
-        for service in (one for one in found.suspects if one in services):
-            own = {flow: self._steady[flow] for flow in quiet if flow.service == service}
-            seconds = self._seconds_since(after.restored_at)
-            # The restart of an earlier suspect may have given this one work again.
-            if self.problem or not (still_quiet := steady.quiet_flows(own, seconds)):
+    def _with_quiet_workers_restarted(self, result: TargetResult) -> TargetResult:
+        """Restart the workers whose traffic has stopped, if that is allowed. Their pairs get no verdict."""
+        quiet = [pair.caller for pair in result.doubts if pair.is_quiet and not pair.was_restarted]
+        for service in dict.fromkeys(quiet) if self._restarts_quiet_workers else ():
+            if self._search.problem or self._graph.why_no_restart(service):
                 continue
-            symptom = steady.describe(still_quiet[0], own[still_quiet[0]], seconds)
-            replicas = self.graph.replicas([service])
-            logs = self._rounds.logs_since(began, after.restored_at, replicas)
-            age_s = after.restored_at - health.first_start(self._judge.last_status, replicas)
-            doubt = self._why_no_restart(service, found) or self._why_not_stalled(service, own, age_s)
-            if doubt:
-                result = result.with_notes(f"warning: {service} may have stalled: {symptom}. {doubt}")
-                self._steady = {flow: rate for flow, rate in self._steady.items() if flow not in own}
-            else:
-                errors = tuple(error_lines(logs, (), replicas[:1]))
-                notes = [f"Restarting {service} brought the traffic back."]
-                if age_s <= _LONGEST_START_UP_S:
-                    notes.append(_START_UP_LOOKS_ALIKE.format(age_s=age_s))
-                result = self._with_findings(result, [Finding(service, symptom, (), errors, tuple(notes))])
+            self._search.restart(service)
+            result = result.with_restarted(service)
+            if not self._search.problem:
+                self._watch_again(service)
         return result
 
-    def _why_no_restart(self, service: str, found: Diagnosis) -> str:
-        if service in found.off_limits:
-            return f"It was not restarted: {found.off_limits[service]}"
-        return "" if self._may_restart([service]) else "Pass --restart to find out"
-
-    def _why_not_stalled(self, service: str, flows: Mapping[Flow, float], age_s: float) -> str:
-        """Restart a quiet service, and return why that does not prove a stall, or an empty string."""
-        restarted_at = 0.0
-
-        def remaining_problem() -> str:
-            nonlocal restarted_at
-            restarted_at = time.time()
-            return self._await_recovery() or ("quiet" if self._await_traffic(flows, restarted_at) else "")
-
-        is_back = self._repairer.repair(Diagnosis(suspects=(service,)), remaining_problem).is_cured
-        if self.problem:
-            self.unrepaired = (service,)
-            return "The system worked until its restart"
-        if not is_back:
-            return "A restart did not bring it back"
-        # A restart also repeats the work of a start, such as warming a cache. That ends without any fault.
-        if age_s <= _LONGEST_START_UP_S and not self._keeps_sending(service, flows, restarted_at + age_s):
-            return "After a restart it went quiet without a fault too, so it may just have finished its work"
-        return ""
-
-    def _keeps_sending(self, service: str, flows: Mapping[Flow, float], until: float) -> bool:
-        """Send requests without a fault until a Unix time, and return whether these flows last that long."""
-        began = self._sender.resume()
-        deadline = max(began, until) + _LAST_SECONDS + steady.WINDOW
-        self._progress(f"checking for {deadline - began:.0f} s that {service} stays busy without a fault")
-        is_sending = True
-        while is_sending and time.time() < deadline:
-            hold(_POLL_S)
-            seconds = self._seconds_since(began)[-_LAST_SECONDS:]
-            is_sending = len(seconds) < _LAST_SECONDS or not steady.quiet_flows(flows, seconds)
-        self._sender.pause()
-        return is_sending
+    def _watch_again(self, service: str) -> None:
+        """Wait for the steady traffic of a restarted worker, so that later refusals can check it."""
+        flows = {flow: rate for flow, rate in self._usual_flows.items() if flow.caller == service}
+        began = time.time()
+        self._await(lambda: not self._quiet_flows(flows, began))
+        quiet = self._quiet_flows(flows, began)
+        self._flows |= {flow: rate for flow, rate in flows.items() if flow not in quiet}

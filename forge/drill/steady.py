@@ -1,7 +1,7 @@
 """Find a client whose steady traffic has stopped, such as a worker that no longer polls its queue. No I/O.
 
-An open connection proves nothing, because a stalled worker keeps its connections, and a healthy client may
-have moved to another server. So the rule is strict, and looks only at clients that send all the time.
+A new connection is not enough for such a client, because a worker may reconnect and then stall. The rule
+looks only at clients that send all the time.
 """
 
 from __future__ import annotations
@@ -23,24 +23,30 @@ _BUSY_IN_WINDOW = 4
 
 @dataclass(frozen=True, slots=True, order=True)
 class Flow:
-    """The packets that all replicas of a service send to one port of any server."""
+    """The packets that all replicas of a service send to one port of any replica of another."""
 
-    service: str
+    caller: str
+    callee: str
     port: int
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """The packet counters at one Unix time. Samples are taken about a second apart."""
+    """The packet counters at one Unix time.
+
+    Attributes:
+        is_scheduled: It is one of the samples that are taken a second apart. Only those give rates.
+    """
 
     at: float
     snapshot: CallSnapshot
+    is_scheduled: bool = True
 
 
 def rates(samples: Sequence[Sample], graph: CallGraph) -> list[dict[Flow, float]]:
     """Return the packets a second of each flow, for each interval between two samples."""
     found = []
-    for earlier, later in pairwise(samples):
+    for earlier, later in pairwise(sample for sample in samples if sample.is_scheduled):
         sent = _totals(later.snapshot, graph) - _totals(earlier.snapshot, graph)
         found.append({flow: count / (later.at - earlier.at) for flow, count in sent.items()})
     return found
@@ -51,7 +57,8 @@ def _totals(snapshot: CallSnapshot, graph: CallGraph) -> Counter[Flow]:
     for call, activity in snapshot.calls.items():
         # The members of a store change their traffic whenever their roles change.
         if call.caller in graph.parts and call.caller not in graph.members:
-            totals[Flow(graph.service_of(call.caller), call.port)] += activity.packets
+            flow = Flow(graph.service_of(call.caller), graph.service_of(call.callee), call.port)
+            totals[flow] += activity.packets
     return totals
 
 
@@ -83,4 +90,4 @@ def describe(flow: Flow, usual_rate: float, seconds: Sequence[Mapping[Flow, floa
     last = seconds[-WINDOW:]
     rate = sum(second.get(flow, 0) for second in last) / max(1, len(last))
     change = f"from {usual_rate:.1f} to {rate:.1f} packets a second"
-    return f"it runs, but its traffic to port {flow.port} fell {change}"
+    return f"it runs, but its traffic to {flow.callee}:{flow.port} fell {change}"

@@ -31,7 +31,7 @@ class AttachedRounds(Rounds):
 
         Raises Unhealthy FG0973 if it does not work. Nothing is started.
         """
-        require_working(self.located, self._runner.note)
+        require_working(self.located, self._runner.note, allows_periodic=True)
         attachment = self.located.required_attachment()
         services = self.lab.spec().services
         self.facts = LabFacts(

@@ -25,6 +25,8 @@ class Part:
         store: The kind of store that it runs, such as `redis`, if that is known.
         is_replicated_store: It is a StatefulSet with several pods, whose calls to each other are not seen.
         why_no_restart: Why Forge never restarts it, such as data in a tmpfs. Empty if it may.
+        depends_on: The services that it is declared to need.
+        network_owner: For a sidecar, the service whose network it uses. Its calls count as that service's.
     """
 
     name: str
@@ -35,6 +37,8 @@ class Part:
     store: str = ""
     is_replicated_store: bool = False
     why_no_restart: str = ""
+    depends_on: tuple[str, ...] = ()
+    network_owner: str = ""
 
     @property
     def target(self) -> str:
@@ -51,6 +55,8 @@ class CallGraph:
         members: The parts that belong to a replicated store.
         unobserved: Why the calls to a part could not be seen, by its name.
         listeners: The parts that listen on a TCP port.
+        lasting: The calls that kept one connection open the whole time.
+        as_host: The calls that use a port of this machine, where a fault cannot tell the callers apart.
     """
 
     parts: Mapping[str, Part] = field(default_factory=dict)
@@ -58,6 +64,8 @@ class CallGraph:
     members: frozenset[str] = frozenset()
     unobserved: Mapping[str, str] = field(default_factory=dict)
     listeners: frozenset[str] = frozenset()
+    lasting: frozenset[Call] = frozenset()
+    as_host: frozenset[Call] = frozenset()
 
     def service_of(self, name: str) -> str:
         return self.parts[name].service if name in self.parts else name
@@ -72,6 +80,17 @@ class CallGraph:
         """Return the other services that call any replica of a service. HOST stands for this machine."""
         names = [call.caller for call in self.calls if self.service_of(call.callee) == service]
         return [caller for caller in self.services_of(names) if caller != service]
+
+    def callers_as_host(self, service: str) -> set[str]:
+        """Return the callers of a service that a fault sees as this machine, including HOST itself."""
+        calls = [call for call in self.calls if call in self.as_host or call.caller == HOST]
+        return {self.service_of(call.caller) for call in calls if self.service_of(call.callee) == service}
+
+    def with_sidecars(self, services: Collection[str]) -> list[str]:
+        """Return these services, and then those that use their networks and so are restarted with them."""
+        owners = self.replicas(services)
+        sidecars = [part.service for part in self.parts.values() if part.network_owner in owners]
+        return list(dict.fromkeys([*services, *sidecars]))
 
     def why_no_restart(self, service: str) -> str:
         """Return why a service must not be restarted to find a culprit, or an empty string."""
@@ -106,6 +125,7 @@ def call_graph(parts: Sequence[Part], first: CallSnapshot, last: CallSnapshot) -
     """Build the graph from two looks at the connections, taken some seconds apart."""
     by_name = {part.name: part for part in parts}
     calls = set()
+    lasting = set()
     members = {part.name for part in parts if part.is_replicated_store}
     for call, activity in last.calls.items():
         is_lasting = call in first.calls and bool(first.calls[call].open & activity.open)
@@ -113,6 +133,8 @@ def call_graph(parts: Sequence[Part], first: CallSnapshot, last: CallSnapshot) -
         if call.callee not in by_name or (call.caller == HOST and not is_lasting):
             continue
         calls.add(call)
+        if is_lasting:
+            lasting.add(call)
         caller = by_name.get(call.caller)
         callers_ports = last.listening.get(call.caller, frozenset())
         if is_lasting and caller and _are_members(caller, by_name[call.callee], call.port, callers_ports):
@@ -123,7 +145,10 @@ def call_graph(parts: Sequence[Part], first: CallSnapshot, last: CallSnapshot) -
         if why := last.unobserved.get(name) or last.unobserved.get(cluster):
             unobserved[name] = why
     listeners = frozenset(name for name, ports in last.listening.items() if ports)
-    return CallGraph(by_name, frozenset(calls), frozenset(members), unobserved, listeners)
+    as_host = frozenset(call for call in calls if last.calls[call].is_as_host)
+    return CallGraph(
+        by_name, frozenset(calls), frozenset(members), unobserved, listeners, frozenset(lasting), as_host
+    )
 
 
 def _are_members(caller: Part, callee: Part, port: int, callers_ports: Collection[int]) -> bool:

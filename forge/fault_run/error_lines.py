@@ -70,6 +70,14 @@ def error_lines(
     return found
 
 
+def last_error(logs: Mapping[str, ServiceLog], names: Sequence[str]) -> list[str]:
+    """Return the last error of the first of these services that has logged one, prefixed with its name."""
+    for name in names:
+        if errors := _errors(logs[name].lines if name in logs else ()):
+            return [f"{name} | {line[:_LONGEST_LINE]}" for line in errors[-1].lines]
+    return []
+
+
 def erring_services(logs: Mapping[str, ServiceLog]) -> list[str]:
     """Return the services that have logged an error since the restore."""
     return [name for name, log in logs.items() if _errors(log.lines[log.restored_at :])]

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from forge.plan.network.listeners import DOES_NOT_LISTEN
 from forge.plan.readiness import states as readiness
-from forge.plan.readiness.crashes import ServiceRun
+from forge.plan.readiness.crashes import ServiceRun, repeats_after_success
 from forge.plan.reports.status import Health, LabStatus, ResourceStatus, WorkloadStatus
 from forge.plan.values import Key, Observed, Phase
 
@@ -89,10 +89,10 @@ def clean_exits(status: LabStatus) -> dict[str, float]:
     }
 
 
-def first_start(status: LabStatus, names: Collection[str]) -> float:
-    """Return the Unix time at which the oldest of these services started, or 0 if that is unknown."""
-    rows = [row for row in status.rows if row.key.kind == "service" and row.key.name in names]
-    return min((row.live.started_at or 0.0 for row in rows if row.live is not None), default=0.0)
+def periodic_services(status: LabStatus) -> set[str]:
+    """Return the services whose last run ended with 0, and that their restart policy runs again."""
+    rows = [row for row in status.rows if row.key.kind == "service"]
+    return {row.key.name for row in rows if row.live is not None and repeats_after_success(row.live)}
 
 
 def restart_counts(status: LabStatus) -> dict[str, int]:
@@ -113,10 +113,12 @@ class Restart:
     Attributes:
         at: When it last started, in Unix seconds.
         is_due: It has exited again, and waits for the policy's back-off.
+        start_limit_s: If the engine calls it `starting`, for how long after its start that may last.
     """
 
     at: float
     is_due: bool
+    start_limit_s: float = 0.0
 
 
 def extended_deadline(restarts: Collection[Restart], began: float, now: float, recovery_s: float) -> float:

@@ -55,6 +55,7 @@ def part_of_service(service: Service, replica_of: str, command: Sequence[str], t
         aliases=tuple(service.aliases or ()),
         store=store_of(service.image or "", command),
         why_no_restart=f"it keeps data in the tmpfs at {tmpfs}" if tmpfs else "",
+        depends_on=tuple(one.name for one in service.depends_on),
     )
 
 

@@ -24,10 +24,34 @@ Probe = Callable[[], None]
 TIMEOUT_S = 2.0
 """The default of `--request-timeout`."""
 _MAX_REDIRECTS = 10
+_THIS_MACHINE = ("127.0.0.1", "localhost", "::1")
+_HINTS = {
+    "CERTIFICATE_VERIFY_FAILED": "to accept a certificate that this machine does not trust, pass -k",
+    r"status 40[137]\b": "the page needs credentials; pass a header, as in -H @headers.txt",
+    r"status 429\b": "the server limits its requests; pass a lower --rate",
+    "a redirect leads away": "request the page to which it leads, or use --command",
+    "(?i)timed out|timeout": "a slow page needs a lower --rate, or a longer --request-timeout",
+}
 
 
 class RequestFailed(Exception):
-    """A sweep's request got a status other than 2xx or an unexpected redirect, or its command failed."""
+    """A sweep's request got a status other than 2xx or an unexpected redirect, or its command failed.
+
+    Attributes:
+        status: The HTTP status, or 0 if the failure is of another kind.
+    """
+
+    def __init__(self, message: str, status: int = 0) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+def hint_for(problem: str) -> str:
+    """Return advice that fits the report of failed requests before any fault."""
+    for pattern, hint in _HINTS.items():
+        if re.search(pattern, problem):
+            return hint
+    return "try the request by hand; a lab that starts slowly needs a longer --recovery"
 
 
 class Landing:
@@ -92,7 +116,7 @@ def parse_url(text: str) -> httpx.URL:
 def url_probe(
     lab: Lab,
     url: httpx.URL,
-    timeout_s: float,
+    timeout_s: float | Callable[[], float],
     shape: RequestShape = PLAIN_GET,
     landing: Landing | None = None,
     *,
@@ -118,7 +142,8 @@ def url_probe(
     with httpx.HTTPTransport(limits=limits, verify=shape.is_verified) as transport:
         current_url = _following_port(lab, url) if may_move else lambda: url
         where = landing or Landing()
-        yield lambda: _send(transport, current_url(), timeout_s, shape, where)
+        current_timeout_s = timeout_s if callable(timeout_s) else lambda: timeout_s
+        yield lambda: _send(transport, current_url(), current_timeout_s(), shape, where)
 
 
 def _following_port(lab: Lab, url: httpx.URL) -> Callable[[], httpx.URL]:
@@ -135,7 +160,7 @@ def _following_port(lab: Lab, url: httpx.URL) -> Callable[[], httpx.URL]:
                 ports[service.name, port.container] = port.host
         return ports
 
-    is_local = url.host in ("127.0.0.1", "localhost", "::1")
+    is_local = url.host in _THIS_MACHINE
     target = next((target for target, port in host_ports().items() if is_local and port == url.port), None)
     if target is None:
         return lambda: url
@@ -151,14 +176,24 @@ def _send(
         client.headers.pop(name, None)
     response = client.request(shape.method, url, headers=shape.headers, content=shape.body)
     for _ in range(_MAX_REDIRECTS):
-        if response.next_request is None:
+        following = response.next_request
+        if following is None:
             break
-        if response.next_request.url.netloc != url.netloc:
-            raise RequestFailed(f"a redirect leads away, to {response.next_request.url.netloc.decode()}")
-        response = client.send(response.next_request)
+        if not _is_same_server(following.url, url):
+            raise RequestFailed(f"a redirect leads away, to {following.url.netloc.decode()}")
+        # httpx drops these when the host's name changes.
+        for name in ("Authorization", "Cookie"):
+            if name in response.request.headers and following.url.host != response.url.host:
+                following.headers.setdefault(name, response.request.headers[name])
+        response = client.send(following)
     if not response.is_success:
-        raise RequestFailed(f"status {response.status_code}")
+        raise RequestFailed(f"status {response.status_code}", response.status_code)
     landing.check(url, response.url)
+
+
+def _is_same_server(first: httpx.URL, second: httpx.URL) -> bool:
+    are_local = first.host in _THIS_MACHINE and second.host in _THIS_MACHINE
+    return first.port == second.port and (are_local or first.host == second.host)
 
 
 def run_command(line: str, timeout_s: float) -> None:

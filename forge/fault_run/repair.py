@@ -85,7 +85,7 @@ class Repairer:
         Args:
             erring: The parts that have logged an error since the restore.
             spares_target: Never restart the target, even if it has exited or is unhealthy.
-            quiet: The services whose traffic has stopped.
+            quiet: The services whose connections or traffic have not come back.
         """
         graph = self._graph
         service = graph.service_of(target)
@@ -101,15 +101,22 @@ class Repairer:
                 off_limits[name] = why
         return Diagnosis(tuple(exited), tuple(running), off_limits)
 
-    def repair(self, found: Diagnosis, remaining_problem: Callable[[], str]) -> Diagnosis:
+    def repair(
+        self,
+        found: Diagnosis,
+        remaining_problem: Callable[[], str],
+        before_restart: Callable[[Sequence[str]], None] = lambda _: None,
+    ) -> Diagnosis:
         """Start the exited services, and then restart one suspect at a time until the system works.
 
         Args:
             remaining_problem: Waits for the system to recover, and returns why it has not, or "".
+            before_restart: Is called with the services that are about to be restarted for the first time.
         """
         if not found.can_be_repaired:
             return found
         if found.exited:
+            before_restart(found.exited)
             found = self._restart(found, found.exited)
             problem = remaining_problem()
             # One of them may have exited again at once, because another was still starting.
@@ -122,6 +129,7 @@ class Repairer:
             if suspect in found.off_limits:
                 continue
             may_be_stale = any(suspect in self._graph.callers(moved) for moved in found.moved)
+            before_restart([suspect])
             found = self._restart(found, [suspect])
             if not remaining_problem():
                 return replace(found, culprit="" if may_be_stale else suspect, is_cured=True)
@@ -132,7 +140,7 @@ class Repairer:
         return [name for name in exited if name in found.exited]
 
     def _restart(self, found: Diagnosis, services: Sequence[str]) -> Diagnosis:
-        self._progress(f"restarting {', '.join(services)}")
+        self._progress(f"restarting {', '.join(self._graph.with_sidecars(services))}")
         moved: Collection[str] = ()
         # A restart gives up when a health check's retries run out. Only the judge says that it has failed.
         with suppress(Unhealthy):

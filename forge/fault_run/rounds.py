@@ -298,9 +298,8 @@ class Rounds:
                 # A restart of a container also restarts the sidecars that use its network.
                 sharers = [name, *(one for one, owner in facts.network_owners.items() if owner == name)]
                 tmpfs = next((facts.tmpfs[one] for one in sharers if one in facts.tmpfs), "")
-                found.append(
-                    part_of_service(service, replica_of.get(name, name), facts.commands[name], tmpfs)
-                )
+                part = part_of_service(service, replica_of.get(name, name), facts.commands[name], tmpfs)
+                found.append(replace(part, network_owner=facts.network_owners.get(name, "")))
         items = list_items(self.lab) if self.lab.spec().clusters else ()
         # A fault cannot be aimed at a DaemonSet, so its pods stand for it.
         workloads = [one for one in running_workloads(self.lab, items) if one.target.kind != "DaemonSet"]
@@ -343,13 +342,17 @@ class Rounds:
         return bool(self._running) and not self._running <= self.services_in(Phase.RUNNING, Phase.STARTING)
 
     def policy_restarts(self) -> list[Restart]:
-        """Return the last start of each service, and each pod's container, that has crashed and restarts."""
+        """Return the last start of each service or pod's container that has crashed, or is still starting."""
         found = []
         for row in self.lab.status().rows:
             live = row.live
             is_due = live is not None and live.phase is Phase.STARTING
-            if row.key.kind == "service" and live is not None and (live.restarts or is_due):
-                found.append(Restart(live.started_at or 0.0, is_due))
+            if (
+                row.key.kind == "service"
+                and live is not None
+                and (live.restarts or is_due or live.start_limit_s)
+            ):
+                found.append(Restart(live.started_at or 0.0, is_due, live.start_limit_s))
             for workload in row.workloads:
                 if workload.restarts:
                     found += pod_restarts(self.lab, workload)

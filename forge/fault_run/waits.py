@@ -21,8 +21,8 @@ from forge.api.traffic import recording_since, sender_of
 from forge.app.readiness.waits import configured_uptime_s
 from forge.errors import ForgeError, Interrupted, LockHeld, Unhealthy
 from forge.fault_run import health
-from forge.fault_run.health import Ailment
-from forge.fault_run.probes import Probe, RequestFailed
+from forge.fault_run.health import Ailment, Restart
+from forge.fault_run.probes import Probe, RequestFailed, hint_for
 from forge.fault_run.rounds import Rounds
 from forge.plan.readiness.lifetimes import IF_A_JOB, command_to_run
 from forge.plan.reports.status import LabStatus
@@ -51,6 +51,7 @@ class Timing:
         rate: The number of requests to send each second.
         is_serial: A request begins only once the last one has ended, so `rate` is only an upper limit.
         is_hold_chosen: The user has passed `--hold`, so no fault is held longer for a readiness probe.
+        is_rate_chosen: The user has passed `--rate`, so a drill does not slow down for a slow page.
     """
 
     hold_s: float
@@ -59,6 +60,7 @@ class Timing:
     rate: float
     is_serial: bool = False
     is_hold_chosen: bool = True
+    is_rate_chosen: bool = True
 
     @property
     def baseline_s(self) -> float:
@@ -113,8 +115,11 @@ class Judge:
         self._rounds = rounds
         self._traffic = traffic
         self._sender = sender_of(traffic)
-        self._timing = timing
+        self.timing = timing
         self._silent: set[Key] = set()  # such as a worker that publishes a debugger's port
+        self.periodic: set[str] = set()
+        """The services that exited with 0 and were restarted before any fault, as cron jobs are."""
+        self._has_baseline = False
         self.mask = self._lab.masker()
         self.min_uptime_s = configured_uptime_s()
         self.has_met_a_fault = False
@@ -125,28 +130,40 @@ class Judge:
         if problem := self.await_working():
             raise _no_baseline(problem, self._rounds)
 
-    def check_baseline(self, seconds: float) -> Sequence[Request]:
-        """Send requests for this long to a lab that works, and return them.
+    def check_baseline(
+        self, seconds: float, wait: Callable[[float], None] | None = None
+    ) -> Sequence[Request]:
+        """Send requests for this long to a lab that works, and return them. *wait* passes that time.
 
         Raises Unhealthy FG0940 if one fails. Otherwise it records the lab's running services and jobs, and
         from then on treats crashes of services as results of the faults.
         """
         began = self._sender.resume()
-        hold(seconds)
+        (wait or hold)(seconds)
         self._sender.pause()
+        self.ailments()
+        self._lab.expect_crash(*self.periodic)
         baseline = recording_since(self._traffic, began)
-        if self._timing.is_serial:
+        if self.timing.is_serial:
             problem = next((verdicts.cause(one, self.mask) for one in _failures(baseline.requests)), "")
         else:
             problem = verdicts.failures(baseline, None, lambda: self.mask) if baseline.requests else ""
         if problem:
             raise _no_baseline(problem, self._rounds)
         self._rounds.look_again()
+        self._has_baseline = True
         # A service that exits because its dependency is gone is a result of that fault.
         self._lab.expect_crash(*(service.name for service in self._lab.spec().services))
         return baseline.requests
 
-    def outlast(self, injection: Injection, while_held: Callable[[], None], *, restarts: bool) -> Aftermath:
+    def outlast(
+        self,
+        injection: Injection,
+        while_held: Callable[[], None],
+        *,
+        restarts: bool,
+        on_restore: Callable[[], None] = lambda: None,
+    ) -> Aftermath:
         """Hold a fault, restore it, and wait until the lab works again.
 
         Raises ForgeError if the fault cannot be checked or restored, as when an API server does not answer.
@@ -169,6 +186,7 @@ class Judge:
         except Unhealthy:
             is_unfinished = True
         restored_at = time.time()
+        on_restore()
         damage = self.await_working(self.min_uptime_s if restarts else 0.0)
         if is_unfinished and not damage and self._lab.fault.active():
             try:
@@ -188,7 +206,7 @@ class Judge:
             The problem that remains when the recovery time has run out, or when a service has exited that
             nothing will restart. An empty string if the lab works.
         """
-        timing = self._timing
+        timing = self.timing
         deadline = _Deadline(self._rounds, timing.recovery_s)
         began = time.time() if since is None else since
         # The status takes a while, so the first one shares the second half of the rest.
@@ -235,7 +253,7 @@ class Judge:
 
     def retrying(self, wait: Callable[[], str]) -> str:
         """Return the problem that a wait finds. If an API call fails, try again for up to `--recovery`."""
-        deadline = time.time() + self._timing.recovery_s
+        deadline = time.time() + self.timing.recovery_s
         while True:
             try:
                 return wait()
@@ -257,8 +275,13 @@ class Judge:
         self.last_status = status
         if not self.has_met_a_fault:
             self._silent |= health.silent_services(status)
-        absent = self._rounds.facts.exited
-        return list(health.ailments(status, asked_at, self.min_uptime_s, absent, self._silent))
+        periodic = health.periodic_services(status)
+        if not self._has_baseline:
+            self.periodic |= periodic
+        # A cron job is down between its runs. It is ailing only once a run has failed.
+        between_runs = periodic & self.periodic
+        found = health.ailments(status, asked_at, self.min_uptime_s, self._rounds.facts.exited, self._silent)
+        return [one for one in found if one.name not in between_runs]
 
     def _describe(self, ailing: Sequence[Ailment]) -> str:
         if not ailing:
@@ -270,7 +293,10 @@ class Judge:
 
 
 class _Deadline:
-    """The end of one recovery time. A restart policy's back-off does not count against it."""
+    """The end of one recovery time. A restart policy's back-off does not count against it.
+
+    Nor does a container's start, for as long as the engine would wait for its first health check to pass.
+    """
 
     def __init__(self, rounds: Rounds, recovery_s: float) -> None:
         self._rounds = rounds
@@ -278,16 +304,30 @@ class _Deadline:
         self._began = time.time()
         self._at = self._began + recovery_s
         self._may_move = True
+        self._start_limit: float | None = None
+        self._is_starting = False
 
     def has_passed(self, at: float) -> bool:
-        if at > self._at and self._may_move:
+        if at > self._at and (self._may_move or self._is_starting):
             now = time.time()
             restarts = self._rounds.policy_restarts()
-            self._at = health.extended_deadline(restarts, self._began, now, self._recovery_s)
-            # A service that keeps crashing has had its chance once it has started without the fault.
-            awaits_chance = any(one.is_due and one.at < self._began for one in restarts)
-            self._may_move = awaits_chance and now < self._began + _LONGEST_BACK_OFF_S
+            if self._may_move:
+                self._at = health.extended_deadline(restarts, self._began, now, self._recovery_s)
+                # A service that keeps crashing has had its chance once it has started without the fault.
+                awaits_chance = any(one.is_due and one.at < self._began for one in restarts)
+                self._may_move = awaits_chance and now < self._began + _LONGEST_BACK_OFF_S
+            self._allow_for_starts(restarts, now)
         return at > self._at
+
+    def _allow_for_starts(self, restarts: Sequence[Restart], now: float) -> None:
+        limits = [one.at + one.start_limit_s for one in restarts if one.start_limit_s]
+        # The limit is set once, because each run of a crash loop is `starting` anew.
+        if limits and self._start_limit is None:
+            self._start_limit = max(limits)
+        # A proxy may need some time to notice that the start is over, so that gets one more wait.
+        if self._start_limit is not None and (limits or self._is_starting):
+            self._at = max(self._at, min(now + self._recovery_s, self._start_limit))
+        self._is_starting = bool(limits) and now < (self._start_limit or 0.0)
 
 
 def require_an_answer(rounds: Rounds, probe: Probe, timeout_s: float) -> None:
@@ -303,7 +343,7 @@ def require_an_answer(rounds: Rounds, probe: Probe, timeout_s: float) -> None:
             probe()  # two answers show whether it always ends at one page
         except (RequestFailed, httpx.HTTPError, ForgeError) as error:
             # A 5xx status shows that the URL is right, and the restart that follows may fix the server.
-            if str(error).startswith("status 5"):
+            if isinstance(error, RequestFailed) and httpx.codes.is_server_error(error.status):
                 return
             if time.monotonic() > deadline:
                 raise _no_baseline(rounds.lab.masker()(f"{type(error).__name__}: {error}"), rounds) from None
@@ -313,11 +353,9 @@ def require_an_answer(rounds: Rounds, probe: Probe, timeout_s: float) -> None:
 
 
 def _no_baseline(problem: str, rounds: Rounds) -> Unhealthy:
-    hint = "try the request by hand; a slow lab needs a longer --recovery or --request-timeout"
+    hint = hint_for(problem)
     ended = rounds.facts.exited or rounds.services_in(Phase.COMPLETED)
-    if "CERTIFICATE_VERIFY_FAILED" in problem:
-        hint = "to accept a certificate that this machine does not trust, pass -k"
-    elif ended and rounds.system.traits.is_declared:
+    if ended and rounds.system.traits.is_declared:
         hint += f". If it needs what has exited, run {command_to_run(ended)}"
     what = f"the lab does not work without faults, so the {rounds.command} did not begin"
     return Unhealthy("FG0940", what, why=problem, hint=hint)

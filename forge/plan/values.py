@@ -202,6 +202,7 @@ class Observed:
         ended_at: When the last run of a service ended, in Unix seconds.
         compose_name: From a named volume's label: the name that Compose would have given it.
         made_by: The id of the lab that created a named volume, which a later lab may have adopted.
+        start_limit_s: While the engine reports a container's health as `starting`, how long that may last.
     """
 
     key: Key
@@ -228,6 +229,7 @@ class Observed:
     ended_at: float | None = field(default=None, compare=False)
     compose_name: str = field(default="", compare=False)
     made_by: str = field(default="", compare=False)
+    start_limit_s: float = field(default=0.0, compare=False)
 
     @property
     def is_active(self) -> bool:

@@ -14,6 +14,7 @@ from forge.app.status import status
 from forge.app.systems import system_of
 from forge.errors import Unhealthy
 from forge.plan.attachment import Attachment
+from forge.plan.readiness.crashes import repeats_after_success
 from forge.plan.values import PAUSED, Phase
 from forge.render.status import problems_of
 
@@ -23,11 +24,12 @@ _STARTING_S = 60.0
 """How long to wait for a container or workload that is still starting."""
 
 
-def require_working(lab: LocatedLab, note: Callable[[str], None]) -> None:
+def require_working(lab: LocatedLab, note: Callable[[str], None], *, allows_periodic: bool = False) -> None:
     """Wait until the containers or workloads of an attached Compose project or kind cluster are ready.
 
     Raises Unhealthy FG0973 after a minute, or at once if one of them is paused or has ended, or if there are
     none. While any fault is active, those that are not ready are accepted, unless they have drifted.
+    With *allows_periodic*, so are containers that exit with 0 and are restarted, as cron jobs are.
     """
     system_of(lab).require_selected()
     deadline = time.monotonic() + _STARTING_S
@@ -40,6 +42,8 @@ def require_working(lab: LocatedLab, note: Callable[[str], None]) -> None:
             raise Unhealthy("FG0973", f"{attachment} has no containers", hint=hint, changed=False)
         # A fault that the user has injected beforehand may make other parts unhealthy.
         broken = [row for row in found.rows if row.drift or not (row.ok or found.faults)]
+        if allows_periodic:
+            broken = [row for row in broken if not (row.live and repeats_after_success(row.live))]
         if not broken:
             return
         paused = [row.key.name for row in broken if row.live and row.live.detail == PAUSED]

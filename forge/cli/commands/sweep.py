@@ -176,7 +176,8 @@ def drill(
         Option(metavar="LINE", help="Run this smoke test instead, one at a time. It must exit with 0."),
     ] = None,
     skip: Annotated[
-        list[str] | None, Option(metavar="NAME", help="Leave these targets out. Repeatable.")
+        list[str] | None,
+        Option(metavar="[CALLER@]NAME", help="Leave out a target, or one of its callers. Repeatable."),
     ] = None,
     restart: Annotated[
         bool,
@@ -192,22 +193,23 @@ def drill(
     ] = _RECOVERY_S,
     request_timeout: Annotated[
         float | None,
-        _time_option("Seconds after which a request has failed. Default: 2, or at least 30 with --command."),
+        _time_option("Seconds after which a request has failed. Default: learned from the first requests."),
     ] = None,
     rate: Rate = None,
     report: ReportFolder = None,
     timeout: Timeout = TIMEOUT_S,
 ) -> None:
-    """Check that everything recovers from a dependency's outage.
+    """Check that each caller recovers from a dependency's outage.
 
     Watches which services call which. Each called service then resets its connections and refuses new
     ones, twice. Nothing is killed, but open transactions are aborted. Exits with 6 if a service does not
-    recover, or if there is no verdict.
+    recover, or if there is no verdict, as when a caller does not reconnect. Use a request that needs
+    every dependency.
 
     \b
     Examples:
-      praxis-forge fault drill --url http://127.0.0.1:8080/
-      praxis-forge fault drill db --restart --command 'make smoke'
+      praxis-forge fault drill --command 'make smoke'
+      praxis-forge fault drill db --url http://127.0.0.1:8080/orders --skip reports@db
     """
     from forge.cli.drill import DrillRun
     from forge.cli.fault_run import RunFlags
@@ -221,9 +223,17 @@ def drill(
             command=command,
             shape=request_shape(method, header or (), data or (), data_binary or (), insecure=insecure),
             only=names or (),
-            skipped=skip or (),
+            skipped=[one for one in skip or () if "@" not in one],
+            skipped_pairs=[one for one in skip or () if "@" in one],
             expected=(),
-            timing=Timing(hold, rest, recovery, _rate(rate, command), is_serial=bool(command)),
+            timing=Timing(
+                hold,
+                rest,
+                recovery,
+                _rate(rate, command),
+                is_serial=bool(command),
+                is_rate_chosen=rate is not None,
+            ),
             request_timeout_s=request_timeout,
             report=report,
             ignores_edits=ignore_edits,

@@ -122,17 +122,30 @@ def with_image_check(engine: Engine, observed: Observed, check: HealthCheck) -> 
     if form not in ("CMD", "CMD-SHELL"):
         return check
 
-    def seconds(name: str, default: float) -> float:
-        return float(declared.get(name) or 0) / 1e9 or default
-
-    patience_s = seconds("StartPeriod", 0.0) + seconds("Interval", 30.0) * (declared.get("Retries") or 3)
     return replace(
         check,
         type=ProbeType.EXEC,
         command=("/bin/sh", "-c", *words) if form == "CMD-SHELL" else tuple(words),
-        timeout_s=max(check.timeout_s, seconds("Timeout", 30.0)),
-        start_period_s=max(check.start_period_s, patience_s),
+        timeout_s=max(check.timeout_s, _seconds(container, "Timeout", 30.0)),
+        start_period_s=max(check.start_period_s, _patience_s(container)),
     )
+
+
+def start_limit_s(container: ContainerInfo) -> float:
+    """Return for how long after its start the engine may call a container `starting`, or 0 if it is not."""
+    health = container.state.health
+    is_starting = container.status == "running" and health is not None and health.status == "starting"
+    return _patience_s(container) if is_starting else 0.0
+
+
+def _patience_s(container: ContainerInfo) -> float:
+    """Return the start period of a container's HEALTHCHECK, plus the time of its retries."""
+    retries: int = container.health_check.get("Retries") or 3
+    return _seconds(container, "StartPeriod", 0.0) + _seconds(container, "Interval", 30.0) * retries
+
+
+def _seconds(container: ContainerInfo, setting: str, default: float) -> float:
+    return float(container.health_check.get(setting) or 0) / 1e9 or default
 
 
 def port_to_publish(engine: Engine, service: ServiceResource) -> int | None:

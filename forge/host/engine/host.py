@@ -241,7 +241,10 @@ class ContainerHost:
         exits = self._engine.exits(container.id) if is_active and container.restarts else []
         last_code = exits[-1].code if exits and container.is_up else None
         observed = observe_service(key, container, network_ids, last_code)
-        return clock.on_our_clock(replace(observed, ended_runs=ended_runs(container, exits)), lead_s)
+        observed = replace(
+            observed, ended_runs=ended_runs(container, exits), start_limit_s=health.start_limit_s(container)
+        )
+        return clock.on_our_clock(observed, lead_s)
 
     def listeners(self, service: Key) -> None:  # noqa: ARG002 - an engine does not know them
         return None

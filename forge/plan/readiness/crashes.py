@@ -37,6 +37,12 @@ class ServiceRun:
         return judge(Program([service_state(self.live)])).is_down
 
 
+def repeats_after_success(live: Observed) -> bool:
+    """Whether a service's last run ended with 0 and its restart policy runs it again, as for a cron job."""
+    is_restarted = live.phase is Phase.STARTING or (live.phase is Phase.RUNNING and live.restarts > 0)
+    return is_restarted and live.exit_code == 0
+
+
 def unexplained_exits(before: Mapping[str, ServiceRun], after: Mapping[str, ServiceRun]) -> list[str]:
     """Return the services that exited with 0 between two moments, and may or may not be jobs."""
     names = []

@@ -6,7 +6,7 @@ from forge.drill.steady import Flow, Sample, quiet_flows, rates, steady_flows
 from forge.plan.faults.calls import Call, CallActivity, CallSnapshot
 from tests.forge.fault_run.graphs import graph
 
-FLOW = Flow("worker", 80)
+FLOW = Flow("worker", "db", 80)
 
 
 def seconds(*sent):
@@ -38,8 +38,8 @@ def test_a_quiet_client(later, is_quiet):
     assert quiet_flows({FLOW: 20}, seconds(*later)) == ([FLOW] if is_quiet else [])
 
 
-def test_replicas_and_servers_are_summed_and_members_and_this_machine_are_not():
-    calls = "worker-1>a worker-2>b etcd-1>etcd-2 machine/host>a"
+def test_replicas_are_summed_and_members_and_this_machine_are_not():
+    calls = "worker-1>db-1 worker-2>db-2 etcd-1>etcd-2 machine/host>db-1"
 
     def sample(at, packets):
         counted = {Call(*text.split(">"), 80): CallActivity(packets=packets) for text in calls.split()}

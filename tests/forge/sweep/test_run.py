@@ -226,7 +226,7 @@ def test_a_service_that_has_ended_before_the_baseline(lab, code, may_be_a_job):
 
 def test_a_running_lab_must_answer_before_it_is_restarted(lab):
     require_an_answer(lab, raising(RequestFailed("status 404"), times=1), 5)
-    require_an_answer(lab, raising(RequestFailed("status 502")), 5)
+    require_an_answer(lab, raising(RequestFailed("status 502", 502)), 5)
     with pytest.raises(Unhealthy, match=r"FG0940.*status 404 \*\*\*"):
         require_an_answer(lab, raising(RequestFailed(f"status 404 {SECRET}")), 5)
 

@@ -1,0 +1,162 @@
+"""Decide the result of one refusal from what was observed. No I/O.
+
+An idle connection pool and a dead subscriber look the same: neither connects again. So a caller that stays
+away gets no verdict, and only one that was seen to come back has recovered.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from forge.drill.outcomes import Finding, PairOutcome, PairResult, TargetResult
+from forge.fault_run.outcome import Outcome
+
+_DECLARE_JOBS = "In forge.yaml, give a job `job: true`, and others `job: false`"
+_ATTACH_AGAIN = (
+    "If that is a job, record it as one and drill again: praxis-forge detach && praxis-forge attach. "
+    "If it should keep running, it has a recovery bug"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Caller:
+    """What one caller of a dependency did around a refusal.
+
+    Attributes:
+        dependency: The target's service, or another one to which the caller's traffic has stopped.
+        had_connection: The refusal has reset a lasting connection of the caller.
+        has_returned: It has connected again. After a restart, this says whether it had done so before.
+        silence: How far its steady traffic has fallen, or an empty string.
+        was_restarted: The search for a culprit has restarted it.
+        why_spared: Why the refusal could not reach it, or an empty string.
+        errors: The last error in its log.
+    """
+
+    name: str
+    dependency: str
+    had_connection: bool = False
+    has_returned: bool = False
+    silence: str = ""
+    was_restarted: bool = False
+    why_spared: str = ""
+    errors: tuple[str, ...] = ()
+
+    @property
+    def is_missed(self) -> bool:
+        """Whether the caller's connection or its steady traffic has yet to come back."""
+        return bool(self.silence) or (self.had_connection and not self.has_returned)
+
+
+@dataclass(frozen=True, slots=True)
+class Round:
+    """What was observed of one refusal.
+
+    Attributes:
+        has_hit: The refusal has reset or refused a connection.
+        lapse: Why the refusal ended early, or an empty string.
+        has_target_crashed: The target itself exited, as a server may when its connections are reset. That
+            ends the refusal early, but only after it has had its effect.
+        damage: Why the system did not recover by itself, or an empty string.
+        possible_jobs: The services that have exited with 0, and may just have finished their work.
+        findings: The result of the search for the cause of the damage.
+        is_cured: That search's restarts have made the system work again.
+        has_waited: The callers have had the whole recovery time.
+        unobserved: Why the calls to the target could not be seen in the end, or an empty string.
+        failed_for_s: For how long requests kept failing after the restore.
+    """
+
+    callers: Sequence[Caller] = ()
+    has_hit: bool = True
+    lapse: str = ""
+    has_target_crashed: bool = False
+    damage: str = ""
+    possible_jobs: Sequence[str] = ()
+    findings: Sequence[Finding] = ()
+    is_cured: bool = False
+    has_waited: bool = True
+    unobserved: str = ""
+    failed_for_s: float = 0.0
+
+
+def why_no_verdict(seen: Round) -> str:
+    """Return why a refusal says nothing about recovery, or an empty string."""
+    if seen.lapse and not seen.has_target_crashed:
+        return seen.lapse
+    jobs = ", ".join(seen.possible_jobs)
+    if jobs and seen.damage:
+        return f"{jobs} exited with 0, and was not restarted. {_ATTACH_AGAIN}"
+    if jobs:
+        return f"{jobs} exited with 0. {_DECLARE_JOBS}"
+    if seen.unobserved and not seen.damage and any(caller.is_missed for caller in seen.callers):
+        return f"its callers could not be seen: {seen.unobserved}"
+    return ""
+
+
+def judge(so_far: TargetResult, seen: Round) -> TargetResult:
+    """Return a target's result after one more refusal."""
+    has_hit = so_far.has_hit or seen.has_hit or seen.has_target_crashed
+    result = replace(so_far, has_hit=has_hit, pairs=_pairs(so_far, seen, has_hit=has_hit))
+    if why := why_no_verdict(seen):
+        return replace(result, outcome=Outcome.NOT_JUDGED).with_notes(why)
+    if seen.damage:
+        return replace(result, outcome=Outcome.BROKEN, findings=tuple(seen.findings))
+    if result.doubts:
+        return replace(result, outcome=Outcome.NOT_JUDGED)
+    if not any(pair.outcome is PairOutcome.RECOVERED for pair in result.pairs):
+        return replace(result, outcome=Outcome.SKIPPED)
+    slowest_s = max(so_far.recovered_after_s, seen.failed_for_s)
+    return replace(result, outcome=Outcome.RECOVERED, recovered_after_s=slowest_s)
+
+
+def needs_another_refusal(seen: Round) -> bool:
+    """Whether a further refusal can show anything. Some clients recover once, and then never again."""
+    if why_no_verdict(seen) or seen.damage:
+        return False
+    return any(caller.has_returned and not caller.silence for caller in seen.callers)
+
+
+def _pairs(so_far: TargetResult, seen: Round, *, has_hit: bool) -> tuple[PairResult, ...]:
+    dependency = so_far.target.part.service
+    # A caller that stayed away has no connection left to lose, so a later refusal cannot clear it.
+    pairs = {pair.key: pair for pair in so_far.doubts}
+    for caller in sorted(seen.callers, key=lambda one: one.dependency != dependency):
+        outcome, detail = _outcome(caller, seen, has_hit=has_hit)
+        if caller.dependency != dependency:
+            own = pairs.get((caller.name, dependency))
+            is_explained = own is not None and (own.is_in_doubt or own.outcome is PairOutcome.BROKEN)
+            if is_explained or outcome is not PairOutcome.WENT_QUIET:
+                continue
+        pair = PairResult(
+            caller.name,
+            caller.dependency,
+            outcome,
+            detail,
+            caller.errors,
+            is_quiet=bool(caller.silence),
+            was_restarted=caller.was_restarted,
+        )
+        if pair.key not in pairs or outcome is PairOutcome.BROKEN:
+            pairs[pair.key] = pair
+    return tuple(pairs[key] for key in sorted(pairs))
+
+
+def _outcome(caller: Caller, seen: Round, *, has_hit: bool) -> tuple[PairOutcome, str]:
+    """Return the outcome of one pair, with its reason."""
+    is_away = not caller.has_returned
+    rules = (
+        (caller.why_spared, PairOutcome.NOT_TESTED, caller.why_spared),
+        (why_no_verdict(seen), PairOutcome.NOT_JUDGED, ""),
+        (any(one.service == caller.name for one in seen.findings), PairOutcome.BROKEN, ""),
+        (caller.was_restarted and is_away, PairOutcome.DID_NOT_RECONNECT, ""),
+        (caller.was_restarted, PairOutcome.NOT_JUDGED, "it was restarted"),
+        (caller.had_connection and is_away and seen.has_waited, PairOutcome.DID_NOT_RECONNECT, ""),
+        (seen.damage and not seen.is_cured, PairOutcome.NOT_JUDGED, "the system stayed broken"),
+        (caller.silence, PairOutcome.WENT_QUIET, caller.silence),
+        (is_away, PairOutcome.NOT_TESTED, "it did not call again"),
+        (not has_hit, PairOutcome.NOT_TESTED, "nobody called during the refusal"),
+    )
+    for applies, outcome, reason in rules:
+        if applies:
+            return outcome, reason
+    return PairOutcome.RECOVERED, ""
