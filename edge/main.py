@@ -57,10 +57,11 @@ from edge.telemetry.log_writer import LogWriter
 from edge.telemetry.metrics import EdgeMetrics
 from edge.telemetry.request_ids import RequestIdGenerator
 from edge.tls import ListenerTls
-from edge.version import BUILD, EXTENSION, HOW_TO_COMPILE, version, why_interpreted
+from edge.version import BUILD, EXTENSION, HOW_TO_COMPILE, why_interpreted
 from edge.wire.engine import Engine
 from grid.telemetry import logs
 from grid.telemetry.log_writer import raw_stdout
+from grid.telemetry.version import version
 
 if TYPE_CHECKING:
     from edge.workers.worker import WorkerStart

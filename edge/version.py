@@ -1,8 +1,7 @@
-"""The gateway's version, and whether its request path is compiled."""
+"""Whether the gateway's request path is compiled."""
 
 from __future__ import annotations
 
-from importlib import metadata
 from pathlib import Path
 from types import FunctionType
 from typing import Final
@@ -28,11 +27,3 @@ def why_interpreted() -> str | None:
         return Path(__file__).with_name("interpreted.txt").read_text("utf-8").strip()
     except OSError:
         return None
-
-
-def version() -> str:
-    """Return the installed package version, or `unknown` when running from bare sources."""
-    try:
-        return metadata.version("praxis-grid")
-    except metadata.PackageNotFoundError:
-        return "unknown"

@@ -9,38 +9,25 @@ from __future__ import annotations
 
 import ssl
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from typing import Protocol
 
 import msgspec
 
-from edge.admin.readiness import Readiness
+from edge.admin.readiness import Readiness, ServerView
 from edge.admin.status import as_asked, full_status
 from edge.config.redact import redact
 from edge.config.values import split_address
 from edge.money.usage_ledger import UsageLedger
 from edge.server.runtime_config import RuntimeConfig
 from edge.telemetry.metrics import EdgeMetrics
-from edge.version import BUILD, version
+from edge.version import BUILD
 from grid.contract.status import write_status
 from grid.telemetry import admin
 from grid.telemetry.admin import AdminResponse, AdminRoute
-
-
-class ServerView(Protocol):
-    """The server state that the admin endpoints use."""
-
-    draining: bool
-    config: RuntimeConfig | None
-
-    def connections(self) -> Mapping[str, int]:
-        """Return the number of open connections per listener."""
-
-    @property
-    def overload_reason(self) -> str | None:
-        """The name of the resource limit because of which new requests are refused; None if there is none."""
+from grid.telemetry.version import version
 
 
 class ReloaderView(Protocol):

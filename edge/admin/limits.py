@@ -43,7 +43,7 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
     caps: set[tuple[str, str]] = set()
     matched: set[tuple[str, str]] = set()
     for chain in config.chains.values():
-        quotas = [step.filter for step in chain.steps if isinstance(step.filter, Quota)]
+        quotas = chain.filters(Quota)
         has_tenants = any("tenant" in step.filter.traits.writes for step in chain.steps)
         unpriced = []
         unstopped = []
@@ -76,9 +76,9 @@ def limit_report(config: RuntimeConfig) -> LimitReport:
 
 
 def _snapshots(chain: Chain) -> Iterator[Snapshot]:
-    for step in chain.steps:
-        if isinstance(step.filter, GridRoute) and step.filter.view.snapshot is not None:
-            yield step.filter.view.snapshot
+    for route in chain.filters(GridRoute):
+        if route.view.snapshot is not None:
+            yield route.view.snapshot
 
 
 def _candidates(chain: Chain) -> Iterator[Candidate]:
@@ -93,11 +93,10 @@ def _candidates(chain: Chain) -> Iterator[Candidate]:
 
 
 def _tariffs_of(chain: Chain, candidate: Candidate) -> Iterator[Tariff]:
-    for step in chain.steps:
-        if isinstance(step.filter, Usage):
-            tariff = step.filter.tariff_of(candidate, candidate.name)
-            if tariff is not None:
-                yield tariff
+    for usage in chain.filters(Usage):
+        tariff = usage.tariff_of(candidate, candidate.name)
+        if tariff is not None:
+            yield tariff
 
 
 def _passes_budgets(chain: Chain, quotas: list[Quota], candidate: Candidate) -> bool:
@@ -106,8 +105,7 @@ def _passes_budgets(chain: Chain, quotas: list[Quota], candidate: Candidate) -> 
     Call this for a candidate that has no prices in the `usage` filter. The `quota` filter's prices add to a
     tenant's spend, but a budget is enforced only for upstreams that `usage` prices.
     """
-    usages = [step.filter for step in chain.steps if isinstance(step.filter, Usage)]
-    if not any(read_budgets(usage.options).are_set for usage in usages):
+    if not any(read_budgets(usage.options).are_set for usage in chain.filters(Usage)):
         return False
     return is_free_by_quotas([quota.prices for quota in quotas], candidate) is False
 
@@ -120,9 +118,9 @@ def _is_unpriced_api(chain: Chain, candidate: Candidate) -> bool:
     """
     if not candidate.external:
         return False
-    for step in chain.steps:
-        if isinstance(step.filter, Usage) and read_budgets(step.filter.options).are_set:
-            return set(step.filter.options.free_clusters).isdisjoint(candidate.cluster_names)
+    for usage in chain.filters(Usage):
+        if read_budgets(usage.options).are_set:
+            return set(usage.options.free_clusters).isdisjoint(candidate.cluster_names)
     return False
 
 
@@ -135,12 +133,11 @@ def _caps_to_check(chain: Chain) -> Iterator[tuple[str, str]]:
     snapshots = list(_snapshots(chain))
     if not any(each.routes for each in snapshots) or any(step.name == "router" for step in chain.steps):
         return
-    for step in chain.steps:
-        if isinstance(step.filter, Usage):
-            for (cluster, model), tariff in step.filter.tariffs.items():
-                is_down = any(model in each.overlay.unavailable_models for each in snapshots)
-                if tariff.has_cap and not is_down:
-                    yield cluster, model
+    for usage in chain.filters(Usage):
+        for (cluster, model), tariff in usage.tariffs.items():
+            is_down = any(model in each.overlay.unavailable_models for each in snapshots)
+            if tariff.has_cap and not is_down:
+                yield cluster, model
 
 
 def _describe(cluster: str, model: str) -> str:

@@ -34,7 +34,7 @@ _BY_AGE = {
 
 
 class ServerView(Protocol):
-    """The server state that readiness depends on."""
+    """The server state that readiness and the admin endpoints use."""
 
     draining: bool
     config: RuntimeConfig | None
@@ -44,6 +44,10 @@ class ServerView(Protocol):
 
     def lacks_shared_state(self) -> bool:
         """Return whether a new gateway is still waiting for the keys or the spend from its store."""
+
+    @property
+    def overload_reason(self) -> str | None:
+        """The name of the resource limit because of which new requests are refused; None if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,8 +76,8 @@ def route_health(route: GridRoute, now: float) -> RouteHealth:
 
 def routes(chains: Mapping[str, Chain]) -> tuple[GridRoute, ...]:
     """Return the distinct grid_route filters of *chains*, in order."""
-    found = (step.filter for chain in chains.values() for step in chain.steps)
-    return tuple({id(route): route for route in found if isinstance(route, GridRoute)}.values())
+    found = (route for chain in chains.values() for route in chain.filters(GridRoute))
+    return tuple({id(route): route for route in found}.values())
 
 
 def overlay_files(chains: Mapping[str, Chain]) -> dict[OverlayFile, int]:

@@ -17,12 +17,12 @@ from edge.wire.pool import Cluster, Endpoint
 class HealthCheckSettings:
     """Health check parameters.
 
-    type: the protocol of the active probes; None disables them.
+    type: the protocol of the active probes.
     interval_s: the seconds from the end of one probe to the start of the next.
     active, passive: thresholds for probes and for real requests.
     """
 
-    type: Literal["http", "tcp"] | None = "http"
+    type: Literal["http", "tcp"] = "http"
     path: str = "/"
     expected_status: int = 200
     interval_s: float = 5.0
@@ -50,8 +50,6 @@ class HealthCheck:
 
     async def run(self) -> None:
         """Probe every endpoint until cancelled."""
-        if self._settings.type is None:
-            return
         async with asyncio.TaskGroup() as group:
             for endpoint in self._cluster.endpoints:
                 group.create_task(self._watch(endpoint))

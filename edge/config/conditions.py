@@ -31,10 +31,7 @@ class RequestMatch(StrictModel):
     methods: Annotated[list[str], Field(min_length=1)] | None = None
     headers: Annotated[HeaderMatches, Field(min_length=1)] | None = None
 
-    @field_validator("path", "path_prefix")
-    @classmethod
-    def _check_path(cls, path: str | None) -> str | None:
-        return check_match_path(path)
+    _check_path = field_validator("path", "path_prefix")(check_match_path)
 
     @rule
     def _check_not_empty(self) -> None:

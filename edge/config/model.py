@@ -114,10 +114,7 @@ class Listener(StrictModel):
         if self.keepalive_before_headers and self.stream_keepalive_ms is None:
             raise ValueError("keepalive_before_headers needs stream_keepalive_ms")
 
-    @field_validator("address")
-    @classmethod
-    def _require_ip(cls, address: str) -> str:
-        return require_ip(address)
+    _require_ip = field_validator("address")(require_ip)
 
 
 class FilterEntry(StrictModel):
@@ -163,10 +160,7 @@ class StatusEndpoint(StrictModel):
     address: Address
     tls: ListenerTls
 
-    @field_validator("address")
-    @classmethod
-    def _require_ip(cls, address: str) -> str:
-        return require_ip(address)
+    _require_ip = field_validator("address")(require_ip)
 
 
 class Admin(StrictModel):

@@ -232,10 +232,7 @@ class ShortForm(StrictModel):
     def has_budgets(self) -> bool:
         return bool(self.usd_per_day or self.usd_per_month)
 
-    @field_validator("listen")
-    @classmethod
-    def _require_ip(cls, address: str) -> str:
-        return require_ip(address)
+    _require_ip = field_validator("listen")(require_ip)
 
     _require_values = field_validator("keys_file", "jwt", "tls", mode="before")(_require_value)
 

@@ -23,6 +23,7 @@ _DISPOSITION = re.compile(
 )
 _TEXT = re.compile(rb"text/plain" + _CHARSET, re.IGNORECASE)
 _MALFORMED = "The multipart form is malformed or ambiguous"
+_Part = tuple[re.Match[bytes], dict[bytes, bytes], slice]
 
 
 def is_multipart(content_type: bytes) -> bool:
@@ -36,10 +37,7 @@ def find_field(content_type: bytes, body: bytes | bytearray, name: str) -> slice
     text.
     """
     found = None
-    for headers, value in _parts(content_type, body):
-        disposition = _DISPOSITION.fullmatch(headers.get(b"content-disposition", b""))
-        if disposition is None:
-            raise ValueError(_MALFORMED)
+    for disposition, headers, value in _parts(content_type, body):
         given = disposition[2].decode()
         if _fold(given) != _fold(name):
             continue
@@ -54,10 +52,7 @@ def find_field(content_type: bytes, body: bytes | bytearray, name: str) -> slice
 
 def form_fields(content_type: bytes, body: bytes | bytearray) -> Iterator[tuple[str, slice]]:
     """Yield the name of each field or file, with the position of its value. Raises ValueError."""
-    for headers, value in _parts(content_type, body):
-        disposition = _DISPOSITION.fullmatch(headers.get(b"content-disposition", b""))
-        if disposition is None:
-            raise ValueError(_MALFORMED)
+    for disposition, _, value in _parts(content_type, body):
         yield disposition[2].decode(), value
 
 
@@ -65,8 +60,8 @@ def _fold(name: str) -> str:
     return re.sub(r"[\W_]", "", name.lstrip("[").partition("[")[0].lower())
 
 
-def _parts(content_type: bytes, body: bytes | bytearray) -> Iterator[tuple[dict[bytes, bytes], slice]]:
-    """Yield the headers of each part of a multipart form, with the slice of *body* that holds its content.
+def _parts(content_type: bytes, body: bytes | bytearray) -> Iterator[_Part]:
+    """Yield each part of a multipart form: its Content-Disposition, its headers and its slice of *body*.
 
     Raises ValueError if the form is malformed, which includes a boundary string inside a part's content.
     """
@@ -89,8 +84,9 @@ def _parts(content_type: bytes, body: bytes | bytearray) -> Iterator[tuple[dict[
             break
         lines = bytes(body[start + 2 : head_end]).split(b"\r\n")
         headers = {header[1].lower(): header[2] for header in map(_HEADER.fullmatch, lines) if header}
-        if len(headers) != len(lines):
+        disposition = _DISPOSITION.fullmatch(headers.get(b"content-disposition", b""))
+        if len(headers) != len(lines) or disposition is None:
             break
-        yield headers, slice(head_end + 4, end)
+        yield disposition, headers, slice(head_end + 4, end)
         start = end + 2 + len(delimiter)
     raise ValueError(_MALFORMED)

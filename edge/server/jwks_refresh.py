@@ -24,8 +24,7 @@ _TIMEOUT_S = 10.0
 
 
 def jwt_filters(config: RuntimeConfig | None) -> list[JwtAuth]:
-    chains = config.chains.values() if config is not None else ()
-    return [step.filter for chain in chains for step in chain.steps if isinstance(step.filter, JwtAuth)]
+    return [] if config is None else config.filters(JwtAuth)
 
 
 async def refresh_signing_keys(active: Callable[[], RuntimeConfig | None]) -> None:

@@ -28,12 +28,7 @@ _FILE_PATH: TypeAdapter[str] = TypeAdapter(FilePath)
 
 def api_key_filters(config: RuntimeConfig) -> dict[str, ApiKeyAuth]:
     """Return the `api_key_auth` filters by ID."""
-    return {
-        step.filter.filter_id: step.filter
-        for chain in config.chains.values()
-        for step in chain.steps
-        if isinstance(step.filter, ApiKeyAuth)
-    }
+    return {auth.filter_id: auth for auth in config.filters(ApiKeyAuth)}
 
 
 def removed_keys(config: RuntimeConfig) -> list[tuple[ApiKeyAuth, set[bytes]]]:

@@ -28,16 +28,12 @@ async def export_spans(active: Callable[[], RuntimeConfig | None], done: asyncio
     while not is_last:
         with suppress(TimeoutError):
             await asyncio.wait_for(done.wait(), _INTERVAL_S)
-        is_last, filters = done.is_set(), _tracing_filters(active())
+        is_last, config = done.is_set(), active()
+        filters = [] if config is None else config.filters(Tracing)
         for tracing in filters:
             await _export(tracing, senders)
         for unused in senders.keys() - {tracing.collector for tracing in filters if not is_last}:
             senders.pop(unused).close()
-
-
-def _tracing_filters(config: RuntimeConfig | None) -> list[Tracing]:
-    chains = config.chains.values() if config is not None else ()
-    return [step.filter for chain in chains for step in chain.steps if isinstance(step.filter, Tracing)]
 
 
 async def _export(tracing: Tracing, senders: dict[Collector, SpanSender]) -> None:

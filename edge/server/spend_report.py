@@ -30,7 +30,7 @@ class SpendReporter:
         self._journals = journals
         self._uncounted: set[Payee] = set()
         metrics.spending = self._read_spending
-        metrics.estimated_spending = self._read_estimates
+        metrics.estimated_spending = lambda: self._read_spending(only_estimates=True)
         metrics.spending_caps = self._read_caps
         metrics.account_spending = self._read_accounts
         metrics.account_caps = self._read_account_caps
@@ -64,16 +64,11 @@ class SpendReporter:
                 self._uncounted.add(payee)
                 log.warning("earlier spending counts towards no cap", extra={"model": payee.model})
 
-    def _read_spending(self) -> Samples:
+    def _read_spending(self, *, only_estimates: bool = False) -> Samples:
         values: Samples = {}
         for journal, tariff in self._tariffs():
-            values |= _spend_samples(_labels(tariff), journal.statement.spend, tariff.payee)
-        return values
-
-    def _read_estimates(self) -> Samples:
-        values: Samples = {}
-        for journal, tariff in self._tariffs():
-            values |= _spend_samples(_labels(tariff), journal.statement.estimated, tariff.payee)
+            by_scope = journal.statement.estimated if only_estimates else journal.statement.spend
+            values |= _spend_samples(_labels(tariff), by_scope, tariff.payee)
         return values
 
     def _read_caps(self) -> Samples:

@@ -8,7 +8,7 @@ import logging
 import os
 import random
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -73,7 +73,7 @@ class UsageSaver:
         self._log_news(config)
         self._store = config.store
         self._needing_store = set()
-        for usage in _usage_filters(config):
+        for usage in config.filters(Usage):
             if usage.options.on_store_failure == "reject":
                 self._needing_store.add(usage.journal)
             self._metrics.account.admit(usage.options.accounts)
@@ -233,7 +233,7 @@ class UsageSaver:
 
 def restore_usage(config: RuntimeConfig, ledger: UsageLedger) -> None:
     """Load the totals in the usage files into *ledger*, which `/usage` serves. Blocks."""
-    files = {usage.journal.file for usage in _usage_filters(config) if usage.journal.file is not None}
+    files = {usage.journal.file for usage in config.filters(Usage) if usage.journal.file is not None}
     for file in files:
         try:
             totals = read_totals(file)
@@ -250,7 +250,7 @@ def published_prices(config: RuntimeConfig, wall: float) -> list[str]:
     Each line gives the prices per million tokens at the Unix time *wall*.
     """
     lines = []
-    for usage in _usage_filters(config):
+    for usage in config.filters(Usage):
         for tariff in usage.tariffs.values():
             listing = tariff.prices.listing
             if listing is not None:
@@ -260,10 +260,3 @@ def published_prices(config: RuntimeConfig, wall: float) -> list[str]:
                     f"{upstream}, from {source}, in USD per million tokens: {tariff.prices.describe(wall)}"
                 )
     return list(dict.fromkeys(lines))
-
-
-def _usage_filters(config: RuntimeConfig) -> Iterator[Usage]:
-    for chain in config.chains.values():
-        for step in chain.steps:
-            if isinstance(step.filter, Usage):
-                yield step.filter

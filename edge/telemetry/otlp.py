@@ -15,7 +15,7 @@ from opentelemetry.sdk.trace.id_generator import IdGenerator
 from opentelemetry.sdk.trace.sampling import ALWAYS_ON
 
 from edge.telemetry.spans import Collector, SpanRecord
-from edge.version import version
+from grid.telemetry.version import version
 
 _NS = 1_000_000_000
 

@@ -268,12 +268,8 @@ class DownstreamConnection(asyncio.Protocol, ClientConnection):
             self._arm(max(0.0, left_s - keepalive_s + self.listener.limits.keepalive_s))
 
     def tls_session(self) -> ssl.SSLObject | None:
-        transport = self._transport
-        return (
-            None
-            if transport is None
-            else cast("ssl.SSLObject | None", transport.get_extra_info("ssl_object"))
-        )
+        session = None if self._transport is None else self._transport.get_extra_info("ssl_object")
+        return cast("ssl.SSLObject | None", session)
 
     def retire(self) -> None:
         """Close the connection once any request in progress has got its whole response."""

@@ -151,7 +151,7 @@ class Forwarder(UpstreamRequest):
         if upstream is None:
             return
         reader = upstream.reader
-        if not self._replying and (self._ends_as_frozen(reader) or self._holds_reply(reader)):
+        if not self._replying and self._holds_reply(reader):
             return
         if self._max_response_bytes and self._exceeds_size_limit(reader):
             self._fail(Cause.TOO_LARGE)
@@ -243,25 +243,20 @@ class Forwarder(UpstreamRequest):
         observe_body(handler.observer, reader)
         return True
 
-    def _ends_as_frozen(self, reader: ResponseParser) -> bool:
-        """End the request and return True if a provider gateway reports that its backend is frozen."""
-        reply, handler = reader.reply, self._writer.handler
-        if reply is None or reply.status != 503 or not handler.says_frozen(reply):
-            return False
-        self._fail(Cause.FROZEN)
-        return True
-
     def _holds_reply(self, reader: ResponseParser) -> bool:
         """Return True if the upstream's response must not be forwarded to the client now.
 
         Either more of the body is needed to judge the response, or this method has already disposed of it. It
         discards a refusal and lets the handler choose another upstream. Or it sends the response as an SSE
-        error event, because the client already has a 200 stream head.
+        error event, because the client already has a 200 stream head. Or a provider gateway has ended it.
         """
         reply, writer = reader.reply, self._writer
         if reply is None:
             return False
         handler = writer.handler
+        if reply.status == 503 and handler.says_frozen(reply):
+            self._fail(Cause.FROZEN)
+            return True
         # The client may already have a 200 stream head, sent to keep its connection alive. A response that is
         # not a stream can then only reach it as an error event, which needs the body.
         is_too_late = writer.has_early_head and not _is_good_stream(reply) and not handler.says_unsent(reply)

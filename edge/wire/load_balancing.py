@@ -176,13 +176,10 @@ class WeightedLeastConnections:
         return self._turns([e for e, load in zip(open_endpoints, loads, strict=True) if load == least])
 
 
-class WeightedTwoChoices:
+class WeightedTwoChoices(TwoChoices):
     """Draw two endpoints by weight, and pick the one that is less busy per unit of weight."""
 
-    __slots__ = ("_draw",)
-
-    def __init__(self, draw: Callable[[], float]) -> None:
-        self._draw = draw
+    __slots__ = ()
 
     def __call__(self, open_endpoints: Sequence[E], _key: bytes = b"", /) -> E:
         one = _pick_by_weight(open_endpoints, self._draw())
@@ -226,16 +223,13 @@ class Rendezvous:
         return chosen
 
 
-class WeightedRendezvous:
+class WeightedRendezvous(Rendezvous):
     """Weighted rendezvous hashing (Schindelhauer and Schomaker 2005).
 
     It matches `Rendezvous` for equal weights, so changing one weight moves as few keys as possible.
     """
 
-    __slots__ = ("_factors",)
-
-    def __init__(self, endpoints: Iterable[WeightedEndpoint]) -> None:
-        self._factors = {id(endpoint): _factor(endpoint) for endpoint in endpoints}
+    __slots__ = ()
 
     def __call__(self, open_endpoints: Sequence[E], key: bytes = b"", /) -> E:
         factors, hashed = self._factors, _hash(key)

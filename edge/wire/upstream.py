@@ -211,12 +211,8 @@ class UpstreamConnection(asyncio.Protocol, Timer):
             self.active_request = None
 
     def tls_session(self) -> ssl.SSLObject | None:
-        transport = self.transport
-        return (
-            None
-            if transport is None
-            else cast("ssl.SSLObject | None", transport.get_extra_info("ssl_object"))
-        )
+        session = None if self.transport is None else self.transport.get_extra_info("ssl_object")
+        return cast("ssl.SSLObject | None", session)
 
     def retire(self) -> None:
         """Close the connection once any request in progress has got its whole response."""

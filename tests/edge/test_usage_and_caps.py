@@ -17,12 +17,13 @@ from edge.money.liveness_lock import LivenessLock
 from edge.money.prices.price_list import PriceList
 from edge.money.prices.tariffs import Payee, Tariff
 from edge.money.storage.charges import Charge, Entries
-from edge.money.storage.usage_file import Amounts, UsageKey, add_usage, read_totals
+from edge.money.storage.usage_file import Amounts, UsageKey, read_totals
 from edge.money.transaction import Batch, commit
 from tests.edge.kit.in_process_gateway import built, write
 from tests.edge.kit.model_servers import ModelServer
 from tests.edge.kit.short_form_gateway import Office, in_virtual_time, prompts
 from tests.edge.kit.two_hops import response
+from tests.edge.kit.usage_files import add_usage
 from tests.kit.backends import backend
 
 pytestmark = pytest.mark.slow

@@ -5,7 +5,8 @@ import json
 import pytest
 
 from edge.main import main
-from edge.money.storage.usage_file import Amounts, UsageKey, add_usage
+from edge.money.storage.usage_file import Amounts, UsageKey
+from tests.edge.kit.usage_files import add_usage
 
 
 @pytest.fixture

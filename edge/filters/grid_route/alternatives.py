@@ -58,8 +58,7 @@ def has_alternative(exchange: Exchange, routing: RoutingState, snapshot: Snapsho
 def _is_capped(exchange: Exchange, candidate: Candidate) -> bool:
     chain = exchange.configuration.in_force()
     for step in chain.steps if isinstance(chain, Chain) else ():
-        if step.name == "usage":
-            is_closed_at = getattr(step.filter, "is_closed_at", None)  # filters do not import each other
-            if is_closed_at is not None and is_closed_at(candidate, exchange.tenant or ""):
-                return True
+        is_closed_at = getattr(step.filter, "is_closed_at", None)  # filters do not import each other
+        if is_closed_at is not None and is_closed_at(candidate, exchange.tenant or ""):
+            return True
     return False

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Final
 
 from edge.routing.mcp_message import KNOWN_VERSIONS
 from edge.routing.mcp_response import MAX_BYTES, Json, ResponseReader, listed_tools
-from edge.version import version
 from edge.wire.messages import Request
 from edge.wire.pool import Cluster, Endpoint
+from grid.telemetry.version import version
 
 if TYPE_CHECKING:
     import aiohttp

@@ -444,8 +444,8 @@ class OutlierDetector:
         prober = memory.probers.get(key)
         if prober is None:
             memory.probers = {other: each for other, each in memory.probers.items() if not each.is_idle}
-            prober = Prober(target, self.registry, memory.streams.values(), self._outbound, self._now)
-            prober.on_silence = memory.write_off
+            streams = memory.streams.values()
+            prober = Prober(target, self.registry, streams, self._outbound, self._now, memory.write_off)
             memory.probers[key] = prober
         prober.target = target
         prober.evidence = evidence

@@ -56,12 +56,13 @@ class Prober:
         streams: Collection[str],
         outbound: Outbound,
         now: Callable[[], float],
+        on_silence: Callable[[str], None],
     ) -> None:
         self.target = target
         self.load: Load | None = None
         self.evidence: AttemptReport | None = None
         self.was_denied = False
-        self.on_silence: Callable[[str], None] | None = None
+        self._on_silence = on_silence
         self._key = target.stable_id
         self._registry = registry
         self._streams = streams
@@ -264,8 +265,7 @@ class Prober:
             self._conclude(None)
             return
         self._conclude(self._failure(Result.SILENCE, "no answer"))
-        if self.on_silence is not None:
-            self.on_silence(self._key)
+        self._on_silence(self._key)
 
     def _may_be_working(self, server: ServerHealth) -> bool:
         if server.state is State.FAILING:

@@ -29,10 +29,7 @@ class RouteOptions(StrictModel):
     headers: HeaderMatches = Field(default_factory=dict)
     cluster: str
 
-    @field_validator("path", "path_prefix")
-    @classmethod
-    def _check_path(cls, path: str | None) -> str | None:
-        return check_match_path(path)
+    _check_path = field_validator("path", "path_prefix")(check_match_path)
 
     @model_validator(mode="after")
     def _check_exactly_one(self) -> RouteOptions:

@@ -26,7 +26,6 @@ __all__ = [
     "UsageFileError",
     "UsageKey",
     "add_rows",
-    "add_usage",
     "is_writable",
     "read_spent",
     "read_totals",
@@ -139,12 +138,6 @@ class Amounts:
 
 Spent = dict[tuple[str, str], float]
 """USD by day and model."""
-
-
-def add_usage(file: Path, rows: Mapping[UsageKey, Amounts]) -> None:
-    """Add *rows* to the file's totals in one transaction."""
-    with writing(file) as database:
-        add_rows(database, rows)
 
 
 def add_rows(database: sqlite3.Connection, rows: Mapping[UsageKey, Amounts]) -> None:

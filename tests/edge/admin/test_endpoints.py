@@ -8,7 +8,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from edge.version import BUILD, version
+from edge.version import BUILD
+from grid.telemetry.version import version
 from tests.edge.kit.in_process_gateway import Edge, edge, write
 from tests.kit import backends
 

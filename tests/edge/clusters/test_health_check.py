@@ -106,17 +106,9 @@ async def test_a_tls_endpoint_is_probed_with_tls(tmp_path: Path) -> None:
 def test_request_outcomes_count_when_passive_thresholds_are_set() -> None:
     endpoint = Endpoint("127.0.0.1", 1)
     cluster = Cluster("a", [endpoint])
-    HealthCheck(cluster, HealthCheckSettings(type=None, passive=HealthThresholds(2, 1)))
+    HealthCheck(cluster, HealthCheckSettings(passive=HealthThresholds(2, 1)))
     seen = []
     for ok in (False, False, True):
         cluster.tell(endpoint, ok=ok)
         seen.append(endpoint.healthy)
     assert seen == [True, False, True]
-
-
-async def test_without_a_type_nothing_is_probed() -> None:
-    async with backend(OK) as up:
-        await HealthCheck(
-            Cluster("a", [Endpoint("127.0.0.1", up.port)]), HealthCheckSettings(type=None)
-        ).run()
-        assert up.opened == 0

@@ -10,8 +10,8 @@ import yaml
 
 from edge.config.problems import ConfigRejected
 from edge.filters.registry import FILTERS
+from edge.filters.usage.filter import Usage
 from edge.server.config_dump import dump
-from edge.server.usage_saver import _usage_filters
 from tests.edge.kit.exchanges import exchange
 from tests.edge.kit.filter_bench import run_reply
 from tests.edge.kit.in_process_gateway import built, write
@@ -190,7 +190,7 @@ def test_a_response_condition_may_be_empty_or_have_one_value(tmp_path, match):
 def test_usage_is_saved_even_if_its_filter_has_response_conditions(tmp_path):
     usage = f"usage, file: {tmp_path}/usage.db, response_conditions: [{{when: {{status: [200]}}}}]"
     config = built(write(tmp_path, chain(AUTH, MODEL, ROUTER, usage, "load_balancer")))
-    assert len(list(_usage_filters(config))) == 1
+    assert len(config.filters(Usage)) == 1
 
 
 def test_problems_of_all_filters_are_reported_with_positions(tmp_path: Path) -> None:

@@ -17,8 +17,9 @@ from edge.main import main
 from edge.money.periods import day_of
 from edge.money.runs import start_run
 from edge.money.shares import Item
-from edge.money.storage.usage_file import Amounts, UsageKey, add_usage, writing
+from edge.money.storage.usage_file import Amounts, UsageKey, writing
 from tests.edge.kit.redis_servers import PATIENT, USES_100, front, quota_config, redis_server
+from tests.edge.kit.usage_files import add_usage
 from tests.kit.backends import backend
 from tests.kit.eventually import soon
 from tests.kit.guides import blocks
