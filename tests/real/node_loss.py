@@ -2,15 +2,18 @@
 
 import json
 import os
+import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 
+from tests.forge.kit.desktop import DESKTOP_ADDRESS, desktop_address
 from tests.kit.eventually import eventually
 from tests.real.plain_kind.cluster import pod_spec, service, workload
 
 NAMESPACE = "spread"
+KUBELET_PORT = 10250
 NODE_PORT = 30090
 PROGRAM = """
 import http.server, socket
@@ -114,6 +117,8 @@ def check_fault(spread, fault):
     assert "45 s" in said
     assert "five more minutes" in said
     assert spread.answers() == {survivor, None}
+    if fault == "partition":
+        check_that_only_this_machine_reaches_the_node(spread)
     eventually(spread.answers, lambda pods: pods == {survivor}, 150)
 
     status = forge("status", check=None).stdout
@@ -126,6 +131,15 @@ def check_fault(spread, fault):
     spread.assert_whole()
     assert (spread.rules(), spread.inspect("{{.HostConfig.RestartPolicy}}")) == before
     return said
+
+
+def check_that_only_this_machine_reaches_the_node(spread):
+    address = spread.address_of(spread.node)
+    with desktop_address(address):
+        for source in ("", DESKTOP_ADDRESS):
+            socket.create_connection((address, KUBELET_PORT), 30, (source, 0)).close()
+    call = f"use IO::Socket::INET; print IO::Socket::INET->new(PeerAddr => '{address}:{KUBELET_PORT}', Timeout => 1)"
+    assert spread.docker("exec", spread.control_plane, "perl", "-e", call) == ""
 
 
 def is_row(line, spread):

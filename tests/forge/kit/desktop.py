@@ -1,12 +1,16 @@
-"""Simulate macOS with Docker Desktop: no route to container addresses, and no Linux-only calls."""
+"""Simulate macOS with Docker Desktop: no route to containers, callers from afar, and no Linux-only calls."""
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+
+DESKTOP_ADDRESS = "192.168.65.1"
+"""The address under which a container usually sees a Mac."""
 
 _SITECUSTOMIZE = """
 import ctypes, os, signal, sys
@@ -35,14 +39,46 @@ def block_host_to_bridge(subnet: str) -> Iterator[None]:
     Traffic between containers and through the test Docker engine's published ports still flows. The subnet
     need not exist yet. Parallel tests share the namespace, so block only a subnet that the test owns.
     """
-    default = subprocess.run(["ip", "route", "show", "default"], capture_output=True, check=True).stdout
-    assert not default, "this changes routing rules: run under tests/real/isolated"
+    _require_own_namespace()
     rule = ["to", subnet, "iif", "lo", "uidrange", "0-65533", "unreachable"]  # the port proxy is nobody
     subprocess.run(["ip", "rule", "add", *rule], check=True)
     try:
         yield
     finally:
         subprocess.run(["ip", "rule", "delete", *rule], check=True)
+
+
+@contextmanager
+def desktop_address(container_address: str) -> Iterator[str]:
+    """Give this machine DESKTOP_ADDRESS for a client to bind, on a container's bridge. Yield that bridge."""
+    _require_own_namespace()
+    (route,) = json.loads(_ip("-json", "route", "get", container_address))
+    _ip("address", "add", f"{DESKTOP_ADDRESS}/32", "dev", route["dev"])
+    try:
+        yield route["dev"]
+    finally:
+        _ip("address", "delete", f"{DESKTOP_ADDRESS}/32", "dev", route["dev"])
+
+
+@contextmanager
+def seen_as_a_mac(container_address: str) -> Iterator[None]:
+    """Make all connections to a container come from DESKTOP_ADDRESS, also through its published ports.
+
+    Forge does not take that address for one of this machine's, because it is on a bridge.
+    """
+    with desktop_address(container_address) as bridge:
+        _ip(
+            "route", "add", container_address, "dev", bridge, "src", DESKTOP_ADDRESS
+        )  # it goes with the address
+        yield
+
+
+def _ip(*arguments: str) -> str:
+    return subprocess.run(["ip", *arguments], capture_output=True, check=True, text=True).stdout
+
+
+def _require_own_namespace() -> None:
+    assert not _ip("route", "show", "default"), "this changes routes: run under tests/real/isolated"
 
 
 def without_linux_calls(folder: Path) -> dict[str, str]:

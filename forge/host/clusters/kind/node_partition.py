@@ -1,6 +1,7 @@
 """Cut one KIND node and its pods off from the network, with firewall rules inside that node.
 
-Only the packets of the network's gateway pass, through which this machine reaches the node's ports.
+This machine still reaches the node's ports. It calls from the network's gateway, or, with Docker Desktop,
+from an address that only the node's default route covers. Other nodes and pods have routes of their own.
 """
 
 from __future__ import annotations
@@ -27,6 +28,13 @@ on_family() {
     printf '%s\\n' '*mangle' ':FORGE-NODE-IN - [0:0]' ':FORGE-NODE-OUT - [0:0]'
     [ -z "$gateway" ] || echo "-A FORGE-NODE-IN -s $gateway -j RETURN"
     [ -z "$gateway" ] || echo "-A FORGE-NODE-OUT -d $gateway -j RETURN"
+    for routed in $(ip $1 route show | grep -v '^default' | grep ' dev eth' | cut -d' ' -f1); do
+      echo "-A FORGE-NODE-IN -i eth+ -s $routed -j DROP"
+      echo "-A FORGE-NODE-OUT -o eth+ -d $routed -j DROP"
+    done
+    for own in $(ip $1 -o address show scope global | sed -n 's/.* eth[0-9]* *inet6* \\([^/]*\\).*/\\1/p'); do
+      printf -- "-A FORGE-NODE-%s -m conntrack --ctorigdst $own -j RETURN\\n" IN OUT
+    done
     echo '-A FORGE-NODE-IN -i eth+ -j DROP'
     echo '-A FORGE-NODE-OUT -o eth+ -j DROP'
     case "$present" in *'-j FORGE-NODE-IN'*) ;; *) echo '-I PREROUTING -j FORGE-NODE-IN' ;; esac
