@@ -7,9 +7,9 @@ after the driver was changed in that file.
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, assert_never
@@ -28,8 +28,8 @@ from forge.host.clusters.kind.nodes import Node
 from forge.host.clusters.kind.pod_network import KindPodNetwork
 from forge.host.clusters.state_files import ClusterDirectory
 from forge.host.clusters.targets import ClusterTarget
-from forge.host.engine import Engine, EngineError
-from forge.host.engine.errors import operation_failed
+from forge.host.engine import Engine
+from forge.host.engine.errors import engine_errors
 from forge.host.kube import kubeconfig
 from forge.host.kube.client import open_kube
 from forge.plan.facts import ClusterAddresses
@@ -126,7 +126,7 @@ class ClusterDrivers:
         by_driver = {d: [target for target in clusters if target.driver is d] for d in Driver}
         jobs = [(self._driver(driver).observe, group) for driver, group in by_driver.items() if group]
         with ThreadPoolExecutor(max(1, len(jobs))) as pool:
-            with _engine_errors("cannot inspect clusters"):
+            with engine_errors("cannot inspect clusters"):
                 found = list(pool.map(lambda pair: pair[0](owner, pair[1]), jobs))
             return {key: observed for part in found for key, observed in part.items()}
 
@@ -151,7 +151,7 @@ class ClusterDrivers:
     ) -> str:
         match wanted.driver:
             case Driver.KIND:
-                with _engine_errors(f"cannot create {key}"):
+                with engine_errors(f"cannot create {key}"):
                     return self._kind.create(key, wanted, owner, fingerprint, progress, cancel)
             case Driver.EMBEDDED:
                 return self._embedded.create(key, wanted, owner, fingerprint, progress, cancel)
@@ -163,7 +163,7 @@ class ClusterDrivers:
         target = self._target(observed.key, wanted.full_name, wanted.driver)
         match target.driver:
             case Driver.KIND:
-                with _engine_errors(f"cannot start {observed.key}"):
+                with engine_errors(f"cannot start {observed.key}"):
                     self._kind.start(target, wanted, progress, cancel)
             case Driver.EMBEDDED:
                 self._embedded.start(target, wanted, progress, cancel)
@@ -172,7 +172,7 @@ class ClusterDrivers:
 
     def stop(self, key: Key, full_name: str) -> None:
         target = self._target(key, full_name, self._default)
-        with _engine_errors(f"cannot stop {key}"):
+        with engine_errors(f"cannot stop {key}"):
             self._driver(target.driver).stop(target)
 
     def freeze(self, name: str) -> None:
@@ -182,7 +182,7 @@ class ClusterDrivers:
 
             embedded_freezer.freeze(self._state_dir, name)
             return
-        with _engine_errors(f"cannot suspend cluster {name}"):
+        with engine_errors(f"cannot suspend cluster {name}"):
             power.freeze(self._engine, self._kind_nodes(name))
 
     def thaw(self, name: str, since: float) -> bool:
@@ -191,7 +191,7 @@ class ClusterDrivers:
                 from forge.host.clusters import embedded_freezer
 
             return embedded_freezer.thaw(self._state_dir, name, since)
-        with _engine_errors(f"cannot resume cluster {name}"):
+        with engine_errors(f"cannot resume cluster {name}"):
             halted = faulted_nodes.halted(self._by_name(name).folder)
             frozen = [node for node in self._kind_nodes(name) if node.name not in halted]
             return power.thaw(self._engine, frozen, since)
@@ -204,7 +204,7 @@ class ClusterDrivers:
         if self.driver(name) is Driver.EMBEDDED:
             thaw.wait(api, name, since, lambda *_: False, progress, cancel)
             return
-        with _engine_errors(f"cannot inspect cluster {name}"):
+        with engine_errors(f"cannot inspect cluster {name}"):
             probe = AddressProbe(self._engine, self._kind_nodes(name))
             thaw.wait(api, name, since, probe.is_pending, progress, cancel)
 
@@ -216,7 +216,7 @@ class ClusterDrivers:
         target = self._target(observed.key, full_name, self._default)
         match target.driver:
             case Driver.KIND:
-                with _engine_errors(f"cannot remove {observed.key}"):
+                with engine_errors(f"cannot remove {observed.key}"):
                     self._kind.remove(target, observed.owner)
             case Driver.EMBEDDED:
                 self._embedded.remove(target, observed.owner)
@@ -247,7 +247,7 @@ class ClusterDrivers:
         return self._by_name(name).driver
 
     def nodes(self, name: str) -> tuple[NodeAccess, ...]:
-        with _engine_errors(f"cannot list the nodes of cluster {name}"):
+        with engine_errors(f"cannot list the nodes of cluster {name}"):
             found = self._kind_nodes(name)
         return tuple(
             NodeAccess(node.name, node.role == "worker", tuple(self._engine.argv("exec", "-i", node.id)))
@@ -257,7 +257,7 @@ class ClusterDrivers:
 
     def node_logs(self, name: str, tail: int) -> dict[str, str]:
         logs = {}
-        with _engine_errors(f"cannot read the nodes of cluster {name}"):
+        with engine_errors(f"cannot read the nodes of cluster {name}"):
             for node in self._kind_nodes(name):
                 for file, text in read_logs(self._engine, node, tail).items():
                     logs[f"{node.name}/{file}"] = text
@@ -282,7 +282,7 @@ class ClusterDrivers:
         if target.driver is not Driver.EXISTING:
             return self._engine, target.full_name
         try:
-            with closing(open_kube(self.access(name))) as kube, _engine_errors("cannot inspect the nodes"):
+            with closing(open_kube(self.access(name))) as kube, engine_errors("cannot inspect the nodes"):
                 return foreign.prove_nodes(kube.find("nodes", None), lambda kind: Engine(kind, self._socket))
         except foreign.NodesOutOfReach as reason:
             what = f"cannot reach the nodes of cluster {name}"
@@ -297,11 +297,11 @@ class ClusterDrivers:
         return KindNodeControl(*self._node_access(name), own_folder)
 
     def pause_pods(self, name: str, pods: Mapping[str, str]) -> None:
-        with _engine_errors(f"cannot pause pods in cluster {name}"):
+        with engine_errors(f"cannot pause pods in cluster {name}"):
             pod_faults.pause(*self._node_access(name), pods)
 
     def kill_pods(self, name: str, pods: Mapping[str, str]) -> None:
-        with _engine_errors(f"cannot kill pods in cluster {name}"):
+        with engine_errors(f"cannot kill pods in cluster {name}"):
             pod_faults.kill(*self._node_access(name), pods)
 
     def suspend_pods(self, name: str, pods: Mapping[str, str], *, suspended: bool) -> bool:
@@ -312,7 +312,7 @@ class ClusterDrivers:
 
             embedded_faults.suspend_pods(self._state_dir, name, pods, suspended=suspended)
             return True
-        with _engine_errors(f"cannot signal pods in cluster {name}"):
+        with engine_errors(f"cannot signal pods in cluster {name}"):
             return pod_faults.suspend(*self._node_access(name), pods, suspended=suspended)
 
     def partition_has_met_traffic(self, name: str, since: float) -> bool:
@@ -322,7 +322,7 @@ class ClusterDrivers:
                 from forge.host.clusters import embedded_faults
 
             return embedded_faults.partition_has_met_traffic(self._state_dir, since)
-        with _engine_errors(f"cannot read the partition of cluster {name}"):
+        with engine_errors(f"cannot read the partition of cluster {name}"):
             return partition.has_dropped_packets(self._engine, target.full_name)
 
     def set_partitioned(self, name: str, *, partitioned: bool) -> None:
@@ -334,15 +334,15 @@ class ClusterDrivers:
             with self._partition_lock:  # `up` heals clusters in parallel, and each rewrites the same files
                 embedded_faults.set_partitioned(self._state_dir, name, partitioned=partitioned)
             return
-        with _engine_errors(f"cannot change the partition of cluster {name}"):
+        with engine_errors(f"cannot change the partition of cluster {name}"):
             partition.set_partitioned(self._engine, target.full_name, partitioned=partitioned)
 
     def set_routes(self, name: str, wanted: RoutesResource | None) -> None:
-        with _engine_errors(f"cannot change the routes of cluster {name}"):
+        with engine_errors(f"cannot change the routes of cluster {name}"):
             routes.set_routes(self._engine, self._full_names(name, wanted), name, wanted)
 
     def route_drift(self, wanted: RoutesResource) -> str:
-        with _engine_errors(f"cannot read the routes of cluster {wanted.own.name}"):
+        with engine_errors(f"cannot read the routes of cluster {wanted.own.name}"):
             return routes.find_drift(self._engine, self._full_names(wanted.own.name, wanted), wanted)
 
     def _full_names(self, name: str, wanted: RoutesResource | None) -> dict[str, str]:
@@ -357,7 +357,7 @@ class ClusterDrivers:
         target, server, ca = self._by_name(name), access.network_server, access.ca.decode()
         if target.driver is not Driver.KIND:
             return ClusterAddresses(server, urlsplit(server).hostname or "", _node_addresses(access), ca)
-        with _engine_errors(f"cannot inspect cluster {name}"):
+        with engine_errors(f"cannot inspect cluster {name}"):
             present = nodes.find(self._engine, target.full_name).get(target.full_name, ())
             found = tuple(nodes.addresses(self._engine, present).values())
         return ClusterAddresses(server, found[0], found, ca) if found else None
@@ -371,15 +371,6 @@ class ClusterDrivers:
                 from forge.host.clusters import embedded
 
             embedded.update_images(self._state_dir, wanted)
-
-
-@contextmanager
-def _engine_errors(what: str) -> Iterator[None]:
-    """Convert container engine errors into Forge errors."""
-    try:
-        yield
-    except EngineError as refused:
-        raise operation_failed(what, refused) from refused
 
 
 def _no_access(name: str, why: str) -> OperationFailed:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 
 from forge.errors import NotOurs, OperationFailed, ToolMissing
 from forge.host.engine.labels import Labels, owner_of
@@ -70,6 +71,15 @@ def operation_failed(what: str, error: EngineError) -> OperationFailed:
     failed = OperationFailed("FG0310", what, why=error.reason, hint=hint, changed=False)
     failed.is_transient = bool(_TRANSIENT.search(error.message))
     return failed
+
+
+@contextmanager
+def engine_errors(what: str) -> Iterator[None]:
+    """Convert an EngineError in the block to FG0310, with *what* as its message."""
+    try:
+        yield
+    except EngineError as error:
+        raise operation_failed(what, error) from error
 
 
 def name_conflict(runtime: str, kind: str, name: str, labels: Labels | None) -> NotOurs:

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-
 from forge.host.clusters.kind import faulted_nodes, node_partition, nodes, power
 from forge.host.clusters.kind.boot import NodeBoot
 from forge.host.clusters.kind.nodes import Node
 from forge.host.clusters.kind.paused import require_none_paused
 from forge.host.clusters.state_files import ClusterDirectory
-from forge.host.engine import Engine, EngineError
-from forge.host.engine.errors import operation_failed
+from forge.host.engine import Engine
+from forge.host.engine.errors import engine_errors
 from forge.plan.faults.records import ContainerRun, FaultMode
 from forge.plan.interfaces.node_control import NodeContainer
 
@@ -36,7 +33,7 @@ class KindNodeControl:
     def inject(self, node: str, mode: FaultMode) -> None:
         if self._own_folder is not None:
             faulted_nodes.add(self._own_folder, node, mode)
-        with _engine_errors(f"cannot {mode} the node {node}"):
+        with engine_errors(f"cannot {mode} the node {node}"):
             for found in self._named(node):
                 if found.running:
                     self._inject(found, mode)
@@ -56,7 +53,7 @@ class KindNodeControl:
 
     def undo(self, node: str, mode: FaultMode, run: ContainerRun) -> None:
         what = f"cannot restore the node {node}"
-        with _engine_errors(what):
+        with engine_errors(what):
             for found in self._named(node):
                 if self._own_folder is not None:
                     power.start(self._engine, [found], self._own_folder)
@@ -79,7 +76,7 @@ class KindNodeControl:
             faulted_nodes.remove(self._own_folder, node)
 
     def is_cut_off(self, node: str) -> bool:
-        with _engine_errors(f"cannot inspect the node {node}"):
+        with engine_errors(f"cannot inspect the node {node}"):
             return any(node_partition.is_cut(self._engine, found) for found in self._named(node))
 
     def _named(self, name: str) -> list[Node]:
@@ -87,17 +84,9 @@ class KindNodeControl:
         return [node for node in self._nodes() if node.name == name]
 
     def _nodes(self) -> tuple[Node, ...]:
-        with _engine_errors(f"cannot list the nodes of cluster {self._cluster}"):
+        with engine_errors(f"cannot list the nodes of cluster {self._cluster}"):
             return nodes.find(self._engine, self._cluster).get(self._cluster, ())
 
 
 def _run_of(node: Node) -> ContainerRun:
     return ContainerRun(node.id, node.started_at)
-
-
-@contextmanager
-def _engine_errors(what: str) -> Iterator[None]:
-    try:
-        yield
-    except EngineError as refused:
-        raise operation_failed(what, refused) from refused
