@@ -3,6 +3,9 @@
 A firewall rule leaves an idle connection open, and `ss -K` needs a kernel option that WSL2 and Docker Desktop
 lack. So a Perl program copies each socket out of its process (`pidfd_getfd`, Linux 5.6) and disconnects the
 copy. The server's socket fails at once, and the kernel sends the client a reset.
+
+Some kernels, such as Ubuntu's 5.15, answer EBUSY while a thread is blocked on the socket. A `shutdown` wakes
+that thread. Readers are woken first, because that sends the client no end of file before the reset.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ _INODES_AT_ONCE: Final = 5000
 # The arguments are inodes. The two system calls have the same numbers on all of Docker's architectures.
 _DISCONNECT: Final = r"""
 my ($PIDFD_OPEN, $PIDFD_GETFD, $AF_UNSPEC) = (434, 438, pack("x16"));
+my ($EBUSY, $SHUT_RD, $SHUT_RDWR) = (16, 0, 2);
 my %is_left = map { $_ => 1 } @ARGV;
 opendir(my $processes, "/proc") or die "/proc: $!\n";
 for my $pid (grep { /^[0-9]+$/ } readdir $processes) {
@@ -42,7 +46,15 @@ for my $pid (grep { /^[0-9]+$/ } readdir $processes) {
     # The process may have closed the socket meanwhile, and have given its number to another.
     next unless (stat $socket)[1] == $inode;
     delete $is_left{$inode};
-    print connect($socket, $AF_UNSPEC) ? "reset\n" : "error: cannot disconnect a socket: $!\n";
+    print disconnect($socket) ? "reset\n" : "error: cannot disconnect a socket: $!\n";
+  }
+}
+sub disconnect {
+  for my $attempt (0 .. 200) {
+    return 1 if connect($_[0], $AF_UNSPEC);
+    return 0 if $! != $EBUSY || $attempt == 200;
+    shutdown($_[0], $attempt < 20 ? $SHUT_RD : $SHUT_RDWR);
+    select(undef, undef, undef, 0.001);
   }
 }
 sub checked { print "error: cannot copy a socket: $!\n" if $_[0] < 0; return $_[0] }

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import ctypes
+import errno
 import os
 import socket
 import struct
+import time
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
@@ -24,6 +26,11 @@ _MD5SIG = struct.Struct("128s2xH4x80s")  # tcp_md5sig: the peer's address, the l
 _SO_ATTACH_REUSEPORT_CBPF = 51
 _LOAD_BYTE, _LOAD_WORD, _JUMP_IF_EQUAL, _MODULO, _RETURN, _RETURN_LOADED = 0x30, 0x20, 0x15, 0x94, 0x06, 0x16
 _IP_HEADER, _RANDOM_NUMBER = 0xFFF00000, 0xFFFFF038  # SKF_NET_OFF, SKF_AD_OFF + SKF_AD_RANDOM
+_WAKE_UPS = (socket.SHUT_RD,) * 20 + (socket.SHUT_RDWR,) * 180
+"""How to wake a thread that is blocked on a socket, for which Linux 5.15 may refuse a disconnect with EBUSY.
+
+Readers come first, because that sends the client no end of file before the reset.
+"""
 
 Ends = tuple[Address, Address]
 """The server's and the client's end of a connection."""
@@ -135,8 +142,15 @@ def is_from_lab(accepted: socket.socket) -> bool:
 def disconnect(own: socket.socket) -> None:
     """Reset a TCP connection at both ends, although another process also holds the socket. Raises OSError."""
     unspecified = bytes(16)  # an address of the family AF_UNSPEC, which Python's `connect` cannot express
-    if ctypes.CDLL(None, use_errno=True).connect(own.fileno(), unspecified, len(unspecified)):
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    for how in _WAKE_UPS:
+        if not ctypes.CDLL(None, use_errno=True).connect(own.fileno(), unspecified, len(unspecified)):
+            return
+        if ctypes.get_errno() != errno.EBUSY:
+            break
+        with contextlib.suppress(OSError):
+            own.shutdown(how)
+        time.sleep(0.001)
+    raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
 
 
 def socket_descriptors(pid: int) -> Iterator[tuple[int, int]]:
