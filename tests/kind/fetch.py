@@ -39,6 +39,7 @@ HELM_3 = "3.19"
 VALKEY = "9.1"
 CADDY = "2.11"
 PATRONI = "4.1.0"
+PODMAN_COMPOSE = "1.6.0"
 PODMAN = "5.8.2"
 LLAMA_CPP = "9222"
 OLLAMA = "0.24.0"
@@ -180,11 +181,20 @@ def caddy() -> Path:
 
 def patroni() -> Path:
     """Return a folder of Python packages with Patroni and its drivers. Raises CannotFetch."""
-    folder = _caches() / "patroni" / f"{PATRONI}-{sys.implementation.cache_tag}"
+    return _from_pypi("patroni", PATRONI, "[etcd3,psycopg2-binary]")
+
+
+def podman_compose() -> Path:
+    """Return a folder of Python packages with podman-compose. Raises CannotFetch."""
+    return _from_pypi("podman-compose", PODMAN_COMPOSE)
+
+
+def _from_pypi(name: str, version: str, extras: str = "") -> Path:
+    folder = _caches() / name / f"{version}-{sys.implementation.cache_tag}"
     if not folder.exists():
         folder.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=folder.parent) as place:
-            requirement = f"patroni[etcd3,psycopg2-binary]=={PATRONI}"
+            requirement = f"{name}{extras}=={version}"
             run([sys.executable, "-m", "pip", "install", "--quiet", "--target", f"{place}/site", requirement])
             Path(place, "site").rename(folder)
     return folder
@@ -382,6 +392,7 @@ def main() -> int:
         if sys.argv[1:] == ["long"]:
             sys.stdout.write(f"nats: {nats_server()}\n")
             sys.stdout.write(f"patroni: {unsupported() or patroni()}\n")
+            sys.stdout.write(f"podman-compose: {podman_compose()}\n")
             sys.stdout.write(f"caddy: {unsupported() or caddy()}\n")
             sys.stdout.write(f"ollama: {unsupported() or ollama()}\n")
     except CannotFetch as reason:

@@ -102,6 +102,12 @@ class Engine:
         return output.out
 
     @cached_property
+    def is_rootless(self) -> bool:
+        if self.is_podman:
+            return self.info("{{.Host.Security.Rootless}}") == "true"
+        return "name=rootless" in self.info("{{.SecurityOptions}}")
+
+    @cached_property
     def own_container(self) -> ContainerInfo | None:
         """The container of this engine in which Forge itself runs, or None.
 

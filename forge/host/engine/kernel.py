@@ -1,4 +1,4 @@
-"""Find out which traffic-control (`tc`) modules are missing from the kernel that runs the containers.
+"""Run scripts on the kernel that runs the containers, and find out which modules it lacks.
 
 With Docker Desktop, that is a virtual machine's kernel and not this machine's.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import gzip
 import platform
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -39,32 +39,44 @@ def missing_modules(engine: Engine, images: Sequence[str]) -> frozenset[str] | N
     for image in (image for image in images if engine.image_id(image)):
         with suppress(EngineError):
             return frozenset(run_as_admin(engine, image, "none", PROBE).split())
-    release = engine.info("{{.Host.Kernel}}" if engine.is_podman else "{{.KernelVersion}}").strip()
+    release = release_of(engine)
     return missing_from_files(Path("/"), release) if release == platform.release() else None
 
 
-def missing_from_files(root: Path, release: str) -> frozenset[str] | None:
+def release_of(engine: Engine) -> str:
+    return engine.info("{{.Host.Kernel}}" if engine.is_podman else "{{.KernelVersion}}").strip()
+
+
+def missing_from_files(root: Path, release: str, modules: Collection[str] = MODULES) -> frozenset[str] | None:
     with suppress(OSError):
         lists = (root / "lib/modules" / release / name for name in ("modules.builtin", "modules.dep"))
         text = "\n".join(path.read_text(errors="replace") for path in lists)
-        return frozenset(name for name in MODULES if f"/{name}.ko" not in text)
+        return frozenset(name for name in modules if f"/{name}.ko" not in text)
     with suppress(OSError):
         config = gzip.decompress((root / "proc/config.gz").read_bytes()).decode(errors="replace")
         return frozenset(
-            n for n in MODULES if not re.search(rf"^CONFIG_(NET_)?{n.upper()}=", config, re.MULTILINE)
+            n for n in modules if not re.search(rf"^CONFIG_(NET_)?{n.upper()}=", config, re.MULTILINE)
         )
     return None
 
 
-def run_as_admin(engine: Engine, image: str, network: str, script: str, pod: str = "") -> str:
-    """Run a shell script as root with NET_ADMIN in a temporary container, and return its output.
-
-    *network* is the value of `--network`, such as `none` or `container:ID`. Raises EngineError.
+def admin_options(network: str, pod: str = "", *, copies_sockets: bool = False) -> list[str]:
+    """Return the options of `run` for a temporary container with a root shell and NET_ADMIN.
 
     Args:
+        network: The value of `--network`, such as `none` or `container:ID`.
         pod: The Podman pod of that container. Podman lets only a member of the pod join its network.
+        copies_sockets: Whether it may copy the sockets of the processes that it sees.
     """
     options = ["--rm", f"--network={network}", "--cap-add=NET_ADMIN", "--user=0", "--entrypoint=sh"]
     if pod:
         options.append(f"--pod={pod}")
-    return engine.run("container", "run", *options, "--", image, "-c", script)
+    if copies_sockets:
+        # Docker's AppArmor profile hides the processes of a container that has another profile, or none.
+        options += ["--cap-add=SYS_PTRACE", "--security-opt=apparmor=unconfined"]
+    return options
+
+
+def run_as_admin(engine: Engine, image: str, network: str, script: str, pod: str = "") -> str:
+    """Run a shell script in a container with `admin_options`, and return its output. Raises EngineError."""
+    return engine.run("container", "run", *admin_options(network, pod), "--", image, "-c", script)

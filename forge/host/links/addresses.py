@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
-from ipaddress import IPv4Network, IPv6Network, ip_interface
+from ipaddress import IPv4Network, IPv6Network, ip_address, ip_interface, ip_network
 
 from forge.host.engine.models import ContainerInfo
 
@@ -30,6 +30,19 @@ def network_addresses(container: ContainerInfo) -> Iterator[NetworkAddress]:
                 subnet = ip_interface(f"{address}/{prefix}").network
                 # An `internal` network reports no gateway, although this machine has its first address.
                 yield NetworkAddress(name, address, subnet, gateway or str(subnet[1]))
+
+
+def subnets_of(container: ContainerInfo) -> tuple[str, ...]:
+    return tuple(sorted({str(one.subnet) for one in network_addresses(container)}))
+
+
+def is_outside(address: str, subnets: Collection[str]) -> bool:
+    """Whether a caller's address lies outside a container's subnets, so that it is no neighbour's.
+
+    Such a caller has come through a published port, and counts as this machine. Docker Desktop gives a Mac's
+    programs an address such as 192.168.65.1, and sometimes a public one.
+    """
+    return not any(ip_address(address) in ip_network(subnet) for subnet in subnets)
 
 
 def addresses_on(container: ContainerInfo, networks: Collection[str]) -> list[str]:

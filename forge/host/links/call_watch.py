@@ -14,9 +14,10 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from forge.host.engine import Engine, EngineError
+from forge.host.engine.helper_images import NFT
 from forge.host.engine.models import ContainerInfo
 from forge.host.links import host_peer, nft, nft_image
-from forge.host.links.addresses import network_addresses, run_of
+from forge.host.links.addresses import is_outside, network_addresses, run_of, subnets_of
 from forge.host.links.refusals import Containers
 from forge.host.links.resets import SOCKET_TABLES
 from forge.plan.faults import links
@@ -45,6 +46,8 @@ class _Helper:
     def __init__(self, engine: Engine, container: ContainerInfo) -> None:
         self.run = run_of(container)
         self.machine = host_peer.addresses(container)
+        self.subnets = subnets_of(container)
+        self.ports_called_within = host_peer.ports_called_within(engine, container)
         self._table = f"inet forge_watch_{secrets.token_hex(6)}"
         self._shell = nft_image.shell_beside(engine, container.id, at_exit=nft.remove_script(self._table))
         self._counted: dict[str, Mapping[tuple[str, int], int]] = {nft.PACKETS: {}, nft.ACCEPTED: {}}
@@ -94,7 +97,7 @@ class ContainerCallWatch:
 
     def start(self) -> None:
         """Start the helpers, and wait until they count. Raises UsageError FG0826."""
-        nft_image.ensure(self._engine)
+        NFT.ensure(self._engine)
         containers = self._containers()
         self._last_owners = self._owners(containers)
         self._follow(containers)
@@ -113,7 +116,7 @@ class ContainerCallWatch:
         listening = {}
         for (end, helper), reading in zip(helpers.items(), readings, strict=True):
             name = self._names[end]
-            sightings += _sightings(name, reading, owners, helper.machine)
+            sightings += _sightings(name, reading, owners, helper)
             if reading.error:
                 unobserved.setdefault(name, reading.error)
             elif name not in unobserved:
@@ -166,17 +169,27 @@ def _why_unobservable(container: ContainerInfo | None) -> str:
 
 
 def _sightings(
-    callee: str, reading: _Reading, owners: Mapping[str, str], machine: Collection[str]
+    callee: str, reading: _Reading, owners: Mapping[str, str], helper: _Helper
 ) -> Iterator[Sighting]:
-    """Yield the calls in one reading. Callers outside the lab, such as `compose run`, are left out."""
-    callers = {**owners, **dict.fromkeys(machine, HOST)}
+    """Yield the calls in one reading. Containers outside the lab, such as `compose run`, are left out."""
+
+    def caller_at(address: str) -> str | None:
+        if address in helper.machine or (address not in owners and is_outside(address, helper.subnets)):
+            return HOST
+        return owners.get(address)
+
     for (address, port), count in reading.new_packets.items():
-        if count and address in callers:
-            yield Sighting(Call(callers[address], callee, port), new_packets=count)
+        if count and (caller := caller_at(address)):
+            yield Sighting(Call(caller, callee, port), new_packets=count)
     for (address, port), count in reading.new_connections.items():
-        if count and address in callers:
-            yield Sighting(Call(callers[address], callee, port), new_connections=count)
-    for one in sockets.inbound(reading.sockets):
-        is_health_check = one.remote_address in machine and one.remote_port in PROBE_PORTS
-        if one.state == sockets.ESTABLISHED and one.remote_address in callers and not is_health_check:
-            yield Sighting(Call(callers[one.remote_address], callee, one.port), open_port=one.remote_port)
+        if count and (caller := caller_at(address)):
+            yield Sighting(Call(caller, callee, port), new_connections=count)
+    established = [one for one in sockets.inbound(reading.sockets) if one.state == sockets.ESTABLISHED]
+    for one in established:
+        is_health_check = one.remote_address in helper.machine and one.remote_port in PROBE_PORTS
+        if not is_health_check and (caller := caller_at(one.remote_address)):
+            yield Sighting(Call(caller, callee, one.port), open_port=one.remote_port)
+    for one in reading.sockets:
+        is_from_itself = one.state == sockets.ESTABLISHED and owners.get(one.remote_address) == callee
+        if is_from_itself and one.port in helper.ports_called_within:
+            yield Sighting(Call(HOST, callee, one.port), open_port=one.remote_port)

@@ -18,8 +18,9 @@ from pathlib import Path
 from forge.errors import OperationFailed
 from forge.host.clusters.kind import nodes
 from forge.host.engine import Engine, EngineError, kernel
+from forge.host.engine.helper_images import NFT, TC
 from forge.host.engine.models import ContainerInfo
-from forge.host.links import host_peer, nft_image, tc, tool_image
+from forge.host.links import host_peer, tc
 from forge.host.links.addresses import run_of
 from forge.host.links.applied import Applied, classes_file
 from forge.host.links.call_watch import ContainerCallWatch
@@ -136,7 +137,7 @@ class ContainerLinks:
     def prepare_refusal(self, wanted: Topology, refusal: Refusal) -> Sequence[str]:
         if HOST in refusal.peers:
             self._require_local_bridge(wanted, refusal.target)
-        nft_image.ensure(self._engine)
+        NFT.ensure(self._engine)
         return ()
 
     def refusal_lapse(self, wanted: Topology, refusal: Refusal) -> str:
@@ -242,7 +243,7 @@ class ContainerLinks:
         with self._lock:
             if not self._found_image:
                 given = self._images()
-                self._found_image = given[0] if given else tool_image.ensure(self._engine)
+                self._found_image = given[0] if given else TC.ensure(self._engine)
             return self._found_image
 
     def _write(self, known: Mapping[str, Applied]) -> None:

@@ -28,6 +28,14 @@ def addresses(container: ContainerInfo) -> list[str]:
     return sorted(found)
 
 
+def ports_called_within(engine: Engine, container: ContainerInfo) -> set[int]:
+    """Return the ports at which this machine's connections come from the container's own address.
+
+    Rootless Podman forwards a published port from within the container's network.
+    """
+    return {port.container for port in container.ports} if engine.is_podman and engine.is_rootless else set()
+
+
 def interfaces(container: ContainerInfo) -> list[tc.Interface]:
     return [tc.Interface(ipv6=one) if ":" in one else tc.Interface(ipv4=one) for one in addresses(container)]
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 from typing import Final
 
+from forge.host.links.addresses import is_outside
 from forge.probes.exemption import PROBE_PORTS
 
 IS_SYN: Final = "tcp flags & (syn | ack) == syn"
@@ -30,15 +31,19 @@ class Callers:
         refused: Addresses and subnets.
         spared: The addresses within those subnets that keep their access.
         machine: This machine's addresses, from which Forge's health checks always pass.
+        outside_of: If there are any, all addresses outside these subnets are refused too.
     """
 
     refused: tuple[str, ...] = ()
     spared: tuple[str, ...] = ()
     machine: tuple[str, ...] = ()
+    outside_of: tuple[str, ...] = ()
 
     def includes(self, address: str, port: int = 0) -> bool:
         if address in self.spared or (address in self.machine and port in PROBE_PORTS):
             return False
+        if self.outside_of and is_outside(address, self.outside_of):
+            return True
         return any(ip_address(address) in ip_network(one) for one in self.refused)
 
 
@@ -50,7 +55,10 @@ def refuse_script(table: str, callers: Callers) -> str:
     """Return a script that prints a fault's earlier table, if any, and replaces it in one transaction."""
     rules = _health_checks(callers.machine)
     rules += [f"{source} accept" for source in sources(callers.spared)]
-    rules += [f"{source} {IS_SYN} counter reject with tcp reset" for source in sources(callers.refused)]
+    reject = f"{IS_SYN} counter reject with tcp reset"
+    rules += [f"{source} {reject}" for source in sources(callers.refused)]
+    if callers.outside_of:
+        rules += [*(f"{source} accept" for source in sources(callers.outside_of)), reject]
     commands = [
         *_deletion(table),
         f"add table {table}",

@@ -11,10 +11,11 @@ from pathlib import Path
 
 from forge.errors import OperationFailed
 from forge.host.engine import Engine, EngineError
+from forge.host.engine.helper_images import NFT
 from forge.host.engine.models import ContainerInfo
 from forge.host.engine.shell import Shell
 from forge.host.links import host_peer, nft, nft_image
-from forge.host.links.addresses import addresses_on, may_move, network_addresses, run_of
+from forge.host.links.addresses import addresses_on, may_move, run_of, subnets_of
 from forge.host.links.applied import AppliedRefusal, refusals_file
 from forge.host.links.resets import SOCKET_TABLES, Resets, reset_connections
 from forge.plan.faults.links import Refusal
@@ -102,15 +103,16 @@ class ContainerRefusals:
         refused = set(machine) if HOST in refusal.peers else set()
         for peer in peers:
             refused.update(addresses_on(peer, networks))
-        subnets = {str(one.subnet) for one in network_addresses(target)}
+        subnets = subnets_of(target)
         spared: set[str] = set()
         if refusal.is_for_all:
             spared = set(machine)
-            refused |= subnets
+            refused.update(subnets)
         elif any(may_move(peer, networks) for peer in peers):
             spared = {*machine, *self._taken_addresses(networks)} - refused
-            refused |= subnets
-        return nft.Callers(tuple(sorted(refused)), tuple(sorted(spared)), tuple(machine))
+            refused.update(subnets)
+        outside_of = subnets if HOST in refusal.peers else ()
+        return nft.Callers(tuple(sorted(refused)), tuple(sorted(spared)), tuple(machine), outside_of)
 
     def _taken_addresses(self, networks: Collection[str]) -> list[str]:
         """Return the addresses of all containers on these networks, including those of other projects."""
@@ -120,7 +122,7 @@ class ContainerRefusals:
         return found
 
     def _refuse(self, name: str, target: ContainerInfo, pending: AppliedRefusal) -> AppliedRefusal:
-        nft_image.ensure(self._engine)
+        NFT.ensure(self._engine)
         hits = pending.hits
         try:
             with nft_image.shell_beside(self._engine, target.id, sees_processes=True) as shell:
@@ -154,7 +156,7 @@ class ContainerRefusals:
         With *may_lack_nft*, the script is skipped on a kernel without nftables. A fault that has failed there
         must still be able to end.
         """
-        nft_image.ensure(self._engine)
+        NFT.ensure(self._engine)
         check = "nft list tables >/dev/null 2>&1 || exit 0\n" if may_lack_nft else ""
         try:
             with nft_image.shell_beside(self._engine, container.id) as shell:

@@ -1,8 +1,16 @@
-"""`attach` on a real Podman, with containers as podman-compose makes them: in a pod, and with its labels."""
+"""`attach` on a real Podman, with containers in a pod, as podman-compose makes them."""
+
+import json
+import os
+import subprocess
+import sys
 
 import pytest
 
+from tests.forge.kit.compose import write_files
+from tests.forge.kit.drilled import STORE, WEB, culprits, drill
 from tests.forge.kit.forked_forge import ForkedForge
+from tests.kind import fetch
 from tests.kit.images import python_image
 
 pytestmark = [pytest.mark.docker, pytest.mark.long]
@@ -60,3 +68,34 @@ def test_a_network_fault_reaches_a_container_in_a_pod(engine, forge):
     forge("fault", "partition", "web")
     assert "partition" in forge("fault", "list").stdout
     forge("fault", "restore", "--all")
+
+
+@pytest.mark.parametrize(("mode", "expected"), [("keeps", ["web"]), ("fixed", [])])
+def test_a_drill_of_a_project_that_podman_compose_runs(engine, tmp_path, mode, expected):
+    def compose(*arguments):
+        environ = os.environ | {"PYTHONPATH": str(fetch.podman_compose())}
+        command = [sys.executable, "-m", "podman_compose", *arguments]
+        subprocess.run(command, cwd=forge.folder, env=environ, check=True, timeout=300)
+
+    forge = ForkedForge(
+        tmp_path / mode, {"FORGE_RUNTIME": "podman", "XDG_STATE_HOME": str(tmp_path / "xdg")}, 600
+    )
+    common = {
+        "image": IMAGE,
+        "entrypoint": ["python3", "-uc"],
+        "environment": {"MODE": mode},
+        "stop_signal": "SIGKILL",
+    }
+    web = common | {"command": [WEB], "ports": ["127.0.0.1::8000"]}
+    services = {"store": common | {"command": [STORE]}, "web": web}
+    write_files(forge.folder, {"compose.yaml": json.dumps({"services": services})})
+    try:
+        compose("up", "--detach")
+        assert all(container.pod for container in engine.containers())
+        forge("attach")
+        recovery = "--recovery=10s" if expected else "--recovery=30s"
+        _, rows = drill(forge, "--url=http://web/", "--restart", recovery, check=6 if expected else 0)
+        assert (rows["store"]["callers"], culprits(rows["store"])) == (["web"], expected)
+    finally:
+        forge("detach", check=None)
+        compose("down", "--timeout=0")

@@ -5,7 +5,9 @@ from contextlib import ExitStack
 import pytest
 
 from forge.api.call_watch import watch_calls
+from forge.host.links import host_peer
 from forge.plan.faults.calls import HOST, Call
+from tests.forge.kit.desktop import seen_as_a_mac
 from tests.forge.labs.faults.test_host_peer import ECHO, call, connect, echo_lab, round_trip_s, ways_to
 from tests.forge.labs.faults.test_refuse import dial, hold, is_still_held
 from tests.kit.eventually import eventually
@@ -13,6 +15,7 @@ from tests.kit.eventually import eventually
 pytestmark = pytest.mark.slow
 
 RUNTIMES = ["embedded", pytest.param("docker", marks=pytest.mark.docker)]
+SHOW_SOCKETS = "print(*(open(f'/proc/net/{name}').read() for name in ('tcp', 'tcp6')))"
 WEB_TO_DB = Call("web", "db", 7000)
 
 
@@ -55,6 +58,28 @@ def test_a_lasting_connection_from_this_machine_keeps_its_port_on_every_way(lab)
                 round_trip_s(connection)
                 assert watch.read().calls[expected].open == {port}
             eventually(lambda: not any(one.open for one in watch.read().calls.values()))
+
+
+@pytest.mark.docker
+@pytest.mark.parametrize("lab", ["docker"], indirect=True)
+def test_a_program_on_a_mac_is_this_machine(lab):
+    published, own, *_ = ways_to(lab, "db")
+    with seen_as_a_mac(own[0]), connect(published) as connection:
+        round_trip_s(connection)
+        assert "0141A8C0:" in lab.exec("db", "python3", "-c", SHOW_SOCKETS).stdout  # 192.168.65.1
+        with watch_calls(lab) as watch:
+            assert len(watch.read().calls[Call(HOST, "db", 7000)].open) == 1
+
+
+@pytest.mark.docker
+@pytest.mark.parametrize("lab", ["docker"], indirect=True)
+def test_a_call_from_the_containers_own_address_counts_only_as_rootless_podman_makes_it(lab, monkeypatch):
+    with ExitStack() as stack:
+        hold(stack, lab, "db", "db")
+        for ports, from_this_machine in ((set(), 1), ({7000}, 2)):  # `hold` keeps one open too
+            monkeypatch.setattr(host_peer, "ports_called_within", lambda *_, ports=ports: ports)
+            with watch_calls(lab) as watch:
+                assert len(watch.read().calls[Call(HOST, "db", 7000)].open) == from_this_machine
 
 
 def test_watching_resumes_after_a_restart_and_counts_add_up(lab):

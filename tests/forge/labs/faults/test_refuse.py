@@ -1,7 +1,9 @@
 """`fault refuse` resets and refuses its peers' connections to a service, and affects nothing else."""
 
+import socket
 import sys
 from contextlib import ExitStack
+from functools import partial
 
 import pytest
 
@@ -9,6 +11,7 @@ from forge.api.call_watch import watch_calls
 from forge.api.faults import NothingDropped
 from forge.errors import ToolMissing, UsageError
 from forge.plan.faults.calls import Call
+from tests.forge.kit.desktop import DESKTOP_ADDRESS, desktop_address
 from tests.forge.kit.runtime_labs import running_lab, write_lab
 from tests.forge.labs.faults.test_host_peer import ECHO, call, connect, echo_lab, round_trip_s, ways_to
 from tests.kit.eventually import eventually
@@ -96,6 +99,22 @@ def test_one_service_and_this_machine_are_refused_on_every_way_and_others_are_no
             assert lab.exec("db", *ECHO, "127.0.0.1").stdout == "hello"
     for way in ways:
         call(way)
+
+
+@pytest.mark.docker
+@pytest.mark.parametrize("lab", ["docker"], indirect=True)
+def test_a_caller_from_outside_the_containers_subnet_is_refused_only_as_this_machine(lab):
+    own = ways_to(lab, "db")[1]
+    dial_from_afar = partial(socket.create_connection, own, 60, (DESKTOP_ADDRESS, 0))
+    with desktop_address(own[0]), dial_from_afar() as connection:
+        with lab.fault.refuse("db", peers="web"):
+            assert dial(lab, "web", "db") == "ConnectionRefusedError"
+            round_trip_s(connection)
+        with lab.fault.refuse("db", peers="host"):
+            assert has_ended(connection)
+            with pytest.raises(ConnectionRefusedError):
+                dial_from_afar()
+            assert dial(lab, "web", "db") == "held"
 
 
 @pytest.mark.parametrize("peers", [(), "host"], ids=["all", "host"])
