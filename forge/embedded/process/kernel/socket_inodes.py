@@ -11,21 +11,20 @@ import os
 import socket
 import struct
 import sys
-from collections.abc import Iterator
 from ipaddress import ip_address
 from pathlib import Path
-from typing import NamedTuple
 
 from forge.embedded.process.kernel import procfs
+from forge.socket_tables import LISTENING, TIME_WAIT, TcpSocket, parse_tables
 
 Address = tuple[str, int]
 Tables = dict[str, list[str]]
 
 _ANY = "0.0.0.0"  # noqa: S104 - compared, not bound
-_LOCAL, _REMOTE, _STATE, _INODE = 1, 2, 3, 9
+_WILDCARDS = (_ANY, "::")
+_LOCAL, _REMOTE, _INODE = 1, 2, 9
 _NETLINK_SOCK_DIAG, _SOCK_DIAG_BY_FAMILY, _NLM_F_REQUEST = 4, 20, 1
-_TCP_TIME_WAIT = 6
-_LOOPBACK_INDEX, _TCP_LISTEN, _ALL = 1, 10, 0xFFFFFFFF
+_LOOPBACK_INDEX, _ALL = 1, 0xFFFFFFFF
 _REQUEST = struct.Struct("=IHH8x BB2xI 4s16s16sIII")  # nlmsghdr, inet_diag_req_v2, inet_diag_sockid
 _REPLY = struct.Struct("=4xH10x xB66xI")  # the type of nlmsghdr; the state and inode of inet_diag_msg
 
@@ -39,7 +38,7 @@ def find_inodes(protocol: str, client: Address, server: Address, tables: Tables)
     if client[0] == "::1" or not has_sock_diag(protocol):
         return read_inodes(protocol, client, server, tables)
     state, inode = _look_up(protocol, client, server)
-    return {inode} if inode and state != _TCP_LISTEN else set()
+    return {inode} if inode and state != LISTENING else set()
 
 
 def read_inodes(protocol: str, client: Address, server: Address, tables: Tables) -> set[int]:
@@ -64,10 +63,9 @@ def read_inodes(protocol: str, client: Address, server: Address, tables: Tables)
 
 def localhost_listeners() -> dict[int, set[int]]:
     """Return, by port, the inodes of the TCP sockets that take connections to localhost."""
-    hosts = (_hex((_ANY, 0))[:8], _hex(("127.0.0.1", 0))[:8], _hex(("::1", 0))[:8])
     found: dict[int, set[int]] = {}
-    for host, port, inode in _tcp_listeners():
-        if host.endswith(hosts):
+    for inode, (host, port) in listening_addresses().items():
+        if host in (*_WILDCARDS, "127.0.0.1", "::1"):
             found.setdefault(port, set()).add(inode)
     return found
 
@@ -77,16 +75,10 @@ def wildcard_listeners(address: Address) -> set[int]:
 
     There are none if a socket listens on that very address, because the kernel prefers it.
     """
-    own_host = _hex(address)[:8]
-    found = set()
-    for host, port, inode in _tcp_listeners():
-        if port != address[1]:
-            continue
-        if host.endswith(own_host):
-            return set()
-        if int(host, 16) == 0:
-            found.add(inode)
-    return found
+    listeners = listening_addresses()
+    if address in listeners.values():
+        return set()
+    return {inode for inode, (host, port) in listeners.items() if host in _WILDCARDS and port == address[1]}
 
 
 def has_listener(address: Address) -> bool:
@@ -97,54 +89,19 @@ def has_listener(address: Address) -> bool:
 
 def listening_addresses() -> dict[int, Address]:
     """Return the address of each listening TCP socket, by its inode."""
-    found = {}
-    for host, port, inode in _tcp_listeners():
-        found[inode] = (_host(host), port)
-    return found
+    # There may be thousands of closed connections, which are not worth parsing.
+    lines = [line for line in _table("tcp").splitlines() if f" {LISTENING:02X} " in line]
+    return {row.inode: row.local for row in parse_tables("\n".join(lines)) if row.state == LISTENING}
 
 
-class SocketRow(NamedTuple):
-    """A socket's local address, remote address and inode, from a table in /proc/net.
-
-    The inode is 0 while a connection waits to be accepted, and after its program has closed it.
-    """
-
-    local: Address
-    remote: Address
-    inode: int
+def socket_table(protocol: str) -> list[TcpSocket]:
+    """Return this machine's `tcp` or `udp` sockets from /proc/net, except those in TIME_WAIT."""
+    lines = [line for line in _table(protocol).splitlines() if line.split(None, 4)[3] != f"{TIME_WAIT:02X}"]
+    return parse_tables("\n".join(lines))
 
 
-def socket_table(protocol: str) -> Iterator[SocketRow]:
-    """Yield this machine's `tcp` or `udp` sockets from /proc/net, except those in TIME_WAIT."""
-    for name in (protocol, f"{protocol}6"):
-        for line in procfs.read(f"/proc/net/{name}").decode().splitlines()[1:]:
-            row = line.split()
-            if int(row[_STATE], 16) != _TCP_TIME_WAIT:
-                yield SocketRow(_address(row[_LOCAL]), _address(row[_REMOTE]), int(row[_INODE]))
-
-
-def _address(text: str) -> Address:
-    host, _, port = text.partition(":")
-    return _host(host), int(port, 16)
-
-
-def _host(text: str) -> str:
-    """Read an IP address in the hexadecimal form of /proc/net."""
-    words = [int(text[start : start + 8], 16) for start in range(0, len(text), 8)]
-    address = ip_address(struct.pack(f"={len(words)}I", *words))
-    return str(getattr(address, "ipv4_mapped", None) or address)
-
-
-def _tcp_listeners() -> Iterator[tuple[str, int, int]]:
-    """Yield the host (in the hexadecimal form of /proc/net), port and inode of each TCP listener."""
-    for name in ("tcp", "tcp6"):
-        for line in procfs.read(f"/proc/net/{name}").decode().splitlines()[1:]:
-            if f" {_TCP_LISTEN:02X} " not in line:  # there may be thousands of closed connections
-                continue
-            row = line.split()
-            host, _, port = row[_LOCAL].partition(":")
-            if int(row[_STATE], 16) == _TCP_LISTEN:
-                yield host, int(port, 16), int(row[_INODE])
+def _table(protocol: str) -> str:
+    return (procfs.read(f"/proc/net/{protocol}") + procfs.read(f"/proc/net/{protocol}6")).decode()
 
 
 @functools.cache
