@@ -159,6 +159,7 @@ def _facts(lab: LocatedLab, host: Host, desired_state: DesiredState | None) -> H
         if engine
         else None,
         service_links_error=why_services_cannot_link() if engine and host.runtime == "embedded" else "",
+        refusals=host.check_refusals() if engine else None,
         has_selinux=engine is not None and host.has_selinux(),
     )
 

@@ -28,6 +28,7 @@ from forge import atomic
 from forge.embedded.process.client import SupervisorClient
 from forge.embedded.process.faults import sessions
 from forge.embedded.process.kernel import linux
+from forge.embedded.process.kernel.socket_calls import why_unsupported
 from forge.embedded.process.spec import Conduct, ProcessPhase, ProcessStatus
 from forge.embedded.process.surroundings import environ, nested_mounts
 from forge.embedded.process.surroundings import follow as log_files
@@ -122,6 +123,10 @@ class EmbeddedHost:
 
     def other_machine(self) -> None:
         return None
+
+    def check_refusals(self) -> ProbeResult:
+        why = why_unsupported()
+        return ProbeResult(ok=not why, detail=why or "the relays apply them")
 
     def has_selinux(self) -> bool:
         return False

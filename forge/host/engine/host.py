@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import cache, cached_property
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -18,6 +18,7 @@ from forge.host.engine import (
     commands,
     containers,
     health,
+    helper_images,
     kernel,
     labels,
     logs,
@@ -74,7 +75,7 @@ class ContainerHost:
         self._inspected: dict[str, tuple[float, ContainerInfo]] = {}
         self._state_dir = state_dir
         self._engine = engine
-        self.disks = EngineDisks(engine, lambda: self._is_rootless)
+        self.disks = EngineDisks(engine, lambda: engine.is_rootless)
 
     @property
     def runtime(self) -> str:
@@ -92,6 +93,9 @@ class ContainerHost:
             if self._engine.remote_host or release != os.uname().release:
                 return EngineMachine(int(memory), int(cgroup.removeprefix("v")))
         return None
+
+    def check_refusals(self) -> ProbeResult:
+        return helper_images.check_refusals(self._engine)
 
     def has_selinux(self) -> bool:
         if self._engine.is_podman:
@@ -190,18 +194,12 @@ class ContainerHost:
 
     def _host_user(self) -> HostUser:
         self._state_dir.mkdir(parents=True, exist_ok=True)
-        rootless = self.runtime if os.geteuid() and self._is_rootless else None
+        rootless = self.runtime if os.geteuid() and self._engine.is_rootless else None
         return HostUser.of(os.geteuid(), os.getegid(), self._state_dir.stat().st_gid, rootless)
 
     def _with_disks(self, wanted: ServiceResource) -> ServiceResource:
         images = self.disks.attach([mount.source for mount in wanted.mounts if mount.volume])
         return replace(wanted, mounts=(*wanted.mounts, *images))
-
-    @cached_property
-    def _is_rootless(self) -> bool:
-        if self._engine.is_podman:
-            return self._engine.info("{{.Host.Security.Rootless}}") == "true"
-        return "name=rootless" in self._engine.info("{{.SecurityOptions}}")
 
     def start_service(self, observed: Observed, wanted: ServiceResource) -> None:
         self.disks.attach(observed.volumes.values())

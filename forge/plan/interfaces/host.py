@@ -129,6 +129,10 @@ class Host(Protocol):
         """Describe the VM or remote machine that runs the containers, or return None if they run here."""
         ...
 
+    def check_refusals(self) -> ProbeResult:
+        """Say whether `fault refuse` can work here, and how Forge knows that, without changing anything."""
+        ...
+
     def has_selinux(self) -> bool:
         """Whether SELinux is in force, so that containers can read only mounts that are labelled for them."""
         ...

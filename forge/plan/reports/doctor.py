@@ -9,6 +9,7 @@ from enum import StrEnum
 from forge.plan.faults.links import MODULES_FIX, NETEM
 from forge.plan.interfaces.host import PortHolder
 from forge.plan.resources import ImageResource, PullPolicy
+from forge.probes.result import ProbeResult
 from forge.spec.services import Service
 
 
@@ -49,6 +50,7 @@ class HostFacts:
         kind_error: Why kind cannot run, if the lab needs it.
         missing_modules: The kernel modules that links need and the engine's kernel lacks.
         service_links_error: Why the embedded runtime cannot impair traffic between services.
+        refusals: Whether `fault refuse` can work.
     """
 
     system: str
@@ -69,6 +71,7 @@ class HostFacts:
     missing_modules: frozenset[str] | None = None
     service_links_error: str = ""
     has_selinux: bool = False
+    refusals: ProbeResult | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +118,8 @@ def diagnose(facts: HostFacts, needs: HostRequirements) -> tuple[DoctorFinding, 
         findings.append(_selinux(needs))
     findings.append(_links(facts, needs))
     findings.append(_faults(facts, needs))
+    if facts.refusals is not None:
+        findings.append(_refusals(facts.refusals, facts, needs))
     return tuple(findings)
 
 
@@ -314,6 +319,16 @@ def _faults(facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
     else:
         found = "stop, kill, pause, partition, delay, loss"
     return DoctorFinding("faults", Severity.OK, found)
+
+
+def _refusals(result: ProbeResult, facts: HostFacts, needs: HostRequirements) -> DoctorFinding:
+    if not result.ok:
+        code = "FG0795" if needs.runtime == "embedded" else "FG0829"
+        found = f"`fault refuse` and drills cannot work: {result.detail}"
+        return DoctorFinding("refuse", Severity.WARNING, found, f"see `praxis-forge explain {code}`")
+    callers = ", except against programs on this machine" if facts.is_engine_elsewhere else ""
+    found = f"`fault refuse` and drills should work{callers}: {result.detail}"
+    return DoctorFinding("refuse", Severity.OK, found)
 
 
 def _address(bind: str, port: int) -> str:

@@ -5,6 +5,7 @@ import pytest
 from forge.app.doctor import doctor
 from forge.host.system import machine
 from forge.plan.interfaces.host import EngineMachine
+from forge.probes.result import ProbeResult
 from tests.forge.kit.fake_host import FakeHost
 from tests.forge.kit.fake_lab import HEAD, FakeLab, file
 
@@ -98,6 +99,14 @@ def test_missing_modules_must_also_be_loaded(lab, monkeypatch):
     assert "modprobe -a sch_netem" in finding(lab, "links").fix
 
 
+def test_a_kernel_that_cannot_refuse_connections_is_a_warning(lab, monkeypatch):
+    lab.write(file("name: web"))
+    assert finding(lab, "refuse").severity == "ok"
+    monkeypatch.setattr(FakeHost, "check_refusals", lambda _: ProbeResult(ok=False, detail="too old"))
+    found = finding(lab, "refuse")
+    assert (found.severity, found.found.endswith("cannot work: too old")) == ("warning", True)
+
+
 def test_an_engine_in_a_vm_is_judged_by_the_vm(lab, monkeypatch):
     monkeypatch.setattr(FakeHost, "other_machine", lambda _: EngineMachine(memory=2**30, cgroup=2))
     lab.write(HEAD + "  clusters: [{name: a}, {name: b}]\n")
@@ -105,4 +114,5 @@ def test_an_engine_in_a_vm_is_judged_by_the_vm(lab, monkeypatch):
     assert memory.severity == "warning"
     assert memory.found.startswith("1024 MiB in the engine's machine")
     assert finding(lab, "cgroup").found == "version 2"
+    assert "except against programs on this machine" in finding(lab, "refuse").found
     assert finding(lab, "inotify").found.startswith("not checked")

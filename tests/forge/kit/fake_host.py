@@ -123,6 +123,9 @@ class FakeHost:
     def other_machine(self):
         return None
 
+    def check_refusals(self) -> ProbeResult:
+        return ProbeResult(ok=True, detail="not tried")
+
     def has_selinux(self) -> bool:
         return False
 
