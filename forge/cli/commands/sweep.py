@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -14,7 +14,9 @@ from forge.cli.session import session
 
 if TYPE_CHECKING:
     from forge.app.lab import LocatedLab
+    from forge.cli.fault_run import RunFlags
     from forge.fault_run.rounds import Rounds
+    from forge.fault_run.waits import Timing
 
 _DAY_S = 86_400
 _HOLD_S = 5.0
@@ -122,16 +124,8 @@ def sweep(
     from forge.cli.fault_run import RunFlags
     from forge.cli.sweep import SweepRun
     from forge.fault_run.curl_flags import request_shape
-    from forge.fault_run.waits import Timing
 
     with session(flags) as (located, console):
-        timing = Timing(
-            hold or _HOLD_S, rest, recovery, _rate(rate, command), is_hold_chosen=hold is not None
-        )
-        given = {
-            "--hold": hold,
-            "--request-timeout": request_timeout if request_timeout != _REQUEST_TIMEOUT_S else None,
-        }
         run_flags = RunFlags(
             url=url,
             command=command,
@@ -139,18 +133,15 @@ def sweep(
             only=names or (),
             skipped=skip or (),
             expected=expect or (),
-            timing=timing,
-            request_timeout_s=request_timeout,
+            timing=_timing(hold, rest, recovery, rate, command),
+            request_timeout_s=request_timeout if request_timeout != _REQUEST_TIMEOUT_S else None,
             report=report,
             ignores_edits=ignore_edits,
             may_restart=restart,
-            repeated=_repeated(
-                given, rest, recovery, rate, {"--restart": restart, "--ignore-edits": ignore_edits}
-            ),
         )
         rounds = _rounds(located, timeout, "sweep", may_restart=restart)
         with rounds.lab:
-            SweepRun(rounds, console, run_flags).run()
+            SweepRun(rounds, console, _with_repeated(run_flags)).run()
 
 
 @global_flags(*LAB, "runtime", "output", "lock_timeout")
@@ -214,10 +205,9 @@ def drill(
     from forge.cli.drill import DrillRun
     from forge.cli.fault_run import RunFlags
     from forge.fault_run.curl_flags import request_shape
-    from forge.fault_run.waits import Timing
 
     with session(flags) as (located, console):
-        given = {"--hold": hold if hold != _HOLD_S else None, "--request-timeout": request_timeout}
+        timing = _timing(hold if hold != _HOLD_S else None, rest, recovery, rate, command)
         run_flags = RunFlags(
             url=url,
             command=command,
@@ -226,48 +216,41 @@ def drill(
             skipped=[one for one in skip or () if "@" not in one],
             skipped_pairs=[one for one in skip or () if "@" in one],
             expected=(),
-            timing=Timing(
-                hold,
-                rest,
-                recovery,
-                _rate(rate, command),
-                is_serial=bool(command),
-                is_rate_chosen=rate is not None,
-            ),
+            timing=replace(timing, is_serial=bool(command)),
             request_timeout_s=request_timeout,
             report=report,
             ignores_edits=ignore_edits,
             may_restart=restart,
-            repeated=_repeated(
-                given, rest, recovery, rate, {"--restart": restart, "--ignore-edits": ignore_edits}
-            ),
         )
         # A drill never resets a lab, so its `--restart` means nothing to the rounds.
         rounds = _rounds(located, timeout, "drill", may_restart=False)
         with rounds.lab:
-            DrillRun(rounds, console, run_flags).run()
+            DrillRun(rounds, console, _with_repeated(run_flags)).run()
 
 
-def _rate(given: float | None, command: str | None) -> float:
-    return given or (4 if command else 10)
+def _timing(
+    hold: float | None, rest: float, recovery: float, rate: float | None, command: str | None
+) -> Timing:
+    from forge.fault_run.waits import Timing
+
+    default_rate = 4 if command else 10
+    timing = Timing(hold or _HOLD_S, rest, recovery, rate or default_rate)
+    return replace(timing, is_hold_chosen=hold is not None, is_rate_chosen=rate is not None)
 
 
-def _repeated(
-    durations: Mapping[str, float | None],
-    rest: float,
-    recovery: float,
-    rate: float | None,
-    switches: Mapping[str, bool],
-) -> list[str]:
-    """Return the flags that differ from their defaults, for the commands that a run suggests."""
-    words = [f"{flag}={seconds:g}s" for flag, seconds in durations.items() if seconds is not None]
-    if rest != _REST_S:
-        words.append(f"--rest={rest:g}s")
-    if recovery != _RECOVERY_S:
-        words.append(f"--recovery={recovery:g}s")
-    if rate is not None:
-        words.append(f"--rate={rate:g}")
-    return [*words, *(flag for flag, is_set in switches.items() if is_set)]
+def _with_repeated(flags: RunFlags) -> RunFlags:
+    """Add the flags that differ from their defaults, for the commands that a run suggests."""
+    timing = flags.timing
+    is_given = {
+        f"--hold={timing.hold_s:g}s": timing.is_hold_chosen,
+        f"--request-timeout={flags.request_timeout_s or 0:g}s": flags.request_timeout_s is not None,
+        f"--rest={timing.rest_s:g}s": timing.rest_s != _REST_S,
+        f"--recovery={timing.recovery_s:g}s": timing.recovery_s != _RECOVERY_S,
+        f"--rate={timing.rate:g}": timing.is_rate_chosen,
+        "--restart": flags.may_restart,
+        "--ignore-edits": flags.ignores_edits,
+    }
+    return replace(flags, repeated=[word for word in is_given if is_given[word]])
 
 
 def _rounds(located: LocatedLab, timeout_s: float, command: str, *, may_restart: bool) -> Rounds:
