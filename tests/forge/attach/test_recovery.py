@@ -9,9 +9,10 @@ import pytest
 
 from tests.forge.attach.test_compose_project import Project, sweep
 from tests.forge.kit.compose import compose_environ, write_files
-from tests.forge.kit.drilled import FINISHER, STORE, WARMER, WEB, WORKER, culprits, drill
+from tests.forge.kit.drilled import FINISHER, STORE, SUBSCRIBER, WEB, WORKER, culprits, drill, pairs
 from tests.kit.docker_engine import new_name
 from tests.kit.images import python_image
+from tests.kit.ports import free_port
 
 pytestmark = pytest.mark.docker
 
@@ -76,9 +77,12 @@ def test_a_drill_names_the_client_that_keeps_a_dead_connection(attached):
 
 
 def test_a_drill_passes_clients_that_reconnect_or_are_restarted(attached):
-    with attached(web=web(), worker=service(WORKER, "exits", restart="always")) as project:
+    worker = service(WORKER, "exits", restart="always")
+    cron = service("import time; time.sleep(3)", restart="always")
+    with attached(web=web(), worker=worker, alert=service(SUBSCRIBER), cron=cron) as project:
         _, rows = drill(project, URL, check=0)
-        assert (rows["store"]["callers"], rows["store"]["refusals"]) == (["web", "worker"], 2)
+        assert pairs(project) == dict.fromkeys(("alert", "web", "worker"), "recovered")
+        assert rows["store"]["refusals"] == 2
         assert rows["store"]["notes"] == ["worker exited, and its restart policy started it again"]
 
 
@@ -93,18 +97,49 @@ def test_without_permission_a_drill_restarts_nothing_and_its_advice_works(attach
         project(*shlex.split(re.search("To repeat it: praxis-forge (.*)", output)[1]), check=6)
 
 
+def test_an_idle_subscriber_that_stays_away_gives_no_verdict_and_is_not_restarted(attached):
+    with attached(web=web(), deaf=service(SUBSCRIBER, "keeps")) as project:
+        before = started(project, "deaf")
+        output, _ = drill(project, URL, "--recovery=8s", "--restart", check=6)
+        assert pairs(project) == {"deaf": "did-not-reconnect", "web": "recovered"}
+        assert started(project, "deaf") == before
+        assert re.search("first run `docker compose -p .* restart deaf`", output)
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("fields", "flags", "code"),
-    [({}, ["--restart"], 6), ({}, [], 0), ({"tmpfs": ["/data"]}, ["--restart"], 0)],
-    ids=["a restart proves it", "no permission", "its data is in memory"],
+    ("fields", "flags", "is_restarted"),
+    [({}, ["--restart"], True), ({}, [], False), ({"tmpfs": ["/data"]}, ["--restart"], False)],
+    ids=["with permission", "without it", "its data is in memory"],
 )
-def test_a_quiet_worker_fails_a_drill_only_if_a_restart_cures_it(attached, fields, flags, code):
-    with attached(web=web(), worker=service(WORKER, "keeps", **fields)) as project:
-        output, rows = drill(project, URL, "--recovery=8s", *flags, check=code)
-        assert culprits(rows["store"]) == (["worker"] if code else [])
-        assert ("warning: worker may have stalled" in output) == (not code)
-        assert ("let that end and repeat the drill" in output) == bool(code)
+def test_a_quiet_worker_never_passes_and_is_never_a_finding(attached, fields, flags, is_restarted):
+    with attached(web=web(), worker=service(FINISHER + "time.sleep(9999)", **fields)) as project:
+        before = started(project, "worker")
+        _, rows = drill(project, URL, "--recovery=8s", *flags, check=6)
+        assert (pairs(project)["worker"], rows["store"]["findings"]) == ("went-quiet", [])
+        assert (started(project, "worker") != before) == is_restarted
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("then", "code"), [("pass", 0), ("sys.exit(1)", 6)], ids=["a start", "a crash loop"])
+def test_a_container_that_is_starting_gets_one_start_period(attached, then, code):
+    slow_start = f"import os, sys, time\nif os.path.exists('/ran'):\n    time.sleep(12)\n    {then}\nopen('/ran', 'w')\n"
+    program = slow_start + WEB.replace("            connection = None", "            os._exit(1)")
+    check = {"test": ["CMD", "python3", "-c", GET], "interval": "1s", "start_period": "40s"}
+    port = free_port()
+    server = service(program, restart="always", healthcheck=check, ports=[f"127.0.0.1:{port}:8000"])
+    with attached(web=server) as project:
+        output, _ = drill(project, URL, "--recovery=5s", check=code)
+        assert "web exited, and its restart policy started it again" in output
+
+
+@pytest.mark.long
+def test_a_finding_names_every_service_that_shares_the_address(attached):
+    vpn = service("import time; time.sleep(9999)", ports=[f"127.0.0.1:{free_port()}:8000"])
+    with attached(vpn=vpn, web=service(WEB, "keeps", network_mode="service:vpn")) as project:
+        output, _ = drill(project, "--url=http://vpn/", "--recovery=8s", "--restart", check=6)
+        for expected in ("vpn or web never recovered", "web | BrokenPipeError", "restarted web too"):
+            assert expected in output
 
 
 @pytest.mark.long
@@ -154,13 +189,6 @@ def test_no_fault_is_injected_while_the_shell_selects_another_project(attached):
         other("attach", project.folder.name)
         other("fault", "pause", "store")
         other("detach")
-
-
-@pytest.mark.long
-def test_a_service_that_finishes_its_start_up_work_has_not_stalled(attached):
-    with attached(web=web(), warmer=service(WARMER)) as project:
-        output, _ = drill(project, URL, "--recovery=10s", "--restart", check=0)
-        assert "it may just have finished its work" in output
 
 
 @pytest.mark.long

@@ -1,25 +1,100 @@
 """A drill of processes, without a container engine."""
 
+import os
+import re
+import shlex
+import subprocess
+import sys
+from contextlib import suppress
+
 import pytest
 
-from tests.forge.kit.drilled import STORE, WEB, WORKER, culprits, drill
+from tests.forge.kit.drilled import FINISHER, QUICK, STORE, SUBSCRIBER, WEB, WORKER, culprits, drill, pairs
 from tests.forge.kit.sweeps import embedded_lab
 from tests.kit.guides import blocks, read
 
 pytestmark = pytest.mark.slow
 
+URL = "--url=http://web/"
 
-@pytest.mark.parametrize(("mode", "expected"), [("keeps", ["web"]), ("fixed", [])])
-def test_a_lab_that_the_drill_has_made_is_repaired_without_asking(tmp_path, mode, expected):
-    web = {"name": "web", "command": "python3 web.py", "env": {"MODE": mode}, "ports": ["127.0.0.1::8000"]}
-    spec = {"services": [{"name": "store", "command": "python3 store.py"}, web | {"dependsOn": ["store"]}]}
-    with embedded_lab(tmp_path / "lab", spec, {"store.py": STORE, "web.py": WEB}) as forge:
-        forge.env["XDG_STATE_HOME"] = str(
-            tmp_path / "xdg"
-        )  # a lab that writes to its folder is not disposable
-        recovery = "--recovery=10s" if expected else "--recovery=30s"
-        _, rows = drill(forge, "--url=http://web/", recovery, check=6 if expected else 0)
-        assert (list(rows), culprits(rows["store"])) == (["store"], expected)
+
+def lab_of(tmp_path, **programs):
+    """A store and its callers, each given as its program and its mode."""
+    services = [{"name": "store", "command": "python3 store.py"}]
+    files = {"store.py": STORE}
+    for name, (program, mode) in programs.items():
+        files[f"{name}.py"] = program
+        service = {
+            "name": name,
+            "command": f"python3 {name}.py",
+            "env": {"MODE": mode},
+            "dependsOn": ["store"],
+        }
+        services.append(service | ({"ports": ["127.0.0.1::8000"]} if name == "web" else {"job": False}))
+    return embedded_lab(tmp_path / "lab", {"services": services}, files)
+
+
+def test_an_idle_subscriber_passes_only_if_it_comes_back_or_is_skipped(tmp_path):
+    with lab_of(
+        tmp_path, web=(WEB, "fixed"), deaf=(SUBSCRIBER, "keeps"), alert=(SUBSCRIBER, "fixed")
+    ) as forge:
+        output, rows = drill(forge, URL, "--recovery=8s", "--restart", check=6)
+        assert pairs(forge) == {"alert": "recovered", "deaf": "did-not-reconnect", "web": "recovered"}
+        assert (rows["store"]["outcome"], "deaf | error" in output) == ("not-judged", True)
+
+        forge(*shlex.split(re.search("first run `praxis-forge (.*?)`", output)[1]))
+        drill(forge, URL, *re.search("--skip .*", output)[0].split(), check=0)
+        assert pairs(forge) == {"alert": "recovered", "deaf": "not-tested", "web": "recovered"}
+        assert forge("logs", "deaf").stdout.count("reset by peer") == 1
+
+
+@pytest.mark.long
+def test_a_worker_that_reconnects_and_then_idles_went_quiet(tmp_path):
+    with lab_of(tmp_path, web=(WEB, "fixed"), worker=(FINISHER + "time.sleep(9999)", "fixed")) as forge:
+        drill(forge, URL, "--recovery=5s", check=6)
+        assert pairs(forge) == {"web": "recovered", "worker": "went-quiet"}
+
+
+@pytest.mark.parametrize(
+    ("server", "is_serial"),
+    [("HTTPServer", True), pytest.param("ThreadingHTTPServer", False, marks=pytest.mark.long)],
+)
+def test_only_a_page_that_cannot_keep_up_is_drilled_one_request_at_a_time(tmp_path, server, is_serial):
+    call = "        time.sleep(0.25)\n        socket.create_connection(('store', 7000)).close()\n"
+    page = WEB.replace("        ask()\n", call).replace("HTTPServer", server)
+    with lab_of(tmp_path, web=(page, "fixed")) as forge:
+        output, _ = drill(forge, URL, check=0, flags=("--hold=1s", "--rest=500ms"))
+        assert ("one at a time" in output) == is_serial
+
+
+@pytest.mark.parametrize(
+    ("answer", "is_restarted"), [("y", True), pytest.param("", False, marks=pytest.mark.long)]
+)
+def test_at_a_terminal_the_drill_asks_before_a_restart(tmp_path, answer, is_restarted):
+    with lab_of(tmp_path, web=(WEB, "keeps")) as forge:
+        forge("up")
+        terminal, attached = os.openpty()
+        os.write(terminal, f"{answer}\n".encode())
+        argv = [sys.executable, "-m", "forge", "fault", "drill", URL, "--recovery=5s", *QUICK]
+        env = {name: value for name, value in forge.environ.items() if name != "CI"} | {"TERM": "xterm"}
+        with subprocess.Popen(
+            argv, cwd=forge.folder, env=env, stdin=attached, stdout=attached, stderr=attached
+        ):
+            os.close(attached)
+            shown = b""
+            with os.fdopen(terminal, "rb", buffering=0) as screen, suppress(OSError):  # EIO after the exit
+                while chunk := screen.read(4096):
+                    shown += chunk
+        assert b"Restart web to find the culprit?" in shown
+        assert (b"Restarting web cured it" in shown) == is_restarted
+
+
+def test_a_lab_that_the_drill_has_made_is_repaired_without_asking(tmp_path):
+    with lab_of(tmp_path, web=(WEB, "keeps")) as forge:
+        # A lab that writes to its folder is not disposable.
+        forge.env["XDG_STATE_HOME"] = str(tmp_path / "xdg")
+        _, rows = drill(forge, URL, "--recovery=10s", check=6)
+        assert (list(rows), culprits(rows["store"])) == (["store"], ["web"])
 
 
 @pytest.mark.parametrize(

@@ -1,8 +1,10 @@
 """Which services a drill refuses, and what it says of the others."""
 
+from dataclasses import replace
+
 import pytest
 
-from forge.drill.targets import choose_targets
+from forge.drill.targets import choose_targets, spared_pairs
 from forge.errors import UsageError
 from tests.forge.fault_run.graphs import graph, part
 
@@ -56,3 +58,31 @@ def test_an_unknown_name_is_refused(name):
 def test_a_cluster_that_cannot_be_observed_is_the_reason_for_its_workloads():
     calls = graph("", part("dev/default/deployment/web"), unobserved={"dev": "it is an embedded cluster"})
     assert "embedded cluster" in choose_targets(calls, [], [])[1]["dev/default/deployment/web"]
+
+
+@pytest.mark.parametrize(
+    ("pairs", "peers"),
+    [
+        pytest.param(["worker@db"], [("service/app-1", "service/app-2")], id="the other callers are refused"),
+        pytest.param(["app-1@d*"], [("service/worker",)], id="a replica stands for its service"),
+        pytest.param(["*@db"], [], id="no caller remains"),
+    ],
+)
+def test_a_skipped_pair_is_not_refused(pairs, peers):
+    targets, _ = choose_targets(SHOP, ["db"], [], spared_pairs(SHOP, pairs))
+    assert [one.peers for one in targets] == peers
+
+
+@pytest.mark.parametrize("pair", ["wroker@db", "worker@bd", "@db", "worker@"])
+def test_a_pair_with_an_unknown_name_is_an_error(pair):
+    with pytest.raises(UsageError, match="FG0780"):
+        spared_pairs(SHOP, [pair])
+
+
+def test_callers_at_one_port_of_this_machine_are_spared_only_together():
+    calls = graph("machine/host>db worker>db web>db")
+    calls = replace(calls, as_host=frozenset(one for one in calls.calls if one.caller == "worker"))
+    with pytest.raises(UsageError, match="cannot leave the connections of worker to db alone"):
+        spared_pairs(calls, ["worker@db"])
+    (db,), _ = choose_targets(calls, [], [], spared_pairs(calls, ["worker@db", "host@db"]))
+    assert (db.peers, db.spares_host) == (("service/web",), True)

@@ -1,12 +1,13 @@
 """Which answers and exit codes fail a sweep's request."""
 
 from contextlib import nullcontext
+from dataclasses import replace
 
 import httpx
 import pytest
 
 from forge.fault_run.curl_flags import PLAIN_GET
-from forge.fault_run.probes import Landing, RequestFailed, _send, run_command
+from forge.fault_run.probes import Landing, RequestFailed, _send, hint_for, run_command
 
 
 @pytest.mark.parametrize("status", [302, 404, 429, 503])
@@ -58,3 +59,36 @@ def test_a_request_must_end_where_it_did_before_the_faults(at_first, later, fail
     landing.is_settled = True
     with pytest.raises(RequestFailed, match="a redirect leads to /") if fails else nullcontext():
         landing.check(asked, asked.join(later))
+
+
+@pytest.mark.parametrize(
+    ("asked", "location", "fails"),
+    [
+        ("127.0.0.1:8080", "localhost:8080", False),
+        ("localhost:8080", "127.0.0.1:8080", False),
+        ("127.0.0.1:8080", "localhost:8081", True),
+        ("127.0.0.1:8080", "shop.test:8080", True),
+    ],
+)
+def test_both_names_of_this_machine_are_one_server(asked, location, fails):
+    def answer(request):
+        if request.url.path == "/":
+            return httpx.Response(301, headers={"location": f"http://{location}/wiki"})
+        return httpx.Response(200 if request.headers.get("authorization") == "Bearer t" else 401)
+
+    shape = replace(PLAIN_GET, headers=(("Authorization", "Bearer t"),))
+    with pytest.raises(RequestFailed, match="leads away") if fails else nullcontext():
+        _send(httpx.MockTransport(answer), httpx.URL(f"http://{asked}/"), 1, shape, Landing())
+
+
+@pytest.mark.parametrize(
+    ("problem", "flag"),
+    [
+        ("RequestFailed: status 401", "-H"),
+        ("ReadTimeout: timed out", "--rate"),
+        ("ConnectError: [SSL: CERTIFICATE_VERIFY_FAILED]", "-k"),
+        ("RequestFailed: status 500", "--recovery"),
+    ],
+)
+def test_the_hint_fits_the_failure(problem, flag):
+    assert [one for one in ("-H", "--rate", "-k", "--recovery") if f" {one}" in hint_for(problem)] == [flag]

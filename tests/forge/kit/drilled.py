@@ -1,4 +1,4 @@
-"""A small system for drills: a store, and two clients that reconnect or have a recovery bug."""
+"""A small system for drills: a store, and clients that reconnect or have a recovery bug."""
 
 import json
 
@@ -52,24 +52,23 @@ while True:
 """
 )
 """It polls the store. With MODE=keeps it stalls silently, and with MODE=exits it crashes."""
-WARMER = (
+SUBSCRIBER = (
     _CLIENT
     + """
-ends_at = time.time() + 15 if os.path.exists("/was-refused") else float("inf")
-has_connected = False
-while time.time() < ends_at:
+while True:
     try:
         ask()
-        has_connected = True
-    except OSError:
-        if has_connected:
-            open("/was-refused", "w").close()
-            break
+        connection.settimeout(None)
+        connection.recv(1)
+    except OSError as error:
+        print("error:", error, flush=True)
+    if connection and os.environ["MODE"] != "fixed":
+        time.sleep(9999)
+    connection = None
     time.sleep(0.1)
-time.sleep(9999)
 """
 )
-"""Its work happens to end with the first refusal. After a restart, the work takes 15 s."""
+"""It holds an idle connection. With MODE=keeps, it never opens another."""
 FINISHER = (
     _CLIENT
     + """
@@ -91,13 +90,20 @@ while True:
 QUICK = ("--hold=1s", "--rest=500ms", "--rate=5", "--request-timeout=10s")
 
 
-def drill(forge, *arguments, check):
+def drill(forge, *arguments, check, flags=QUICK):
     """Run a quick drill, and return its output and the rows of its JSON by target."""
     report = forge.folder.parent / "drill-report"
-    done = forge("fault", "drill", f"--report={report}", *QUICK, *arguments, check=check)
+    done = forge("fault", "drill", f"--report={report}", *flags, *arguments, check=check)
+    assert (report / "drill.json").exists(), done.stderr
     rows = json.loads((report / "drill.json").read_text())["targets"]
     return done.stdout, {row["name"]: row for row in rows}
 
 
 def culprits(row):
     return [finding["service"] for finding in row["findings"]]
+
+
+def pairs(forge):
+    """Return the outcome of each pair in the last drill, by its caller."""
+    found = json.loads((forge.folder.parent / "drill-report/drill.json").read_text())["pairs"]
+    return {pair["caller"].rpartition("/")[2]: pair["outcome"] for pair in found}

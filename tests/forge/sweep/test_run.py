@@ -276,6 +276,32 @@ def test_a_restart_policys_back_off_does_not_count_as_recovery_time(lab, restart
     assert outcomes(swept(lab, [replace(DB, is_outage_expected=True)], [Effect(20)])) == expected
 
 
+@pytest.mark.parametrize(
+    ("limit_s", "restarts_s", "expected"),
+    [
+        pytest.param(60, math.inf, "down", id="it starts within its start period"),
+        pytest.param(10, math.inf, "broken", id="it needs longer"),
+        pytest.param(10, 5, "broken", id="a crash loop is always starting"),
+    ],
+)
+def test_a_container_that_is_starting_gets_its_start_period_once(lab, limit_s, restarts_s, expected):
+    def restarts():
+        restored_at = lab.traffic.spans[0].ended_at
+        return [Restart(lab.traffic.now - (lab.traffic.now - restored_at) % restarts_s, False, limit_s)]
+
+    lab.policy_restarts = restarts
+    assert outcomes(swept(lab, [replace(DB, is_outage_expected=True)], [Effect(30)])) == expected
+
+
+@pytest.mark.parametrize(("later_code", "expected"), [(0, "unaffected"), (1, "broken")])
+def test_a_cron_job_may_be_down_between_its_runs_unless_one_fails(lab, later_code, expected):
+    def between_runs(code):
+        return status_row(phase=Phase.STARTING, restarts=3, exit_code=code)
+
+    lab.row = between_runs(0)
+    assert outcomes(swept(lab, [B], [Effect(status=between_runs(later_code))])) == expected
+
+
 def test_a_failed_api_call_costs_one_row(lab):
     lab.survey = NEVER_RESET
     no_answer = Effect(refusal=OperationFailed("FG0707", "the API server does not answer"))

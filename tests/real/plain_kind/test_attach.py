@@ -119,23 +119,26 @@ def test_a_lab_on_the_cluster_keeps_its_rows_and_pauses_on_request(cluster, url,
 
 
 @pytest.mark.parametrize(("mode", "code"), [("keeps", 6), ("fixed", 0)])
-def test_a_drill_replaces_the_pods_of_the_workload_that_does_not_recover(cluster, tmp_path, mode, code):
-    web = pod_spec(drilled.WEB, port=8000, env=[{"name": "MODE", "value": mode}])
+def test_a_drill_judges_each_workload_and_replaces_the_pods_of_the_culprit(cluster, tmp_path, mode, code):
     store = service("store", "store", [{"port": 7000}])
     exposed = service("web", "web", [{"port": 8000, "nodePort": 30081}], type="NodePort")
     cluster.apply(mode, workload("Deployment", "store", pod_spec(drilled.STORE, port=7000)), store)
-    web["containers"][0]["env"].append(
-        {"name": "STORE", "value": cluster.get("svc/store", "-n", mode)["spec"]["clusterIP"]}
+    address = cluster.get("svc/store", "-n", mode)["spec"]["clusterIP"]
+    env = [{"name": "MODE", "value": mode}, {"name": "STORE", "value": address}]
+    subscriber = workload("Deployment", "worker", pod_spec(drilled.SUBSCRIBER, readinessProbe=None, env=env))
+    cluster.apply(
+        mode, workload("Deployment", "web", pod_spec(drilled.WEB, port=8000, env=env)), subscriber, exposed
     )
-    cluster.apply(mode, workload("Deployment", "web", web), exposed)
     node = cluster.get("node", cluster.nodes[1])["status"]["addresses"][0]["address"]
     forge = cluster.forge(tmp_path / "project")
     try:
         forge("attach", "--kind", cluster.name)
         recovery = "--recovery=15s" if code else "--recovery=60s"
-        _, found = drilled.drill(forge, f"--url=http://{node}:30081/", "--restart", recovery, check=code)
+        output, found = drilled.drill(forge, f"--url=http://{node}:30081/", "--restart", recovery, check=code)
         row = found[f"{cluster.name}/{mode}/deployment/store"]
         assert drilled.culprits(row) == ([f"{cluster.name}/{mode}/deployment/web"] if code else [])
+        assert drilled.pairs(forge)["worker"] == ("did-not-reconnect" if code else "recovered")
+        assert f"Not tested: the API server of {cluster.name}" in output
     finally:
         forge("detach")
         cluster.kubectl("delete", "-n", mode, "deploy,svc", "--all", "--cascade=foreground")

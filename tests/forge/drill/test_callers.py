@@ -1,0 +1,59 @@
+"""Which connections show that a caller was cut off, and that it has come back."""
+
+import pytest
+
+from forge.drill.callers import Looks, had_lasting_connection, has_returned
+from forge.drill.steady import Sample
+from forge.drill.targets import choose_targets
+from forge.plan.faults.calls import HOST, Call, CallActivity, CallSnapshot
+from tests.forge.fault_run.graphs import graph
+
+CALLS = f"web-1>db-1 web-2>db-1 web-1>db-2 cron>db-1 {HOST}>db-1"
+GRAPH = graph(CALLS, short=["cron>db-1"])
+(DB_1,), _ = choose_targets(GRAPH, ["db"], [])
+
+
+def looks(call, *samples):
+    """Each sample is the count of connections, and then the open ones' ports. They are 3 s apart."""
+    made = []
+    for index, (count, *ports) in enumerate(samples):
+        activity = CallActivity(frozenset(ports), connections=count)
+        made.append(Sample(3 * index, CallSnapshot({Call(*call.split(">"), 80): activity})))
+    return Looks(*made[:3], made[3:])
+
+
+@pytest.mark.parametrize(
+    ("call", "earlier", "before", "expected"),
+    [
+        pytest.param("web-1>db-1", [1], [2], True, id="a pool that has renewed its connection"),
+        pytest.param("web-1>db-1", [1], [], False, id="a pool that has closed its idle connection"),
+        pytest.param("web-1>db-2", [1], [1], False, id="a connection to another replica"),
+        pytest.param("cron>db-1", [], [1], False, id="a call in progress"),
+        pytest.param("cron>db-1", [1], [1], True, id="a connection that is younger than the baseline"),
+    ],
+)
+def test_a_lasting_connection(call, earlier, before, expected):
+    seen = looks(call, [1, *earlier], [1, *before], [1], [1])
+    assert had_lasting_connection(GRAPH.service_of(call.split(">")[0]), DB_1, GRAPH, seen) == expected
+
+
+@pytest.mark.parametrize(
+    ("call", "since_reset", "expected"),
+    [
+        pytest.param("web-1>db-1", [[1], [1], [1]], False, id="it stays away"),
+        pytest.param("web-1>db-1", [[1], [9], [9]], False, id="it tries only during the refusal"),
+        pytest.param("web-1>db-1", [[1], [9], [10]], True, id="a short call after the restore"),
+        pytest.param("web-1>db-1", [[1], [9, 2], [9, 2]], True, id="it is back before the first look"),
+        pytest.param("web-2>db-1", [[1], [1], [2, 2]], True, id="one replica of the caller is enough"),
+        pytest.param("web-1>db-2", [[2, 2], [2, 2], [2, 2]], True, id="it moves to another replica at once"),
+        pytest.param("web-1>db-2", [[1], [5], [5]], True, id="short calls to another replica"),
+        pytest.param(
+            "web-1>db-2", [[1, 1], [1, 1], [1, 1]], False, id="an old connection to another replica"
+        ),
+        pytest.param(f"{HOST}>db-1", [[1], [2, 2], [3, 3], [4, 4]], False, id="the drill's own requests"),
+        pytest.param(f"{HOST}>db-1", [[1], [2, 2], [2, 2], [2, 2]], True, id="a program on this machine"),
+    ],
+)
+def test_a_return(call, since_reset, expected):
+    seen = looks(call, [1, 1], [1, 1], *since_reset)
+    assert has_returned(GRAPH.service_of(call.split(">")[0]), DB_1, GRAPH, seen) == expected
