@@ -11,6 +11,7 @@ import pytest
 
 from tests.kit.guides import ROOT
 from tests.long import PARTS, selection
+from tests.plugins import spread
 
 pytestmark = pytest.mark.needs("make")
 
@@ -54,6 +55,22 @@ def test_every_test_belongs_to_a_suite():
         has_marker = dict(zip(markers, values, strict=True))
         runs = long if has_marker["long"] else in_ci
         assert any(selects(run, path, has_marker) for run in runs), (path, has_marker)
+
+
+def listed_paths():
+    """Return the paths that are listed for compiling, for mutants, for long parts and for the order of tests."""
+    build = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]
+    compiled = build["targets"]["wheel"]["hooks"]["custom"]
+    paths = [*compiled["modules"], *compiled["except"]]
+    for modules in tomllib.loads((ROOT / "tests/mutants/decisions.toml").read_text()).values():
+        paths += [*modules, *itertools.chain(*modules.values())]
+    for part in PARTS.values():
+        paths += part.paths.split()
+    return paths + [f"{start}*" for start in itertools.chain(spread.SLOWEST_FIRST, *spread.ON_ONE_WORKER)]
+
+
+def test_every_listed_path_matches_something():
+    assert [path for path in listed_paths() if not any(ROOT.glob(path))] == []
 
 
 def test_a_file_of_tests_that_pytest_would_not_collect_is_named_by_a_suite():

@@ -164,6 +164,35 @@ def test_a_moved_module_has_its_released_name_too(old: str, new: str) -> None:
     assert getattr(importlib.import_module(package), name) is importlib.import_module(new)
 
 
+@pytest.mark.parametrize(
+    "folder",
+    ["forge/plan", "forge/stack", "forge/embedded/process", "forge/sweep", "edge/routing", "edge/money"],
+)
+def test_every_module_of_a_regrouped_folder_has_its_released_name(folder: str) -> None:
+    source = release.source("0.11.0")
+    files = [file.relative_to(source) for file in (source / folder).rglob("*.py") if file.stem != "__main__"]
+    assert files
+    for file in files:
+        importlib.import_module(".".join(file.with_suffix("").parts).removesuffix(".__init__"))
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "from forge.plan.faults import Fault",
+        "from forge.plan.faults import *; Fault",
+        "from forge.plan import readiness; readiness.judge",
+        "from forge.plan.restarts import RestartTrigger",
+        "from forge.stack.readiness import rollout; import forge.stack.rollout as old; assert old is rollout",
+        "from forge.embedded.process.network import Network",
+        "from edge.routing.health import ServerHealth",
+        "from forge.sweep.drill.run import Drill",
+    ],
+)
+def test_an_old_import_works_as_a_programs_first(statement: str) -> None:
+    subprocess.run([sys.executable, "-c", statement], check=True)
+
+
 def test_the_version_differs_from_every_release() -> None:
     assert Version(forge.__version__) > max(map(Version, release.COMMITS))
 
