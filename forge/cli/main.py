@@ -50,7 +50,7 @@ def root(
         typer.Option("--version", callback=_print_version, is_eager=True, help="Show the version and exit."),
     ] = False,
 ) -> None:
-    """Create, update and remove a lab of Kubernetes clusters and services described in forge.yaml."""
+    """Bring up a lab of Kubernetes clusters and services from forge.yaml, and test it under faults."""
 
 
 @functools.cache

@@ -3,7 +3,8 @@
 base      the interface, `System`, and its implementation for a lab
 attached  the implementations for a Compose project and a kind cluster
 
-Other code calls `system_of`, and asks the result what it can do. It does not ask which of the three it has.
+`system_of` returns the one in use. Its `Traits` say what Forge may do, and mostly tell a lab from an
+attachment. Restoring faults, observing and the choice of `Rounds` still check for an attachment themselves.
 """
 
 from __future__ import annotations
