@@ -11,7 +11,6 @@ from __future__ import annotations
 import mimetypes
 import os
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path, PurePosixPath
@@ -120,12 +119,18 @@ def _may_write(
     """Return True if there is a sign that a program itself has changed a file that its command names."""
     if role is None or is_source_file(path.name):
         return False
-    with suppress(OSError):
-        if _REWRITTEN_BY_REDIS in path.read_bytes():
-            return True
+    if _is_rewritten_by_redis(path):
+        return True
     if is_tracked:
         return False
     return role is not FileRole.CODE or not started_at + _START_UP_S < changed_at(path) < command_began
+
+
+def _is_rewritten_by_redis(path: Path) -> bool:
+    try:
+        return path.suffix == ".conf" and _REWRITTEN_BY_REDIS in path.read_bytes()
+    except OSError:
+        return False
 
 
 def _edited_sources(lab: LocatedLab, service: Service, started_at: float) -> Iterator[Path]:
@@ -184,7 +189,9 @@ class _GuessedCode:
         edits = {}
         for path, is_tracked in changed.items():
             is_code = self._is_code(path, service, roles.get(path), top)
-            if is_code and not is_in_a_database(path, top) and _is_text(path):
+            # Sentinel rewrites its settings as it starts, and nobody has touched them since.
+            is_as_started = changed_at(path) < started_at + _START_UP_S and _is_rewritten_by_redis(path)
+            if is_code and not is_as_started and not is_in_a_database(path, top) and _is_text(path):
                 edits[path] = is_tracked
         return edits
 
