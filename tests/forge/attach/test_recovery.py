@@ -9,7 +9,7 @@ import pytest
 
 from tests.forge.attach.test_compose_project import Project, sweep
 from tests.forge.kit.compose import compose_environ, write_files
-from tests.forge.kit.drilled import FINISHER, STORE, SUBSCRIBER, WEB, WORKER, culprits, drill, pairs
+from tests.forge.kit.drilled import FINISHER, QUICK, STORE, SUBSCRIBER, WEB, WORKER, culprits, drill, pairs
 from tests.kit.docker_engine import new_name
 from tests.kit.images import python_image
 from tests.kit.ports import free_port
@@ -78,8 +78,7 @@ def test_a_drill_names_the_client_that_keeps_a_dead_connection(attached):
 
 def test_a_drill_passes_clients_that_reconnect_or_are_restarted(attached):
     worker = service(WORKER, "exits", restart="always")
-    cron = service("import time; time.sleep(3)", restart="always")
-    with attached(web=web(), worker=worker, alert=service(SUBSCRIBER), cron=cron) as project:
+    with attached(web=web(), worker=worker, alert=service(SUBSCRIBER)) as project:
         _, rows = drill(project, URL, check=0)
         assert pairs(project) == dict.fromkeys(("alert", "web", "worker"), "recovered")
         assert rows["store"]["refusals"] == 2
@@ -131,6 +130,15 @@ def test_a_container_that_is_starting_gets_one_start_period(attached, then, code
     with attached(web=server) as project:
         output, _ = drill(project, URL, "--recovery=5s", check=code)
         assert "web exited, and its restart policy started it again" in output
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("code", [0, 1])
+def test_a_container_that_keeps_restarting_stops_a_drill_unless_it_exits_with_0(attached, code):
+    cron = service(f"import time; time.sleep(4); exit({code})", restart="always")
+    with attached(web=web(), cron=cron) as project:
+        done = project("fault", "drill", URL, *QUICK, check=6 if code else 0)
+        assert ("Recovered: web -> store" in done.stdout) == (not code)
 
 
 @pytest.mark.long
