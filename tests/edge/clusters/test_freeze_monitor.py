@@ -1,7 +1,6 @@
 """The workers of one gateway judge a silent server together."""
 
 import asyncio
-import copy
 import json
 import os
 from contextlib import AsyncExitStack
@@ -15,6 +14,14 @@ from edge.wire.upstream import UpstreamRequest
 from tests.edge.kit.in_process_gateway import built, write
 from tests.edge.kit.model_servers import ModelServer
 from tests.edge.kit.short_form_gateway import in_virtual_time
+
+
+def as_inherited(memory, worker):
+    inherited = SharedMemory(memory.workers)
+    os.close(inherited.fd)
+    inherited.fd, inherited.salt, inherited.regions = memory.fd, memory.salt, memory.regions
+    inherited.worker = worker
+    return inherited
 
 
 @pytest.mark.parametrize(
@@ -35,8 +42,7 @@ async def test_a_request_or_output_at_one_worker_counts_for_all(tmp_path, has_ou
         ((name, live),) = clusters.items()
         activities, tasks = [], []
         for number in range(2):
-            worker = copy.copy(memory)
-            worker.worker, worker._tables = number, {}
+            worker = as_inherited(memory, number)
             connector = (await stack.enter_async_context(Engine())).connector
             monitor = FreezeMonitor(
                 connector, lambda _, down, at=number: is_down.__setitem__(at, down), worker
