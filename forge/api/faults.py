@@ -29,6 +29,7 @@ from forge.app.faults.targets import parse_target
 from forge.app.logs.bundle import workload_logs
 from forge.app.systems import system_of
 from forge.errors import ForgeError, LockHeld, UsageError
+from forge.notes import WarningNote
 from forge.plan.faults.records import Fault, FaultMode, matching_faults
 
 Way = Literal["both", "out", "in"]
@@ -141,7 +142,7 @@ class Faults:
             self._timeline.watch_connections(injection.faults)
         for fault in injection.faults:
             if fault.mode is FaultMode.REFUSE and fault.target.cluster in self._timeline.forwards.values():
-                self._note(f"warning: the connections of `lab.forward` bypass {fault}")
+                self._note(WarningNote(f"the connections of `lab.forward` bypass {fault}"))
         if duration_s is not None:
             is_counted = any(fault.must_hit or fault.is_only_for_host for fault in injection.faults)
             self._timeline.inspect_before(time.time() + duration_s, is_needed=is_counted)
@@ -365,7 +366,7 @@ class Faults:
     def _note(self, text: str) -> None:
         """Log a note about a fault. A warning is also added to the report's timeline."""
         self._runner.note(text)
-        if text.startswith("warning"):
+        if isinstance(text, WarningNote):
             self._timeline.events.append(TimelineEvent(time.time(), NOTE, text))
 
     def _note_of_restore(self, text: str) -> None:
@@ -374,9 +375,9 @@ class Faults:
         If the lab is attached to the user's own project, a warning is also added to the timeline, because a
         service's new address may explain a failure.
         """
-        if text.startswith("warning: ") and not system_of(self._runner.lab).traits.keeps_addresses:
-            self._timeline.events.append(TimelineEvent(time.time(), NOTE, text.removeprefix("warning: ")))
-            self._runner.note(text.removeprefix("warning: "))
+        if isinstance(text, WarningNote) and not system_of(self._runner.lab).traits.keeps_addresses:
+            self._timeline.events.append(TimelineEvent(time.time(), NOTE, text.message))
+            self._runner.note(text.message)
         else:
             self._runner.note(text)
 
@@ -445,7 +446,7 @@ class Faults:
         text = f"{fault} had nothing to act on: {why}"
         if fault.must_hit or not self._timeline.requests_since(began):
             raise NothingDropped(f"undecided: {text}")
-        self._note(f"warning: {text}")
+        self._note(WarningNote(text))
 
     def _end(self, own: Collection[str], replaced: list[Fault]) -> None:
         """Restore a block's own faults, and reinstate the outer block's faults that they replaced.

@@ -189,7 +189,7 @@ class Lab:
         With *keep_data*, it raises an error instead of applying an edit that may delete data, and does not
         run an unchanged one-off job again.
         """
-        self._lab.refuse_attachment("bring a lab up")
+        self._lab.reject_attachment("bring a lab up")
         use_case = stop.start if keep_data and self.is_up else up.up
         with self._fault._repairing():
             self._runner.apply(
@@ -201,7 +201,7 @@ class Lab:
 
     def down(self, *, on_event: OnEvent | None = None) -> None:
         """Remove the lab, if it is up, as `praxis-forge down` does. Volumes with `keep` stay."""
-        self._lab.refuse_attachment("remove a lab")
+        self._lab.reject_attachment("remove a lab")
         self.close()
         self._runner.apply(
             lambda listener, cancel, options: down.down(
@@ -218,7 +218,7 @@ class Lab:
 
     def start(self, *names: str) -> None:
         """Start services and wait until they are ready. Dependencies start too, unless they have a fault."""
-        self._lab.refuse_attachment("start services")
+        self._lab.reject_attachment("start services")
         with self._fault._repairing():
             self._runner.apply(lambda *run: services.start(self._lab, names, *run))
 
@@ -227,7 +227,7 @@ class Lab:
 
         Dependents end first. *grace* replaces each service's `stopGracePeriod`.
         """
-        self._lab.refuse_attachment("stop services without a fault")
+        self._lab.reject_attachment("stop services without a fault")
         grace_s = None if grace is None else seconds(grace, "grace")
         self._timeline.find_crashes()
         self._runner.change(

@@ -17,6 +17,7 @@ from forge.app.adapters import Adapters
 from forge.app.lab import LocatedLab
 from forge.app.run_options import RunListener, RunOptions
 from forge.errors import ForgeError, Interrupted
+from forge.notes import WarningNote
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import ActionEvent, RunOutcome
 from forge.plan.values import Owner, Plan
@@ -41,7 +42,7 @@ class Runner:
     _running: set[threading.Event] = field(default_factory=set)
 
     def note(self, text: str) -> None:
-        log.log(logging.WARNING if text.startswith("warning") else logging.INFO, "%s", text)
+        log.log(logging.WARNING if isinstance(text, WarningNote) else logging.INFO, "%s", text)
 
     @contextmanager
     def reading(self) -> Iterator[RunOptions]:
@@ -117,7 +118,7 @@ def _require_complete(ended: tuple[Plan, RunOutcome] | None) -> None:
         return
     outcome = ended[1]
     for name, why in outcome.not_ready.items():
-        log.warning("warning: %s is not ready: %s", name, why)
+        log.warning("%s", WarningNote(f"{name} is not ready: {why}"))
     if outcome.is_complete:
         return
     if outcome.failed:

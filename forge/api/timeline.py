@@ -30,6 +30,7 @@ from forge.app.outsiders import OutsiderWatch
 from forge.app.run_options import RunOptions
 from forge.app.services import service_runs
 from forge.errors import ForgeError
+from forge.notes import WarningNote
 from forge.plan.faults.records import Fault
 from forge.plan.readiness.crashes import ServiceRun, crashes, deaths, unexplained_exits
 from forge.plan.readiness.lifetimes import EXITED
@@ -117,7 +118,7 @@ class Timeline:
     def warn(self, text: str) -> None:
         """Log a warning, unless it is empty."""
         if text:
-            self.runner.note(f"warning: {text}")
+            self.runner.note(WarningNote(text))
 
     def faults(self) -> list[FaultSpan]:
         """Return the span of each fault that was active during this timeline, whoever injected it."""

@@ -28,7 +28,7 @@ def has_other_flags(lab: LocatedLab) -> bool:
 
 def require_same_project(lab: LocatedLab) -> None:
     """Raise UsageError FG0405 if the lab runs under another Compose project than the one selected."""
-    refuse_project_variable(lab)
+    reject_project_variable(lab)
     if not _is_up(lab):
         return
     running = read_overrides(lab.state_dir).project
@@ -40,7 +40,7 @@ def require_same_project(lab: LocatedLab) -> None:
         require_project(running, lab.load().compose_name, "run a plain `down` first")
 
 
-def refuse_project_variable(lab: LocatedLab) -> None:
+def reject_project_variable(lab: LocatedLab) -> None:
     """Raise UsageError FG0405 if the shell's COMPOSE_PROJECT_NAME names another project than the lab's.
 
     It reads no Compose file, so `up` and `down` still work after an edit of the project's name.
@@ -69,7 +69,7 @@ def require_services_in_files(lab: LocatedLab, plan: Plan) -> None:
         require_declared_owners((action.change.key for action in plan.actions), declared)
 
 
-def refuse_file_variable(lab: LocatedLab) -> None:
+def reject_file_variable(lab: LocatedLab) -> None:
     """Raise UsageError FG0405 for a `down -v` with COMPOSE_FILE set and no `--compose-file`.
 
     Forge does not read that variable, so it might delete other volumes than the user expects.

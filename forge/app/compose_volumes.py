@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from forge.app.lab import LocatedLab
 from forge.errors import ForgeError, UsageError
-from forge.plan.compose.compose_volumes import second_name_refusal, sharing_warning
+from forge.plan.compose.compose_volumes import second_name_rejection, sharing_warning
 from forge.plan.services.volumes import UNKNOWN_NAME, is_named_volume
 from forge.plan.values import Key, Observed
 from forge.spec.problems import ConfigErrors
@@ -66,8 +66,8 @@ def volume_under_second_name(
     for volume, held in held_names(lab, observed).items():
         if volume not in meant:
             continue
-        if refusal := second_name_refusal(volume, held, meant[volume]):
-            return refusal
+        if rejection := second_name_rejection(volume, held, meant[volume]):
+            return rejection
         if warning := sharing_warning(volume, held, meant[volume], has_own_name=volume in with_own_name):
             note(warning)
     return None
@@ -84,8 +84,8 @@ def require_recorded_names(lab: LocatedLab) -> None:
     # A test may reuse a running lab whose files do not load at the moment.
     with suppress(ConfigErrors):
         for volume, meant in lab.load().compose_volume_names.items():
-            if refusal := second_name_refusal(volume, recorded.get(volume, ()), meant):
-                raise refusal
+            if rejection := second_name_rejection(volume, recorded.get(volume, ()), meant):
+                raise rejection
 
 
 def record_names(

@@ -17,8 +17,8 @@ from forge import delete
 from forge.app import state_cleanup
 from forge.app.clusters import unmerge
 from forge.app.compose_project import (
-    refuse_file_variable,
-    refuse_project_variable,
+    reject_file_variable,
+    reject_project_variable,
     require_same_project,
     require_services_in_files,
 )
@@ -98,9 +98,9 @@ def down(
     unreachable.
     """
     lab = replace(lab, is_for_teardown=True)
-    refuse_project_variable(lab)
+    reject_project_variable(lab)
     if retention.deletes_declared:
-        refuse_file_variable(lab)
+        reject_file_variable(lab)
         require_same_project(lab)
     state = _state(lab, retention)
     if state is None:

@@ -108,14 +108,14 @@ class LocatedLab:
         """Return the record of an attachment. Raises UsageError FG0401 if `detach` has removed it."""
         return _required_attachment(self.state_dir)
 
-    def refuse_attachment(self, what: str) -> None:
+    def reject_attachment(self, what: str) -> None:
         """Raise UsageError FG0971 if this is an attached Compose project or cluster rather than a lab.
 
         *what* describes the refused action, for the error message.
         """
         attachment = self.attachment
         if attachment is not None:
-            raise attachment.refusal(what)
+            raise attachment.rejection(what)
 
     @property
     def selecting_flags(self) -> tuple[str, ...]:
@@ -275,7 +275,7 @@ class LocatedLab:
         *if_attached* allows that case.
         """
         if not if_attached:
-            self.refuse_attachment(f"run `{command.removeprefix('praxis-forge ')}`")
+            self.reject_attachment(f"run `{command.removeprefix('praxis-forge ')}`")
         if self.state_dir.parent == self.root / DIRECTORY / NAMED_LABS:
             # A named lab's state is inside the unnamed lab's state directory, so that directory is created
             # first, with private permissions.

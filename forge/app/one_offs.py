@@ -18,12 +18,13 @@ from forge.app.run_options import RunListener, RunOptions
 from forge.app.up import plan, up
 from forge.errors import ForgeError, UsageError
 from forge.kinds import service as service_kind
+from forge.notes import WarningNote
 from forge.plan.faults.records import Fault
 from forge.plan.images.build_inputs import changed_inputs_text, edited_images_in_use
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import RunOutcome
 from forge.plan.resources import ServiceResource
-from forge.plan.services.one_offs import OneOff, escape_refusal, escaped_faults, one_off_of
+from forge.plan.services.one_offs import OneOff, escape_rejection, escaped_faults, one_off_of
 from forge.plan.values import Desired, Key, Plan
 
 
@@ -48,15 +49,17 @@ def start_needs(
     lab = replace(lab, named=(name,))
     request = replace(request, reach=replace(request.reach, with_named=False))
     request = services.only(lab, request, [name])
-    _refuse_to_escape_faults(lab, request.only[0])
+    _reject_to_escape_faults(lab, request.only[0])
     state = lab.store.read()
     if request.builds and not rebuilds_running and state is not None and state.suspension is None:
         prepared = plan(lab, lambda _: None, request)
         in_use = edited_images_in_use(prepared.plan, prepared.observed)
         for image, users in in_use.items():
             listener.note(
-                f"warning: the image of {', '.join(users)} is in use and is not built again, although "
-                f"{changed_inputs_text(prepared.observed[image])}; pass --build to replace it"
+                WarningNote(
+                    f"the image of {', '.join(users)} is in use and is not built again, although "
+                    f"{changed_inputs_text(prepared.observed[image])}; pass --build to replace it"
+                )
             )
         request = replace(request, left_alone=frozenset(in_use))
     return up(lab, listener, cancel, request, command)
@@ -73,13 +76,13 @@ def _escaped_faults(lab: LocatedLab, service: Key) -> list[Fault]:
     return []
 
 
-def _refuse_to_escape_faults(lab: LocatedLab, service: Key) -> None:
+def _reject_to_escape_faults(lab: LocatedLab, service: Key) -> None:
     """Raise UsageError FG0960 if a one-off `run` of the service would bypass an active network fault.
 
     A fault's rules cover the addresses that existed when it began, and a one-off container gets a new one.
     """
     if escaped := _escaped_faults(lab, service):
-        raise escape_refusal(service, escaped)
+        raise escape_rejection(service, escaped)
 
 
 def run(
@@ -93,7 +96,7 @@ def run(
     spec = lab.load().environment
     key = services.only(lab, request, [one_off.service]).only[0]
     # `start_needs` has checked this too, but a fault may have begun while the dependencies were starting.
-    _refuse_to_escape_faults(lab, key)
+    _reject_to_escape_faults(lab, key)
     context = plan_context(
         lab, spec, state.runtime, state.allocation, state, factories.adapters(state.runtime)
     )
@@ -108,5 +111,5 @@ def run(
     # returned.
     with suppress(ForgeError):
         for fault in _escaped_faults(lab, key):
-            note(f"warning: {fault} began while {key.name} ran, and did not affect it")
+            note(WarningNote(f"{fault} began while {key.name} ran, and did not affect it"))
     return code

@@ -29,7 +29,7 @@ _LOCAL_PORT = re.compile(r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1\]):(\d+)")
 _LOCALHOST = ("127.0.0.1", "::1", "localhost", "0.0.0.0")  # noqa: S104 - compared, not bound
 
 
-def refuse_held_ports(lab: LocatedLab, *, of_labs_too: bool = False) -> None:
+def reject_held_ports(lab: LocatedLab, *, of_labs_too: bool = False) -> None:
     """Raise Unhealthy FG0942 if another program listens on localhost at a service's unpublished port.
 
     This applies only to the embedded runtime. The check precedes a user's command, because Forge cannot tell
@@ -45,7 +45,7 @@ def refuse_held_ports(lab: LocatedLab, *, of_labs_too: bool = False) -> None:
             raise Unhealthy("FG0942", what, why=_mix_up(name, listener), hint=_advice(name, listener))
 
 
-def refuse_other_copies(lab: LocatedLab, request: str) -> None:
+def reject_other_copies(lab: LocatedLab, request: str) -> None:
     """Raise Unhealthy FG0942 if *request* names a localhost port of another lab or a foreign container.
 
     *request* is a URL or a command line. An ordinary program on this machine is allowed, since it may be the

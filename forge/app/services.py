@@ -21,6 +21,7 @@ from forge.app.run_options import RunListener, RunOptions
 from forge.app.shutdown import Shutdown, service_dependencies
 from forge.app.up import plan, require_applicable, up
 from forge.errors import ForgeError, LockHeld, UsageError
+from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import DeletionPolicy
 from forge.plan.faults.records import services_with_full_disks
 from forge.plan.interfaces.host import AS_SERVICE, CommandSettings, Host
@@ -113,7 +114,7 @@ def restart(
 ) -> tuple[Plan, RunOutcome]:
     """Stop the named services and start them again. Dependencies that are running are not restarted.
 
-    The plan is checked and the images are built first, so that a refusal or a failed build stops nothing.
+    The plan is checked and the images are built first, so that a rejection or a failed build stops nothing.
     """
     lab = replace(lab, named=tuple(names))
     left_alone = _finished_one_offs(lab, request) - set(only(lab, request, names).only)
@@ -161,8 +162,10 @@ def _note_dependents_left_running(
                 dependents.update(with_replicas(others, created))
     if left := sorted(dependents.intersection(created) - restarted):
         note(
-            f"warning: unlike Compose, Forge ignores `restart: true` and does not restart {', '.join(left)}; "
-            f"to do that, run `praxis-forge restart {' '.join(left)}`"
+            WarningNote(
+                f"unlike Compose, Forge ignores `restart: true` and does not restart {', '.join(left)}; "
+                f"to do that, run `praxis-forge restart {' '.join(left)}`"
+            )
         )
 
 

@@ -17,6 +17,7 @@ from forge.app.run_options import DEFAULTS, RunOptions
 from forge.app.systems import system_of
 from forge.app.systems.base import System
 from forge.errors import ForgeError, UsageError
+from forge.notes import WarningNote
 from forge.plan.faults.records import faulted_uids
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.resource_kind import LabAdapters
@@ -247,7 +248,7 @@ def _judge_workloads(
 
     for warnings in parallel_map(judge_cluster, running, _WORKERS):
         for warning in warnings:
-            note(f"warning: {warning}")
+            note(WarningNote(warning))
     reports = {step: HealthReport.of_objects(named) for step, named in verdicts.items()}
     for step, found in workloads.items():
         reports[step] = replace(reports.get(step, HealthReport()), workloads=tuple(found))

@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from forge.app import lab as labs
-from forge.app.compose_project import refuse_project_variable
+from forge.app.compose_project import reject_project_variable
 from forge.app.compose_volumes import volume_under_second_name
 from forge.app.faults.ending import restore_fault
 from forge.app.journal import Journal
@@ -22,6 +22,7 @@ from forge.app.reconcile.subnet import with_reserved_subnet
 from forge.app.run_options import DEFAULTS, RunListener, RunOptions
 from forge.app.user_folders import folder_in_use
 from forge.errors import ForgeError, Unhealthy
+from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import TEST, UP, UP_SERVICES, DeletionPolicy
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.reports.run import RunOutcome
@@ -41,10 +42,10 @@ def plan(lab: LocatedLab, note: Callable[[str], None], request: RunOptions = DEF
     prepared = _prepare(lab, state, note, request)
     missing = _unsupported(prepared) or _missing_tool(prepared) or _risk_to_data(prepared, note)
     if missing is not None:
-        note(f"warning: {missing.what}: {missing.why}; `up` will refuse to start")
+        note(WarningNote(f"{missing.what}: {missing.why}; `up` will refuse to start"))
     _preflight(lab, prepared, note)
     for warning in prepared.restarts.outdated(state.resources if state else {}, prepared.plan.actions):
-        note(f"warning: {warning}")
+        note(WarningNote(warning))
     return prepared
 
 
@@ -54,15 +55,15 @@ def require_applicable(prepared: PreparedPlan, note: Callable[[str], None]) -> N
     The reasons are a resource that the host cannot run, a missing tool, or a volume or folder that holds
     other data. Whether the command may delete data is checked separately, by `DeletionPolicy`.
     """
-    refusal = _unsupported(prepared) or _missing_tool(prepared) or _risk_to_data(prepared, note)
-    if refusal is not None:
-        raise refusal
+    rejection = _unsupported(prepared) or _missing_tool(prepared) or _risk_to_data(prepared, note)
+    if rejection is not None:
+        raise rejection
 
 
 def _preflight(lab: LocatedLab, prepared: PreparedPlan, note: Callable[[str], None]) -> None:
     spec, adapters = prepared.desired_state.spec, prepared.factories.adapters(prepared.plan.runtime)
     for warning in preflight(spec, prepared.plan, prepared.observed, prepared.state, adapters):
-        note(f"warning: {warning}")
+        note(WarningNote(warning))
     _warn_about_ports(prepared, note)
     _warn_about_sizes(prepared, note)
     if traits_of(prepared.plan.runtime).uses_loopback and not prepared.partial:
@@ -70,7 +71,7 @@ def _preflight(lab: LocatedLab, prepared: PreparedPlan, note: Callable[[str], No
             from forge.host.embedded.name_checks import network_warnings
 
         for warning in network_warnings(spec, lab.state_dir):
-            note(f"warning: {warning}")
+            note(WarningNote(warning))
 
 
 def _warn_about_sizes(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
@@ -79,7 +80,7 @@ def _warn_about_sizes(prepared: PreparedPlan, note: Callable[[str], None]) -> No
     sized = [volume.name for volume in prepared.desired_state.spec.spec.volumes if volume.size]
     why = prepared.host.disks.why_no_size() if sized else ""
     if why:
-        note(f"warning: {why}, so `size` does not limit these volumes: {', '.join(sized)}")
+        note(WarningNote(f"{why}, so `size` does not limit these volumes: {', '.join(sized)}"))
 
 
 def _warn_about_ports(prepared: PreparedPlan, note: Callable[[str], None]) -> None:
@@ -89,7 +90,7 @@ def _warn_about_ports(prepared: PreparedPlan, note: Callable[[str], None]) -> No
     """
     starting = [a.change.key for a in prepared.plan.actions if a.change.verb in _TAKES_PORTS]
     for taken in held_ports(prepared.desired_state, starting, prepared.state, prepared.factories):
-        note(f"warning: port {taken.port} is held by {taken.holder}: stop it, or publish another one")
+        note(WarningNote(f"port {taken.port} is held by {taken.holder}: stop it, or publish another one"))
 
 
 def _risk_to_data(prepared: PreparedPlan, note: Callable[[str], None]) -> ForgeError | None:
@@ -131,12 +132,12 @@ def up(
     """Create or update the lab, record every action in its state, and return the plan and its outcome.
 
     *command* is the name of the user's command, such as `up` or `start`, which decides what data may be
-    deleted. A refusal is raised as ForgeError before the first action, such as FG0874 if the plan would
+    deleted. A rejection is raised as ForgeError before the first action, such as FG0874 if the plan would
     delete data that the command may not. Failed actions are not raised, but listed in the outcome. A
     cancelled run saves its state.
     """
     if command in (UP, UP_SERVICES, TEST):
-        refuse_project_variable(lab)
+        reject_project_variable(lab)
     if request.only and command == UP:
         command = "a partial up"
     name = _lock_name(lab)
@@ -187,7 +188,7 @@ def resume_if_suspended(
     try:
         suspension.await_serving(lab, journal, factories, thawed, note, cancel, request.timeout_s)
     except Unhealthy as error:
-        note(f"warning: {error.what}: {error.why}")
+        note(WarningNote(f"{error.what}: {error.why}"))
 
 
 def _lock_name(lab: LocatedLab) -> str:

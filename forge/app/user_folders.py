@@ -16,6 +16,7 @@ from forge.app.live_services import observe_services
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.errors import ForgeError, UsageError
 from forge.host.data_folders import holds_data
+from forge.notes import WarningNote
 from forge.plan.data_safety.folders import FolderWriter, is_in_state, overlap, writable_sources
 from forge.plan.values import Key, Verb
 from forge.spec.services import Service
@@ -91,15 +92,15 @@ def folder_in_use(
     with_compose = [one for one in shared if one.writer.project]
     if with_compose:
         commands = sorted({f"`docker compose -p {one.writer.project} stop`" for one in with_compose})
-        return _refusal("your Compose project", with_compose, f"run {' and '.join(commands)} first")
+        return _rejection("your Compose project", with_compose, f"run {' and '.join(commands)} first")
     with_data = [one for one in shared if _is_data(one)]
     if with_data:
         advice = "stop that lab, or keep the data in a named volume, of which each copy gets its own"
-        return _refusal(_labs(with_data), with_data, advice)
+        return _rejection(_labs(with_data), with_data, advice)
     mounted = [one for one in shared if one.writer.target]
     if mounted and not prepared.partial:
         sources = ", ".join(dict.fromkeys(one.source for one in mounted))
-        note(f"warning: {_labs(mounted)} can write {sources} too; {_IF_SAFE}")
+        note(WarningNote(f"{_labs(mounted)} can write {sources} too; {_IF_SAFE}"))
     return None
 
 
@@ -116,7 +117,7 @@ def _labs(shared: Sequence[_Sharing]) -> str:
     return f"the running lab {', '.join(sorted(names))}"
 
 
-def _refusal(who: str, shared: Sequence[_Sharing], advice: str) -> UsageError:
+def _rejection(who: str, shared: Sequence[_Sharing], advice: str) -> UsageError:
     by_source = {one.source: str(one) for one in shared}
     what = f"{who} is using {', '.join(by_source)}"
     why = "\n".join(by_source.values())

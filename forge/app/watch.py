@@ -17,6 +17,7 @@ from forge.app.run_options import RunListener, RunOptions
 from forge.app.up import up
 from forge.errors import OperationFailed, Unhealthy
 from forge.host.source_folders import source_paths
+from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import SAVE, UP
 from forge.plan.data_safety.losses import list_files
 from forge.plan.interfaces.progress import Cancel
@@ -69,7 +70,9 @@ class LabWatcher:
         for path in self._procfiles.intersection(changed):
             if path not in self._included:
                 config = self._lab.config.name
-                listener.note(f"warning: {config} does not include {path.name}; repeat the edit in {config}")
+                listener.note(
+                    WarningNote(f"{config} does not include {path.name}; repeat the edit in {config}")
+                )
         known_state = self._recall(changed)
         run = _Run(listener)
         in_background(partial(run.cancel_with, cancel))
@@ -127,8 +130,10 @@ class LabWatcher:
         named.update(new)
         if new:
             listener.note(
-                f"warning: {service} wrote {list_files(new)} outside its volumes; "
-                "a save that replaces or removes its container deletes such files"
+                WarningNote(
+                    f"{service} wrote {list_files(new)} outside its volumes; "
+                    "a save that replaces or removes its container deletes such files"
+                )
             )
 
     def _recall(self, changed: list[Path]) -> State | None:

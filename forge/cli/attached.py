@@ -48,4 +48,4 @@ def admit(lab: LocatedLab, command: str) -> None:
     instead = ""
     if command in _COMPOSE_VERBS and not attachment.is_cluster:
         instead = f"`{attachment.runtime} compose {_COMPOSE_VERBS[command]}`"
-    raise attachment.refusal(f"run `{command}`", instead)
+    raise attachment.rejection(f"run `{command}`", instead)

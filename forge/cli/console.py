@@ -16,6 +16,7 @@ from forge.cli import streams
 from forge.cli.hints import complete_commands
 from forge.cli.options import GlobalFlags
 from forge.errors import ForgeError
+from forge.notes import WarningNote
 from forge.render.problems import annotation, error_text, problem_json
 from forge.render.run import error_json
 from forge.render.style import Style, wants_colour
@@ -57,7 +58,7 @@ class Console:
 
     def note(self, text: str) -> None:
         """Print an informational message on stderr. --quiet leaves only warnings."""
-        if self.is_quiet and not text.startswith("warning"):
+        if self.is_quiet and not isinstance(text, WarningNote):
             return
         with self._lock:
             streams.write_progress(sys.stderr, self.err.paint(self.hint(text), "dim"))

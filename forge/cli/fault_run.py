@@ -20,7 +20,7 @@ from rich.console import Console as RichConsole
 from typer import Exit
 
 from forge.api import Address
-from forge.app.outsiders import refuse_held_ports, refuse_other_copies
+from forge.app.outsiders import reject_held_ports, reject_other_copies
 from forge.cli.console import Console
 from forge.cli.progress import ProgressDisplay
 from forge.cli.signals import SignalInterrupt, raise_on_signal
@@ -32,6 +32,7 @@ from forge.fault_run.rounds import Rounds
 from forge.fault_run.stale_lab import restarts_for_edits
 from forge.fault_run.waits import Timing, failure_text, require_an_answer
 from forge.host.ignored_folders import make_ignored_folder
+from forge.notes import WarningNote, note_of
 from forge.plan.restarts.command_files import scripts_of
 from forge.plan.values import Plan
 from forge.render.edited_code import uptime_note
@@ -174,7 +175,7 @@ class FaultRun(ABC):
         # A slow service binds its ports some time after it starts. By the end of the baseline it has tried,
         # so a port that another program holds can be detected.
         if self.flags.command:
-            refuse_held_ports(self.rounds.located, of_labs_too=True)
+            reject_held_ports(self.rounds.located, of_labs_too=True)
 
     def show(self, *lines: str) -> None:
         self.status.close()
@@ -316,14 +317,14 @@ def _bring_up(rounds: Rounds, console: Console, options: RunFlags) -> None:
         rounds.begin(show, progress)
     for image in sorted(rounds.kept_images):
         console.note(
-            f"warning: {image} is not built again for newer mounted files; `praxis-forge up` does that"
+            WarningNote(f"{image} is not built again for newer mounted files; `praxis-forge up` does that")
         )
     request = options.command or ""
     if options.url:
         url = probes.parse_url(options.url)
         default_port = 443 if url.scheme == "https" else 80
         request = str(Address(url.host, url.port or default_port))
-    refuse_other_copies(rounds.located, request)
+    reject_other_copies(rounds.located, request)
     rounds.await_first_jobs(options.timing.recovery_s)
 
 
@@ -358,7 +359,7 @@ def _warnings_shown(console: Console) -> Iterator[None]:
     def show(record: logging.LogRecord) -> bool:
         if record.levelno >= logging.WARNING and record.getMessage() not in shown:
             shown.add(record.getMessage())
-            console.note(record.getMessage())
+            console.note(note_of(record))
         return True
 
     logging.getLogger("forge").addFilter(show)

@@ -17,11 +17,11 @@ from typer import Exit
 
 from forge import api
 from forge.app import one_offs
-from forge.app.compose_project import refuse_project_variable
+from forge.app.compose_project import reject_project_variable
 from forge.app.faults.checks import lapses
 from forge.app.lab import LocatedLab
 from forge.app.logs.bundle import export_logs
-from forge.app.outsiders import refuse_held_ports
+from forge.app.outsiders import reject_held_ports
 from forge.app.run_options import RunListener, RunOptions
 from forge.app.systems import system_of
 from forge.app.up import up
@@ -32,6 +32,7 @@ from forge.cli.session import exit_code
 from forge.cli.signals import SignalCancel, cancel_on_signal
 from forge.errors import ForgeError, Unhealthy
 from forge.host import foreground
+from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import TEST, UP
 from forge.plan.reports.run import RunOutcome
 from forge.plan.services.one_offs import OneOff
@@ -70,10 +71,10 @@ class LabTest:
         a program outside the lab holds one of its ports, or a fault in an attached project ended early.
         """
         if isinstance(self.command, OneOff):
-            self.lab.refuse_attachment("run a service once")
+            self.lab.reject_attachment("run a service once")
         # COMPOSE_PROJECT_NAME is checked before the lab is joined. A later failure would save the logs of a
         # lab that the user did not mean.
-        refuse_project_variable(self.lab)
+        reject_project_variable(self.lab)
         with api.Lab(self.lab, self.options) as opened:
             shared = SharedLab.join(opened, self.console.note)
             # `timeout`, `make` and CI runners may send a second signal, on which Forge kills its children and
@@ -127,7 +128,7 @@ class LabTest:
                 return 128 + cancel.signal_number
             if isinstance(self.command, OneOff):
                 return one_offs.run(self.lab, self.command, self.options, self.console.note)
-            refuse_held_ports(self.lab)
+            reject_held_ports(self.lab)
             try:
                 code = foreground.run(self.command, environ)
             except OSError as error:
@@ -136,11 +137,11 @@ class LabTest:
         # A slow server may have tried to bind its port only while the command ran, so the ports are checked
         # again.
         if code == 0:
-            refuse_held_ports(self.lab)
-            self._refuse_lapsed_faults()
+            reject_held_ports(self.lab)
+            self._reject_lapsed_faults()
         return code
 
-    def _refuse_lapsed_faults(self) -> None:
+    def _reject_lapsed_faults(self) -> None:
         """Raise Unhealthy FG0974 if a fault in an attached project ended early during the test command.
 
         That happens, for example, when Compose replaces the container.
@@ -166,8 +167,8 @@ class LabTest:
             folder.chmod(self.logs.stat().st_mode & 0o755)
             _, problems = export_logs(self.lab, folder, _BUNDLE_TAIL)
         except (ForgeError, OSError) as error:
-            self.console.note(f"warning: cannot save the lab's logs: {error}")
+            self.console.note(WarningNote(f"cannot save the lab's logs: {error}"))
             return
         for problem in problems:
-            self.console.note(f"warning: {problem}")
+            self.console.note(WarningNote(problem))
         self.console.progress(f"the lab's logs are in {os.path.relpath(folder)}")

@@ -11,6 +11,7 @@ import typer
 
 from forge.cli.options import GlobalFlags
 from forge.errors import ForgeError, Interrupted
+from forge.notes import WarningNote
 
 if TYPE_CHECKING:
     from forge.app.lab import LocatedLab
@@ -79,14 +80,14 @@ def _check_project_variable(flags: GlobalFlags, lab: LocatedLab, console: Consol
 
     A read-only command only gets a warning.
     """
-    from forge.app.compose_project import refuse_project_variable
+    from forge.app.compose_project import reject_project_variable
 
     try:
-        refuse_project_variable(lab)
+        reject_project_variable(lab)
     except ForgeError as error:
         if not flags.is_read_only:
             raise
-        console.note(f"warning: {error.what}; {error.hint}")
+        console.note(WarningNote(f"{error.what}; {error.hint}"))
 
 
 def read_ahead(flags: GlobalFlags) -> None:

@@ -11,6 +11,7 @@ from forge.fault_run.outcome import Outcome
 from forge.fault_run.reset import ResetMethod
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.wording import ENTRYPOINTS
+from forge.notes import WarningNote
 from forge.plan.faults.records import FaultMode
 from forge.spec.lifetime import Lifetime
 from forge.sweep import report
@@ -134,7 +135,7 @@ class SweepRun(FaultRun):
         with_kills = [one for one in experiments if one.fault == FaultMode.KILL or traits.is_declared]
         for folder, targets in writable_folders(rounds.lab, with_kills).items():
             warning = f"{', '.join(targets)} can write {folder}, so a kill may cut a write there short"
-            self.console.note(f"warning: {warning}")
+            self.console.note(WarningNote(warning))
         return experiments
 
     def _repeated_flags(self) -> list[str]:

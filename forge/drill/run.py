@@ -24,6 +24,7 @@ from forge.fault_run.error_lines import ServiceLog, last_error
 from forge.fault_run.outcome import DOES_NOT_APPLY, Outcome
 from forge.fault_run.rounds import Rounds
 from forge.fault_run.waits import Judge, failure_text, hold
+from forge.notes import WarningNote
 from forge.plan.faults.calls import HOST
 
 REFUSALS = 2
@@ -133,7 +134,7 @@ class Drill:
                 raise
             refusal.why_host_is_spared = "Forge cannot refuse the programs on this machine"
             why = error.why or error.what
-            refusal.notes.append(f"warning: the programs on this machine were not refused: {why}")
+            refusal.notes.append(WarningNote(f"the programs on this machine were not refused: {why}"))
             return refuse(peers=services)
 
     def _observe(self, refusal: _Refusal, injection: Injection) -> Round:

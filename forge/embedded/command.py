@@ -58,7 +58,7 @@ def parse(arguments: list[str]) -> daemon.ClusterSettings:
     add("--lb-interface", default="", help="network interface on which to expose load-balancer addresses")
     given = parser.parse_args(arguments)
     for first, second in combinations(_ranges(given.pod_cidr, given.service_cidr, given.lb_pool), 2):
-        _refuse_overlap(parser.error, first, second)
+        _reject_overlap(parser.error, first, second)
     host, port = given.listen
     return daemon.ClusterSettings(
         given.name, given.dir, host, port, given.pod_cidr, given.service_cidr,
@@ -113,7 +113,7 @@ def _ranges(pods: str, services: str, lb_pool: str) -> list[tuple[str, Range]]:
     return found + [("--lb-pool", one) for one in (chosen.ranges if chosen else ())]
 
 
-def _refuse_overlap(
+def _reject_overlap(
     refuse: Callable[[str], NoReturn], first: tuple[str, Range], second: tuple[str, Range]
 ) -> None:
     if first[1][0] <= second[1][1] and second[1][0] <= first[1][1]:

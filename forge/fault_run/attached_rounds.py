@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Sequence
 from functools import partial
 
 from forge.api.runner import OnEvent
-from forge.app.attach.checks import refuse_running_jobs, require_working
+from forge.app.attach.checks import reject_running_jobs, require_working
 from forge.app.attach.lookup import commands, mentioned_names
 from forge.app.attach.restart import restart_containers
 from forge.fault_run.reset import LabFacts, LabSurvey, ResetMethod
@@ -48,7 +48,7 @@ class AttachedRounds(Rounds):
         self._timeline.find_crashes(report=False)
 
     def await_first_jobs(self, timeout_s: float) -> None:
-        refuse_running_jobs(self.located.required_attachment(), self.await_jobs(timeout_s))
+        reject_running_jobs(self.located.required_attachment(), self.await_jobs(timeout_s))
 
     def replica_names(self) -> dict[str, str]:
         containers = self.located.required_attachment().containers

@@ -146,9 +146,9 @@ def admit(prepared: PreparedPlan, facts: LabFacts, lab: Lab, command: str = "swe
     holds the data of another running lab or Compose project.
     """
     DeletionPolicy("fault sweep").admit(prepared.plan)
-    refusal = folder_in_use(prepared, lambda _: None, restarts_all=True)
-    if refusal is not None:
-        raise refusal
+    rejection = folder_in_use(prepared, lambda _: None, restarts_all=True)
+    if rejection is not None:
+        raise rejection
     risks = []
     if facts.data:
         risks += [

@@ -40,7 +40,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
             hint="correct spec.certificates.leaves",
             changed=False,
         )
-    _refuse_shared(spec, resources, context)
+    _reject_shared(spec, resources, context)
     return tuple(_planned(resource, spec, context) for resource in resources)
 
 
@@ -108,7 +108,7 @@ def _is_valid(kind: str, value: str) -> bool:
     return True
 
 
-def _refuse_shared(spec: Environment, leaves: tuple[LeafResource, ...], context: PlanContext) -> None:
+def _reject_shared(spec: Environment, leaves: tuple[LeafResource, ...], context: PlanContext) -> None:
     authorities = spec.spec.certificates.authorities if spec.spec.certificates else ()
     places = [(f"authority {a.name}", f"{context.state_dir}/runtime/certs/{a.name}") for a in authorities]
     problems = list(

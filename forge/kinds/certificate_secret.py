@@ -51,7 +51,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
         for authority in declared.authorities
         for s in authority.secrets
     ]
-    _refuse_shared(resources)
+    _reject_shared(resources)
     versions = _versions(declared, context.facts)
     return tuple(_desired(resource, versions.get(resource.leaf)) for resource in resources)
 
@@ -75,7 +75,7 @@ def _versions(declared: Certificates, facts: RuntimeFacts) -> dict[str, str]:
     }
 
 
-def _refuse_shared(resources: Sequence[LeafSecretResource]) -> None:
+def _reject_shared(resources: Sequence[LeafSecretResource]) -> None:
     problems = list(
         destination_conflicts(
             (f"certificate {r.leaf}", f"Secret {r.namespace}/{r.secret} of cluster {r.cluster}")
@@ -123,7 +123,7 @@ def apply(change: Change, desired: Desired, observed: Observed | None, context: 
         raise TypeError(f"{desired.key} is not a certificate Secret")
     kube = context.kube(resource.cluster)
     found = kube.get("v1", "Secret", resource.namespace, resource.secret)
-    _refuse_foreign(resource, found, context)
+    _reject_foreign(resource, found, context)
     identity, secret = kube.identity(), _secret(resource, context)
     # Kubernetes does not allow a Secret's `type` to change, so the Secret must be deleted and created again.
     # That happens when an authority's `format` changes between tls and istio.
@@ -148,7 +148,7 @@ def _secrets(refs: Iterable[ObjectRef]) -> tuple[ObjectRef, ...]:
     return tuple(ref for ref in refs if ref.kind == "Secret")
 
 
-def _refuse_foreign(resource: LeafSecretResource, found: Object | None, context: ApplyContext) -> None:
+def _reject_foreign(resource: LeafSecretResource, found: Object | None, context: ApplyContext) -> None:
     if found is None:
         return
     labels = (found.get("metadata") or {}).get("labels") or {}

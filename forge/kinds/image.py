@@ -65,13 +65,13 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     on_demand = {declared_name(spec.spec.images, s.image) for s in spec.spec.services} - references.keys()
     keys = {qualify(reference): Key(KIND, reference) for reference in references}
     images = tuple(_desired(r, declared.get(r), keys, context) for r in references)
-    _refuse_cycles(images)
+    _reject_cycles(images)
     for reference in sorted(on_demand):
         images += (replace(_desired(reference, declared.get(reference), keys, context), start=False),)
     return images
 
 
-def _refuse_cycles(images: tuple[Desired, ...]) -> None:
+def _reject_cycles(images: tuple[Desired, ...]) -> None:
     try:
         TopologicalSorter({image.key: image.follows for image in images}).prepare()
     except CycleError as error:

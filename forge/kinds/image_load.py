@@ -28,7 +28,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     """
     if not context.traits.runs_images:
         return ()
-    _refuse_existing(spec)
+    _reject_existing(spec)
     return tuple(
         _desired(image, cluster, spec, context)
         for cluster in spec.spec.clusters
@@ -37,7 +37,7 @@ def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     )
 
 
-def _refuse_existing(spec: Environment) -> None:
+def _reject_existing(spec: Environment) -> None:
     existing = {c.name for c in spec.spec.clusters if c.driver == "existing"}
     unpushed = [image for image in spec.spec.images if image.push is None]
     if problems := [f"image {i.name!r} into {c!r}" for i in unpushed for c in i.load if c in existing]:

@@ -49,8 +49,8 @@ _LAB = Key("network", "lab")
 def desire(spec: Environment, context: PlanContext) -> tuple[Desired, ...]:
     desired = tuple(_desired_or_pending(service, spec, context) for service in spec.spec.services)
     if not context.traits.runs_images:
-        _refuse_unmapped(spec)
-        _refuse_image_checks(spec)
+        _reject_unmapped(spec)
+        _reject_image_checks(spec)
     peers = lab_hosts(spec, context.allocation)
     return tuple(_with_peers(one, peers) for one in desired)
 
@@ -230,7 +230,7 @@ def _health(check: HealthCheckSpec) -> HealthCheck:
     )
 
 
-def _refuse_unmapped(spec: Environment) -> None:
+def _reject_unmapped(spec: Environment) -> None:
     """Raise UsageError FG0501, listing every service that has no command for the embedded runtime.
 
     Services with `autoStart: false` are not checked.
@@ -254,7 +254,7 @@ def _refuse_unmapped(spec: Environment) -> None:
     )
 
 
-def _refuse_image_checks(spec: Environment) -> None:
+def _reject_image_checks(spec: Environment) -> None:
     """Raise UsageError FG0501 if a service uses its image's health check (`type: image`)."""
     for service in spec.spec.services:
         if service.health_check is not None and service.health_check.type == "image":

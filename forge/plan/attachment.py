@@ -155,7 +155,7 @@ class Attachment:
                 changed=False,
             )
 
-    def refusal(self, what: str, instead: str = "") -> UsageError:
+    def rejection(self, what: str, instead: str = "") -> UsageError:
         """Return the error FG0971 for an action that would create or remove a part of an attached system."""
         own_tool = "`kind` and `kubectl`" if self.is_cluster else f"`{self.runtime} compose`"
         return UsageError(

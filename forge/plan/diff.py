@@ -47,8 +47,8 @@ def diff(
     volume's size has changed.
     """
     wanted = {d.key: d for d in desired}
-    _refuse_foreign(owner, wanted, observed)
-    _refuse_resized(wanted, observed)
+    _reject_foreign(owner, wanted, observed)
+    _reject_resized(wanted, observed)
     changes = {key: change_of(d, observed.get(key), recorded.get(key)) for key, d in wanted.items()}
     for key, live in observed.items():
         if live.owner == owner and key not in wanted:
@@ -123,7 +123,7 @@ def _sort_key(key: Key) -> tuple[int, Key]:
     return order, key
 
 
-def _refuse_foreign(owner: Owner, wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed]) -> None:
+def _reject_foreign(owner: Owner, wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed]) -> None:
     foreign = [
         (key, live)
         for key, live in observed.items()
@@ -157,7 +157,7 @@ def _conflict_hint(wanted: Desired, live: Observed, owner: Owner) -> str:
     return hint
 
 
-def _refuse_resized(wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed]) -> None:
+def _reject_resized(wanted: Mapping[Key, Desired], observed: Mapping[Key, Observed]) -> None:
     for key, live in observed.items():
         if key in wanted and is_resized(live, wanted[key]):
             asked = _describe_size(declared_size(wanted[key]))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
+from forge.notes import WarningNote
 from forge.plan.order import topological
 from forge.plan.values import Action, Desired, Key, Need, Verb
 from forge.spec.rules.graph import without_cycles
@@ -43,9 +44,11 @@ def report_forced_end(service: Key, how: str, note: Callable[[str], None]) -> No
     """Warn if a service's grace period ran out. *how* is the result of `Host.stop_service`."""
     if how:
         note(
-            f"warning: {service} {how}, and may have lost work; "
-            "if a script starts its program, put `exec` before that, so that it gets the signal; "
-            "if it needs more time to stop, raise its `stopGracePeriod` in forge.yaml"
+            WarningNote(
+                f"{service} {how}, and may have lost work; "
+                "if a script starts its program, put `exec` before that, so that it gets the signal; "
+                "if it needs more time to stop, raise its `stopGracePeriod` in forge.yaml"
+            )
         )
 
 

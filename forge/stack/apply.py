@@ -11,6 +11,7 @@ from operator import not_
 from pydantic import Field
 
 from forge.errors import ForgeError, NotOurs, OperationFailed
+from forge.notes import WarningNote
 from forge.plan.data_safety.ownership import APPLIED_BY, is_owned
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyIntent
@@ -93,7 +94,7 @@ class ManifestFilesStep(ApplyStep):
         objects = [one.object for one in documents]
         for name in unused_images(self.images, objects):
             used = ", ".join(sorted(set(images_in(objects)))) or "no image"
-            task.context.note(f"warning: {task.key}: `images` names {name}, but its objects use {used}")
+            task.context.note(WarningNote(f"{task.key}: `images` names {name}, but its objects use {used}"))
         return apply_documents(task, documents)
 
     def _final_manifests(self, sources: StepSources) -> Iterable[tuple[str, bytes]]:

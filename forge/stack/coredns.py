@@ -11,6 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from forge.errors import Unhealthy
+from forge.notes import WarningNote
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.interfaces.resource_kind import ApplyContext
@@ -86,4 +87,4 @@ def await_coredns(kube: Kube, cancel: Cancel, progress: Progress) -> None:
         return reason
 
     if reason := poll_until(pending, Deadline(cancel, _ROLLOUT_S)):
-        progress(f"warning: CoreDNS has not loaded the new Corefile yet: {reason}")
+        progress(WarningNote(f"CoreDNS has not loaded the new Corefile yet: {reason}"))

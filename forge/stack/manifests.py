@@ -59,7 +59,7 @@ def read(files: Iterable[tuple[str, bytes]]) -> tuple[ManifestDocument, ...]:
             (found if isinstance(one, ManifestDocument) else problems).append(one)  # type: ignore[arg-type]  # the list matches the type
     if problems:
         raise _invalid_manifest(problems)
-    _refuse_duplicates(found)
+    _reject_duplicates(found)
     return tuple(found)
 
 
@@ -76,7 +76,7 @@ def _invalid_manifest(problems: list[_Problem]) -> OperationFailed:
     )
 
 
-def _refuse_duplicates(documents: list[ManifestDocument]) -> None:
+def _reject_duplicates(documents: list[ManifestDocument]) -> None:
     places: dict[tuple[str, str, str, str], list[str]] = {}
     for document in documents:
         places.setdefault(identity(document.object), []).append(document.place)

@@ -260,9 +260,9 @@ class Sweep:
             settings["peers"] = experiment.peer
         try:
             injection = self._lab.fault.inject(experiment.fault, experiment.target, duration=None, **settings)
-        except (UsageError, ToolMissing) as refusal:
+        except (UsageError, ToolMissing) as rejection:
             self._sender.pause()
-            return self._refused(experiment, refusal)
+            return self._refused(experiment, rejection)
         hold_s = experiment.hold_s(self._timing.hold_s, is_chosen=self._timing.is_hold_chosen)
         restarts = KINDS[FaultMode(experiment.fault)].ends_processes
         after = self._judge.outlast(injection, lambda: hold(hold_s), restarts=restarts)
@@ -310,10 +310,10 @@ class Sweep:
         self._damage = self._judge.await_working(self._judge.min_uptime_s)
         return self._damage
 
-    def _refused(self, experiment: Experiment, refusal: ForgeError) -> Row:
+    def _refused(self, experiment: Experiment, rejection: ForgeError) -> Row:
         """Return the row of a fault that could not be injected."""
         has_completed = experiment.target.removeprefix("service/") in self._rounds.services_in(
             Phase.COMPLETED
         )
-        outcome = Outcome.SKIPPED if has_completed or refusal.code == DOES_NOT_APPLY else Outcome.NOT_JUDGED
-        return Row(experiment, outcome, (self._judge.mask(refusal.why or refusal.what),))
+        outcome = Outcome.SKIPPED if has_completed or rejection.code == DOES_NOT_APPLY else Outcome.NOT_JUDGED
+        return Row(experiment, outcome, (self._judge.mask(rejection.why or rejection.what),))

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from forge.app.lab import LocatedLab
 from forge.app.live_services import observe_services
 from forge.app.restarts.edited_code import find_edited_code
+from forge.notes import WarningNote
 from forge.render.edited_code import edit_warning, uptime_note
 
 
@@ -25,4 +26,4 @@ def old_code_warning(lab: LocatedLab, tests_began: float, say: Callable[[str], N
     if edited.unchecked:
         say(uptime_note(edited.unchecked, time.time()))
     files = edited.all_files()
-    return f"warning: {edit_warning(files)}" if files else ""
+    return WarningNote(edit_warning(files)) if files else ""

@@ -11,8 +11,9 @@ from collections.abc import Callable, Iterator
 
 from forge.app.lab import LocatedLab, open_host
 from forge.app.logs.crashes import service_log
-from forge.app.outsiders import refuse_held_ports
+from forge.app.outsiders import reject_held_ports
 from forge.errors import Unhealthy
+from forge.notes import WarningNote
 from forge.plan.interfaces.host import Host
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.network.listeners import unpublished
@@ -44,8 +45,10 @@ def await_listening(lab: LocatedLab, note: Callable[[str], None], cancel: Cancel
             port = service.env["PORT"]
             if not _await_port(service.name, port, PATIENCE_S, host, lab, note, cancel):
                 note(
-                    f"warning: web does not listen on its PORT, {port}, a minute after its start. "
-                    "If it uses another port, set PORT to that in its `env`"
+                    WarningNote(
+                        f"web does not listen on its PORT, {port}, a minute after its start. "
+                        "If it uses another port, set PORT to that in its `env`"
+                    )
                 )
         elif runs_a_server(service.shell_line):
             _await_port(service.name, "", _SERVER_PATIENCE_S, host, lab, note, cancel)
@@ -97,7 +100,7 @@ def _await_port(
         # Some development servers move to the next port when theirs is taken. The test would then reach the
         # other program that holds the port.
         if listeners:
-            refuse_held_ports(lab)
+            reject_held_ports(lab)
         live = host.inspect_service(key, name)
         if live is not None and live.phase in (Phase.FAILED, Phase.COMPLETED):
             raise _exited_early(live, lab)

@@ -9,6 +9,8 @@ from warnings import WarningMessage
 
 import pytest
 
+from forge.notes import note_of
+
 
 class LabWarning(UserWarning):
     """A warning about a lab, which means that its test may prove less than it seems to."""
@@ -25,7 +27,7 @@ class WarningSummary(logging.Handler):
         self._pending: list[str] = []
 
     def emit(self, record: logging.LogRecord) -> None:
-        self._pending.append(record.getMessage().removeprefix("warning: "))
+        self._pending.append(note_of(record).message)
 
     @contextmanager
     def reported_for(self, node: pytest.Item | pytest.Collector) -> Iterator[None]:

@@ -13,6 +13,7 @@ from forge.app.lab import LocatedLab
 from forge.app.status import status
 from forge.app.systems import system_of
 from forge.errors import Unhealthy
+from forge.notes import WarningNote
 from forge.plan.attachment import Attachment
 from forge.plan.readiness.crashes import repeats_after_success
 from forge.plan.values import PAUSED, Phase
@@ -54,12 +55,12 @@ def require_working(lab: LocatedLab, note: Callable[[str], None], *, allows_peri
             raise Unhealthy("FG0973", f"{attachment} does not work", why=why, hint=hint, changed=False)
         if not has_noted:
             names = ", ".join(str(row.key) for row in broken)
-            note(f"warning: waiting up to {_STARTING_S:g} s until this is healthy: {names}")
+            note(WarningNote(f"waiting up to {_STARTING_S:g} s until this is healthy: {names}"))
             has_noted = True
         time.sleep(_POLL_S)
 
 
-def refuse_running_jobs(attachment: Attachment, running: Collection[str]) -> None:
+def reject_running_jobs(attachment: Attachment, running: Collection[str]) -> None:
     """Raise Unhealthy FG0973 if a container that Forge took for a finished job is running.
 
     Forge presumes that a container is a job if it had exited with 0 when first seen. It may instead be a

@@ -39,14 +39,14 @@ def attach(
     """
     folder = nearest.root if nearest.options.config else Path.cwd().resolve()
     may_mean_a_service = name is not None and not is_cluster and nearest.config.exists()
-    _refuse_running_lab(folder, nearest, may_mean_a_service=may_mean_a_service)
+    _reject_running_lab(folder, nearest, may_mean_a_service=may_mean_a_service)
     lab = LocatedLab(folder / FILE, attachments.state_dir_of(folder), nearest.options)
     # As with Compose's `-p`, a name on the command line wins over the variable.
     overruled = os.environ.get(PROJECT_VARIABLE, "") if name is not None and not is_cluster else ""
     earlier = lab.attachment
     if earlier is not None:
         if is_cluster != earlier.is_cluster or name not in (None, earlier.name):
-            raise _refusal(f"this folder is attached to {earlier}", "run `praxis-forge detach` first")
+            raise _rejection(f"this folder is attached to {earlier}", "run `praxis-forge detach` first")
         if name is None:
             system_of(lab).require_selected()
         elif earlier.overruled_project != overruled:
@@ -78,7 +78,7 @@ def _record(lab: LocatedLab, new: Attachment) -> None:
         if (other.name, other.endpoint, other.is_cluster) == (new.name, new.endpoint, new.is_cluster):
             config = shlex.quote(str(Path(other.folder, FILE)))
             hint = f"work there, or run `praxis-forge detach --config {config}`"
-            raise _refusal(f"{other} is attached in {other.folder}", hint)
+            raise _rejection(f"{other} is attached in {other.folder}", hint)
     store = StateStore(lab.state_dir)
     # A state file already exists if the user has deleted a damaged attachment record. Its ID is kept.
     state = store.read()
@@ -89,7 +89,7 @@ def _record(lab: LocatedLab, new: Attachment) -> None:
         current = looked_up(lab, new)
         if current.is_cluster and not (lab.state_dir / "clusters" / new.name / "about.json").exists():
             hint = f"try `kubectl --context kind-{new.name} get nodes`, and attach when that works"
-            raise _refusal(f"the API server of {new} does not answer", hint)
+            raise _rejection(f"the API server of {new} does not answer", hint)
         attachments.write(lab.state_dir, current)
     except BaseException:
         if state is None:
@@ -101,7 +101,7 @@ def detach(lab: LocatedLab, note: Callable[[str], None]) -> None:
     """Delete Forge's record of an attachment. Raises UsageError FG0970 if a fault is still active."""
     with lab.locked(lab.state().owner.environment, "praxis-forge detach", note, if_attached=True):
         if lab.state().faults:
-            raise _refusal(
+            raise _rejection(
                 "another command has injected a fault meanwhile", "run `praxis-forge detach` again"
             )
         (lab.state_dir / attachments.FILE).unlink()
@@ -125,7 +125,7 @@ def _delete_files(state_dir: Path) -> None:
             path.unlink()
 
 
-def _refuse_running_lab(folder: Path, nearest: LocatedLab, *, may_mean_a_service: bool) -> None:
+def _reject_running_lab(folder: Path, nearest: LocatedLab, *, may_mean_a_service: bool) -> None:
     state_dirs = {folder / DIRECTORY, *(folder / DIRECTORY / NAMED_LABS).glob("*")}
     if nearest.root == folder and not nearest.is_attached:
         state_dirs.add(nearest.state_dir)
@@ -135,13 +135,13 @@ def _refuse_running_lab(folder: Path, nearest: LocatedLab, *, may_mean_a_service
             copy = f" --name {state_dir.name}" if state_dir.parent.name == NAMED_LABS else ""
             hint = f"a folder has a lab or an attachment, so first run `praxis-forge down{copy}`"
             what = f"the lab {state.owner.environment} is up in this folder"
-            raise _refusal(what, hint, may_mean_a_service=may_mean_a_service)
+            raise _rejection(what, hint, may_mean_a_service=may_mean_a_service)
 
 
 def _chosen_engine(runtime: str | None, *, may_mean_a_service: bool) -> Engine:
     if runtime == "embedded":
         what = "attaching needs a container engine, and the runtime is embedded"
-        raise _refusal(what, "pass --runtime docker or podman", may_mean_a_service=may_mean_a_service)
+        raise _rejection(what, "pass --runtime docker or podman", may_mean_a_service=may_mean_a_service)
     if runtime in (None, "auto"):
         runtime = "podman" if shutil.which("podman") and not shutil.which("docker") else "docker"
     return Engine(str(runtime))
@@ -175,7 +175,7 @@ def _chosen_project(
     if running:
         hint = "name one, as in `praxis-forge attach PROJECT`" + ("" if matches else f", or {hint}")
     found = [_project_line(project) for project in matches or projects]
-    raise _refusal(what, hint, found, may_mean_a_service=may_mean_a_service)
+    raise _rejection(what, hint, found, may_mean_a_service=may_mean_a_service)
 
 
 def _project_line(project: FoundProject) -> str:
@@ -190,19 +190,19 @@ def _running_cluster(engine: Engine, name: str) -> str:
     clusters = nodes.find(engine)
     if name not in clusters:
         hint = "name one that `kind get clusters` lists"
-        raise _refusal(f"this engine has no kind cluster called {name!r}", hint, sorted(clusters))
+        raise _rejection(f"this engine has no kind cluster called {name!r}", hint, sorted(clusters))
     owner = nodes.owner_of(clusters[name], nodes.owners(engine))
     if owner is not None:
         hint = "inject its faults in the lab's folder, which `praxis-forge ls` shows"
-        raise _refusal(f"the kind cluster {name} belongs to the lab {owner.environment}", hint)
+        raise _rejection(f"the kind cluster {name} belongs to the lab {owner.environment}", hint)
     stopped = [node.name for node in clusters[name] if not node.running]
     if stopped:
         hint = f"start it with `{engine.runtime} start {' '.join(stopped)}`"
-        raise _refusal(f"the kind cluster {name} is not running", hint)
+        raise _rejection(f"the kind cluster {name} is not running", hint)
     return name
 
 
-def _refusal(
+def _rejection(
     what: str, hint: str, found: Sequence[str] = (), *, may_mean_a_service: bool = False
 ) -> UsageError:
     if may_mean_a_service:

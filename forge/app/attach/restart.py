@@ -8,6 +8,7 @@ from ipaddress import ip_address
 from forge.app.attach.lookup import refresh
 from forge.app.lab import LocatedLab, open_attached_host
 from forge.app.run_options import RunListener, RunOptions
+from forge.notes import WarningNote
 from forge.plan.attachment import ProjectContainer, address_changes
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import Key
@@ -37,7 +38,7 @@ def restart_containers(
         for earlier in chosen:
             current = lab.required_attachment().container(earlier.name) or earlier
             for change in address_changes(earlier, current):
-                listener.note(f"warning: {change}")
+                listener.note(WarningNote(change))
             if current.own_networks != earlier.own_networks:
                 moved.append(earlier.name)
         return moved

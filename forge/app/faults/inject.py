@@ -16,7 +16,7 @@ from forge.app.faults.kind import FaultKind, FaultRequest, RestoreContext
 from forge.app.faults.kinds import KINDS
 from forge.app.faults.network import ALL_TRAFFIC, TrafficOptions, refused
 from forge.app.faults.restore import end_faults
-from forge.app.faults.targets import FaultContext, parse_target, refusal, target_type
+from forge.app.faults.targets import FaultContext, parse_target, rejection, target_type
 from forge.app.journal import Journal
 from forge.app.lab import LocatedLab, now, require_running
 from forge.app.reconcile.link_sync import LinkSync
@@ -129,7 +129,7 @@ def _require_supported_target_type(kind: FaultKind, context: FaultContext, name:
         if found is TargetType.WORKLOAD and kind.why_no_workloads:
             why += f": {kind.why_no_workloads}"
         what = f"cannot inject `fault {kind.mode}` into {name}"
-        raise refusal(what, why, f"the faults of a {found} are: {others}")
+        raise rejection(what, why, f"the faults of a {found} are: {others}")
 
 
 def reinstate(

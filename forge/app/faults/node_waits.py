@@ -9,6 +9,7 @@ from forge.app.faults.workloads import READY_S, UNREADY_S
 from forge.app.lab import LocatedLab
 from forge.errors import ForgeError, Interrupted, Unhealthy
 from forge.host.clusters.kind import node_recovery
+from forge.notes import WarningNote
 from forge.plan.faults.records import ContainerRun, Fault
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel, Progress
@@ -55,7 +56,7 @@ def await_pods(lab: LocatedLab, adapters: LabAdapters, fault: Fault, note: Progr
     try:
         container = adapters.clusters.node_control(target.cluster).containers().get(target.name)
     except ForgeError as error:  # the user may have deleted the cluster, and the fault with it
-        note(f"warning: cannot check the pods of {target}: {error.why or error.what}")
+        note(WarningNote(f"cannot check the pods of {target}: {error.why or error.what}"))
         return
     if container is None or container.state != "running":
         return
@@ -72,7 +73,7 @@ def await_pods(lab: LocatedLab, adapters: LabAdapters, fault: Fault, note: Progr
     timeout_s = UNREADY_S if remaining else READY_S
     missing = _wait(pending, fault, timeout_s, lambda text: note(f"{target}: {text}"), cancel)
     if missing and remaining:
-        note(f"warning: {target} runs again, but other faults last; gave up waiting for {missing}")
+        note(WarningNote(f"{target} runs again, but other faults last; gave up waiting for {missing}"))
     elif missing:
         raise _not_ready(fault, missing)
 

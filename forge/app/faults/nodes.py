@@ -12,13 +12,14 @@ from forge.app.faults.targets import (
     FaultContext,
     not_running,
     recorded_key,
-    refusal,
-    refuse_other_fault,
+    reject_other_fault,
+    rejection,
 )
 from forge.app.faults.view import LabView
 from forge.app.faults.workloads import is_unowned_pod, pods_of
 from forge.app.lab import now
 from forge.errors import ForgeError, Unhealthy, UsageError
+from forge.notes import WarningNote
 from forge.plan.faults.node_faults import node_faults
 from forge.plan.faults.records import Fault, FaultMode, FaultTarget
 from forge.plan.interfaces.kube import Kube
@@ -37,17 +38,17 @@ def injection(context: FaultContext, request: FaultRequest, target: FaultTarget,
     name = str(target)
     what = f"cannot {how} {name}"
     if request.pod:
-        raise refusal(what, "a node is lost with all of its pods", "leave --pod out, or name a workload")
+        raise rejection(what, "a node is lost with all of its pods", "leave --pod out, or name a workload")
     if request.traffic != ALL_TRAFFIC:
         why = "a node is cut off from all others, in both directions"
-        raise refusal(what, why, "leave --peer and --direction out, or name a workload")
+        raise rejection(what, why, "leave --peer and --direction out, or name a workload")
     control = _control_of(context, target, what)
     container = _worker(control.containers(), target, what)
     is_users_own = context.adapters.clusters.driver(target.cluster) is Driver.EXISTING
     if is_users_own and how is FaultMode.STOP:
         why = "Forge did not create the cluster, and kind's nodes do not shut their pods down gracefully"
-        raise refusal(what, why, "kill, pause or partition the node instead")
-    refuse_other_fault(context, name, how)
+        raise rejection(what, why, "kill, pause or partition the node instead")
+    reject_other_fault(context, name, how)
     halted_state = {FaultMode.PARTITION: "running", FaultMode.PAUSE: "paused"}.get(how, "exited")
     is_repeat = context.has_fault(name) and container.state == halted_state
     if container.state != "running" and not is_repeat:
@@ -55,9 +56,9 @@ def injection(context: FaultContext, request: FaultRequest, target: FaultTarget,
 
     notes = [f"{name}: {_TIMES}"]
     if unowned := _unowned_pods(context.adapters.kube(target.cluster), target.name):
-        notes.append(f"warning: an eviction deletes pods without an owner for good: {', '.join(unowned)}")
+        notes.append(WarningNote(f"an eviction deletes pods without an owner for good: {', '.join(unowned)}"))
     if is_users_own and how is FaultMode.KILL:
-        notes.append(f"warning: the node {target.name} may come back at another address")
+        notes.append(WarningNote(f"the node {target.name} may come back at another address"))
 
     def act(_: Fault) -> None:
         for note in notes:
@@ -73,14 +74,14 @@ def _control_of(context: FaultContext, target: FaultTarget, what: str) -> NodeCo
     clusters = context.adapters.clusters
     if clusters.driver(cluster.name) is Driver.EMBEDDED:
         why = f"{cluster.name} is an embedded cluster, whose nodes are not containers"
-        raise refusal(what, why, f"use --runtime docker, or name the whole cluster {cluster.name}")
+        raise rejection(what, why, f"use --runtime docker, or name the whole cluster {cluster.name}")
     if context.state.resources[cluster].stopped:
         raise not_running(str(target), f"the cluster {cluster.name} is stopped")
     try:
         return clusters.node_control(cluster.name)
     except ForgeError as error:
         why = f"Forge cannot reach the nodes of the cluster {cluster.name}: {error.why or error.what}"
-        raise refusal(what, why, "stop or kill a workload instead") from None
+        raise rejection(what, why, "stop or kill a workload instead") from None
 
 
 def _worker(containers: Mapping[str, NodeContainer], target: FaultTarget, what: str) -> NodeContainer:
@@ -95,7 +96,7 @@ def _worker(containers: Mapping[str, NodeContainer], target: FaultTarget, what: 
         raise UsageError("FG0780", f"{target} was not found", why=why, hint=hint, changed=False)
     if container.role != "worker":
         role = "a control plane" if container.role == "control-plane" else "the control planes' load balancer"
-        raise refusal(what, f"it is {role}, and the API server must answer during the fault", hint)
+        raise rejection(what, f"it is {role}, and the API server must answer during the fault", hint)
     return container
 
 
@@ -107,7 +108,7 @@ def _unowned_pods(kube: Kube, node: str) -> list[str]:
     return sorted(names)
 
 
-def refuse_pods_on_paused_nodes(context: FaultContext, fault: Fault, workload: Object) -> None:
+def reject_pods_on_paused_nodes(context: FaultContext, fault: Fault, workload: Object) -> None:
     """Raise UsageError FG0783 if a pod that the fault must signal is on a node that Forge has paused.
 
     The signal cannot reach that pod, so the fault would be recorded although it is not in effect.
@@ -126,7 +127,7 @@ def refuse_pods_on_paused_nodes(context: FaultContext, fault: Fault, workload: O
         if node in paused and fault.pod in ("", name):
             why = f"its pod {name} is on the node {node}, which is paused"
             hint = f"restore the node first: praxis-forge fault restore {paused[node]}"
-            raise refusal(f"cannot {fault.mode} {fault.name}", why, hint)
+            raise rejection(f"cannot {fault.mode} {fault.name}", why, hint)
 
 
 def restore(fault: Fault, context: RestoreContext) -> None:

@@ -10,7 +10,7 @@ from itertools import product
 from forge.app.faults import workloads
 from forge.app.faults.kind import FaultRequest, Injection, RestoreContext
 from forge.app.faults.network import refused
-from forge.app.faults.targets import FaultContext, find_workload, not_running, parse_target, refusal
+from forge.app.faults.targets import FaultContext, find_workload, not_running, parse_target, rejection
 from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.errors import ForgeError
@@ -140,16 +140,16 @@ def network_of(adapters: LabAdapters, cluster: str, what: str) -> PodNetwork:
     clusters = adapters.clusters
     if clusters.driver(cluster) is Driver.EMBEDDED:
         why = f"{cluster} is an embedded cluster, whose pods have no network of their own"
-        raise refusal(what, why, f"use --runtime docker, or name the whole cluster {cluster}")
+        raise rejection(what, why, f"use --runtime docker, or name the whole cluster {cluster}")
     try:
         network = clusters.pod_network(cluster)
     except ForgeError as error:
         why = f"Forge cannot reach the nodes of the cluster {cluster}: {error.why or error.what}"
-        raise refusal(what, why) from None
+        raise rejection(what, why) from None
     stored = adapters.kube(cluster).get("v1", "ConfigMap", "kube-system", "kube-proxy")
     text = ((stored or {}).get("data") or {}).get("config.conf")
     if reason := why_unsupported_proxy(yaml.safe_load(text) if text else None):
-        raise refusal(what, f"in the cluster {cluster}, {reason}")
+        raise rejection(what, f"in the cluster {cluster}, {reason}")
     return network
 
 

@@ -22,6 +22,7 @@ from forge.app.systems import system_of
 from forge.app.up import up
 from forge.app.user_folders import FOLDER_IN_USE
 from forge.errors import ForgeError, Interrupted, LockHeld, OperationFailed
+from forge.notes import WarningNote
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults.node_faults import needed_nodes, node_faults
 from forge.plan.faults.records import KIND as FAULT
@@ -109,7 +110,7 @@ def _end_faults(
     )
     if state.faults:
         for key in set(deferred).intersection(keys):
-            listener.note(f"warning: {key} runs again, but is not healthy while other faults last")
+            listener.note(WarningNote(f"{key} runs again, but is not healthy while other faults last"))
     elif deferred:
 
         def require_no_faults() -> None:
@@ -179,8 +180,10 @@ def _restore(
     with lab.locked(lab.state().owner.environment, f"praxis-forge {_COMMAND}", listener.note, cancel.is_set):
         once_locked()
         listener.note(
-            f"warning: {reason}; restoring from the state alone, without health checks, dependencies or "
-            "routes between clusters. Run `praxis-forge up` when the file is as you want it"
+            WarningNote(
+                f"{reason}; restoring from the state alone, without health checks, dependencies or "
+                "routes between clusters. Run `praxis-forge up` when the file is as you want it"
+            )
         )
         return _StateRestore(lab, listener, cancel, request).run(keys)
 
@@ -309,12 +312,12 @@ class _AttachedRestore(_StateRestore):
         lapses = system_of(lab).outside_lapses(state.faults)
         for fault in state.faults:
             if fault.key in keys and (why := lapses.get(fault.name)):
-                listener.note(f"warning: {fault} had already lost its effect, because {why}")
+                listener.note(WarningNote(f"{fault} had already lost its effect, because {why}"))
 
     def run(self, keys: Collection[Key]) -> tuple[Plan, RunOutcome]:
         ended = super().run(keys)
         for note in self._containers.notes:
-            self._listener.note(f"warning: {note}")
+            self._listener.note(WarningNote(note))
         return ended
 
     def _act(self, action: Action, progress: Progress) -> None:

@@ -90,9 +90,11 @@ def recorded_key(context: FaultContext, name: str) -> Key:
     target = parse_target(name)
     if target.type is TargetType.WORKLOAD:
         why = "a workload or pod can be the peer only of another in its cluster"
-        raise refusal(f"cannot impair the traffic of {name}", why, f"name its cluster, {target.cluster}")
+        raise rejection(f"cannot impair the traffic of {name}", why, f"name its cluster, {target.cluster}")
     if target.type is TargetType.NODE:
-        raise refusal(f"cannot impair the traffic with {name}", "a node cannot be a peer", "name its cluster")
+        raise rejection(
+            f"cannot impair the traffic with {name}", "a node cannot be a peer", "name its cluster"
+        )
     parts = (TargetType.SERVICE, TargetType.CLUSTER) if target.type is TargetType.EITHER else (target.type,)
     keys = [
         Key(part.value, target.name)
@@ -122,7 +124,7 @@ def _unknown_target(context: FaultContext, name: str) -> UsageError:
     )
 
 
-def refuse_other_fault(context: FaultContext, name: str, how: FaultMode, pod: str = "") -> None:
+def reject_other_fault(context: FaultContext, name: str, how: FaultMode, pod: str = "") -> None:
     """Raise UsageError FG0783 if the target already has a fault that conflicts with the new one.
 
     A fault may be repeated if it leaves the target in the same state and neither fault is limited to one pod.
@@ -131,10 +133,10 @@ def refuse_other_fault(context: FaultContext, name: str, how: FaultMode, pod: st
         if fault.name == name and (fault.mode.outcome != how.outcome or fault.pod or pod):
             subject = f"its pod {fault.pod}" if fault.pod else "it"
             why = f"{subject} is {fault.mode.outcome} by `fault {fault.mode}`"
-            raise refusal(f"cannot {how} {name}", why, f"run `praxis-forge fault restore {name}` first")
+            raise rejection(f"cannot {how} {name}", why, f"run `praxis-forge fault restore {name}` first")
 
 
-def refusal(what: str, why: str, hint: str = "") -> UsageError:
+def rejection(what: str, why: str, hint: str = "") -> UsageError:
     return UsageError("FG0783", what, why=why, hint=hint, changed=False)
 
 
@@ -146,7 +148,7 @@ def require_own_cluster(context: FaultContext, key: Key, how: FaultMode) -> None
         raise not_running(str(key), "it does not exist" if live is None else f"it is {live.phase}")
     if live.kept:
         why = "it is an existing cluster, which Forge did not create"
-        raise refusal(f"cannot {how} {key}", why, "stop individual workloads instead")
+        raise rejection(f"cannot {how} {key}", why, "stop individual workloads instead")
 
 
 def find_workload(context: FaultContext, target: FaultTarget) -> Object:

@@ -20,6 +20,7 @@ from typing import Final
 from forge import delete
 from forge.app.faults.targets import not_running
 from forge.errors import Interrupted, OperationFailed, Unhealthy, UsageError
+from forge.notes import WarningNote
 from forge.plan.faults.records import API_VERSION, POD, Fault, FaultTarget
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.resource_kind import ApplyContext
@@ -250,7 +251,7 @@ def _kill(kube: Kube, fault: Fault, selector: str, context: ApplyContext, driver
             _scale_to_zero(kube, fault)
         case Driver.EXISTING:
             context.progress(
-                "warning: Forge cannot reach an existing cluster's nodes; pods get SIGTERM first"
+                WarningNote("Forge cannot reach an existing cluster's nodes; pods get SIGTERM first")
             )
             # With a grace period of 0 the API would drop the pod before its processes have exited.
             remaining = _pods_to_delete(kube, fault, selector, pods, context)

@@ -22,6 +22,7 @@ from forge.app.logs.pod_logs import MAX_FAILURES, ContainerFollower, stream_stor
 from forge.app.logs.pods import POLL_S, running_clusters, start_thread, states, watch_pods
 from forge.errors import ForgeError, UsageError
 from forge.host.system.descriptors import allow_descriptors
+from forge.notes import WarningNote
 from forge.plan.interfaces.host import LogLine
 from forge.plan.interfaces.kube import Kube
 from forge.plan.interfaces.progress import Cancel
@@ -141,7 +142,7 @@ class LabLogs:
         return is_selected(cluster, pod, self._request.names, is_applied=is_applied)
 
     def _warn(self, error: ForgeError) -> None:
-        self._note(f"warning: {error.what}: {error.why}")
+        self._note(WarningNote(f"{error.what}: {error.why}"))
 
     def follow(self, cancel: Cancel) -> Iterator[LogLine]:
         """Yield each new log line until cancelled.
@@ -189,7 +190,7 @@ class LabLogs:
                 if error and failures[key] == MAX_FAILURES:
                     if self._request.only_services:
                         raise error
-                    self._note(f"warning: cannot follow the log of {key}, and will keep trying: {error}")
+                    self._note(WarningNote(f"cannot follow the log of {key}, and will keep trying: {error}"))
             self._note_applied(state)
             selected = []
             services = [key.name for key in state.resources if key.kind == "service"]
@@ -218,7 +219,7 @@ class LabLogs:
 
     def _pods(self, adapters: Adapters, state: State, cluster: str) -> list[tuple[str, Object]]:
         if cluster not in running_clusters(state):
-            self._note(f"warning: cluster {cluster} is not running, so its pods are left out")
+            self._note(WarningNote(f"cluster {cluster} is not running, so its pods are left out"))
             return []
         pods: list[Object] = []
         try:

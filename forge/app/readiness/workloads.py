@@ -23,7 +23,7 @@ from forge.stack.readiness.custom_resources import is_custom
 from forge.stack.readiness.deleted_jobs import deleted_job_program, finished_job
 from forge.stack.readiness.objects import program_of
 from forge.stack.readiness.owned_runs import is_run, judge_run
-from forge.stack.readiness.pod_status import creation_refusal, diagnostics, pods_of
+from forge.stack.readiness.pod_status import creation_rejection, diagnostics, pods_of
 from forge.stack.readiness.rollout import KINDS
 from forge.stack.readiness.unblock import stuck_rollout_hint
 
@@ -77,7 +77,7 @@ class WorkloadTarget:
         self._pods = [live] if self.ref.kind == "Pod" else pods_of(kube, live)
         program = program_of(live, self._pods, self._allowed_images(live))
         if program.controller.cause is Cause.STARTING and not self._pods:
-            reason = creation_refusal(kube, live) or program.controller.reason
+            reason = creation_rejection(kube, live) or program.controller.reason
             program = replace(program, controller=Verdict(Cause.STARTING, reason))
         if self.root is not None:
             program = self._as_operand(kube, live, program)

@@ -29,6 +29,7 @@ from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.restarts.code_recorder import CodeRecorder
 from forge.app.shutdown import service_dependencies
 from forge.errors import ForgeError, Unhealthy
+from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import SAVE, DeletionPolicy
 from forge.plan.facts import RuntimeFacts
 from forge.plan.faults.records import KIND as FAULT
@@ -144,7 +145,7 @@ def apply_plan(  # noqa: PLR0913 - independent options
     if outcome.is_complete:
         warnings += awaiting.earlier_builds()
     for warning in warnings:
-        note(f"warning: {warning}")
+        note(WarningNote(warning))
     if not no_op:
         journal.activity.end(outcome)
     if not no_op or outcome.failed:

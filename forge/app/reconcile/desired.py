@@ -14,6 +14,7 @@ from forge.app.runtime_choice import choose_runtime
 from forge.errors import UsageError
 from forge.host.system.host_network import udp_port_in_use
 from forge.kinds.service import services_with_address
+from forge.notes import WarningNote
 from forge.plan.compose.compose_volumes import with_compose_names
 from forge.plan.facts import RuntimeFacts
 from forge.plan.images.registries import with_registry_services
@@ -79,10 +80,10 @@ def load_desired_state(
     the runtime may pull kind node images, and setting *pull* cancels that. Raises ConfigErrors, UsageError or
     OperationFailed.
     """
-    lab.refuse_attachment("plan or apply a change")
+    lab.reject_attachment("plan or apply a change")
     loaded = lab.load()
     for warning in loaded.warnings:
-        note(f"warning: {warning.place}: {warning.message}")
+        note(WarningNote(f"{warning.place}: {warning.message}"))
     if remembered := sorted(lab.overrides().inputs.keys() - dict(lab.options.inputs).keys()):
         note(f"inputs from an earlier --set: {', '.join(remembered)}")
     note_remembered_flags(lab, note)

@@ -131,7 +131,7 @@ class Executor:
         limit_s = max(self._timeout_s, self.desired[key].timeout_s if key in self.desired else 0.0)
         cancel = Deadline(self._cancel, limit_s)
         try:
-            with self._recording_refusals(key):
+            with self._recording_rejections(key):
                 if action.change.verb is Verb.REMOVE:
                     self._remove(key, progress, cancel)
                 elif handler := self._tools.handlers.get(key.kind):
@@ -148,11 +148,11 @@ class Executor:
             raise
 
     @contextmanager
-    def _recording_refusals(self, key: Key) -> Iterator[None]:
+    def _recording_rejections(self, key: Key) -> Iterator[None]:
         try:
             yield
-        except NotAnnounced as refusal:
-            self._journal.mark_refused(key, refusal.name)
+        except NotAnnounced as rejection:
+            self._journal.mark_refused(key, rejection.name)
             raise
 
     def _remove(self, key: Key, progress: Progress, cancel: Cancel) -> None:
@@ -201,7 +201,7 @@ class Executor:
         stopped_at = self.desired[last] if self._tools.partial else None
         for key, made in self._with_leftovers.pop(last.cluster, {}).items():
             context = self._with_record(key, self._apply_context(progress, cancel))
-            with self._recording_refusals(key):
+            with self._recording_rejections(key):
                 if made.leftovers and kind.prune_leftovers(key, made.leftovers, context, stopped_at):
                     self._journal.mark_pruned(key, made)
 

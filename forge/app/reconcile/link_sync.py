@@ -67,10 +67,10 @@ def unsupported_paths(paths: Mapping[str, links.Paths], spec: Environment, host:
     """
     if not traits_of(host.runtime).shapes_in_kernel:
         with IMPORT_LOCK:
-            from forge.host.embedded.link_tables import refusal
+            from forge.host.embedded.link_tables import rejection
 
-        refusals = (refusal(what, own, spec) for what, own in paths.items())
-        return next(filter(None, refusals), None)
+        rejections = (rejection(what, own, spec) for what, own in paths.items())
+        return next(filter(None, rejections), None)
     missing = host.missing_modules(tool_images(spec)) or ()
     for what, own in paths.items():
         if lacking := links.needed_modules(own).intersection(missing):

@@ -62,7 +62,7 @@ def preflight(
             if key in verbs and cluster.context and cluster.kubeconfig is None:
                 with adapters.open_context(cluster.context or "") as kube:
                     if verbs[key] is Verb.CREATE and state is not None:
-                        _refuse_rename(cluster.name, kube.identity(), verbs, state)
+                        _reject_rename(cluster.name, kube.identity(), verbs, state)
                     yield from _foreign_objects(own, kube, state, adapters)
             elif own and key not in verbs and observed[key].phase is Phase.RUNNING:
                 yield from _foreign_objects(own, adapters.kube(cluster.name), state, adapters)
@@ -122,7 +122,7 @@ def _ignored_settings(spec: Environment, runtime: str) -> Iterator[str]:
             yield f"the embedded runtime ignores {', '.join(ignored)} of cluster {cluster.name}"
 
 
-def _refuse_rename(name: str, identity: str, verbs: Mapping[Key, Verb], state: State) -> None:
+def _reject_rename(name: str, identity: str, verbs: Mapping[Key, Verb], state: State) -> None:
     for key, record in state.resources.items():
         dropped = key.cluster is not None and verbs.get(Key("cluster", key.cluster)) is Verb.REMOVE
         if dropped and record.id == identity and (record.objects or record.releases):

@@ -18,6 +18,7 @@ from forge.app.reconcile.resume import with_left_alone, with_resumed, without_re
 from forge.app.restarts.live_updates import LiveUpdates, with_rebuilds
 from forge.app.restarts.tracker import RestartTracker
 from forge.errors import UsageError
+from forge.notes import WarningNote
 from forge.plan.compose.replicas import surplus_replicas
 from forge.plan.faults.links import with_link_causes
 from forge.plan.faults.node_faults import with_nodes_first
@@ -115,7 +116,7 @@ def prepare(  # noqa: PLR0913 - independent options
     _warn_of_a_lost_key(lab, known, note)
     desired_state = _requested_state(desired_state, known, only, reach, rebuild=rebuild)
 
-    _refuse_port_conflicts(desired_state)
+    _reject_port_conflicts(desired_state)
 
     adapters = factories.adapters(desired_state.runtime)
     held = faulted_uids(known.faults)
@@ -148,7 +149,7 @@ def prepare(  # noqa: PLR0913 - independent options
     )
     changes = _explained(changes, desired, known.faults, restarts.live_updates)
     for warning in restarts.live_updates.skipped_runs():
-        note(f"warning: {warning}")
+        note(WarningNote(warning))
     if not only:
         _warn_of_unmatched_restarts(restarts.live_updates, observed, note)
 
@@ -184,7 +185,7 @@ def _repeats(
     return frozenset(key for key in known if is_repeat(desired[key], found[key], recorded[key], verbs[key]))
 
 
-def _refuse_port_conflicts(desired_state: DesiredState) -> None:
+def _reject_port_conflicts(desired_state: DesiredState) -> None:
     """Raise ConfigErrors FG0120 if the run would start two services that need the same host port."""
     loaded = desired_state.loaded
     starting = {
@@ -198,8 +199,10 @@ def _refuse_port_conflicts(desired_state: DesiredState) -> None:
 def _warn_of_a_lost_key(lab: LocatedLab, state: State, note: Callable[[str], None]) -> None:
     if any(has_other_key(record, state.key) for record in state.resources.values()):
         note(
-            f"warning: the key in {lab.store.key_path} was lost, so `up` replaces services and reruns steps; "
-            "volumes and clusters stay, even if their settings changed meanwhile"
+            WarningNote(
+                f"the key in {lab.store.key_path} was lost, so `up` replaces services and reruns steps; "
+                "volumes and clusters stay, even if their settings changed meanwhile"
+            )
         )
 
 
@@ -211,7 +214,7 @@ def _warn_of_unmatched_restarts(
     if any(live.phase is Phase.STOPPED for live in observed.values()):
         return
     for warning in live_updates.unmatched():
-        note(f"warning: {warning}")
+        note(WarningNote(warning))
 
 
 def _explained(
@@ -282,7 +285,7 @@ def _select(desired_state: DesiredState, keys: tuple[Key, ...], reach: Reach) ->
     """
     if not keys:
         return desired_state
-    _refuse_unknown(desired_state, keys)
+    _reject_unknown(desired_state, keys)
     part = select(desired_state.resources, keys, reach)
     for name in _unscaled(desired_state, keys, reach):
         del part[Key("service", name)]
@@ -318,7 +321,7 @@ def _surplus_replicas(
     return [Key("service", name) for name in sorted(names)]
 
 
-def _refuse_unknown(desired_state: DesiredState, keys: tuple[Key, ...]) -> None:
+def _reject_unknown(desired_state: DesiredState, keys: tuple[Key, ...]) -> None:
     unknown = sorted(key for key in keys if key not in desired_state.resources)
     if unknown:
         kind = unknown[0].kind

@@ -15,6 +15,7 @@ from forge.app.readiness.waits import Awaited
 from forge.app.reconcile.prepare import PreparedPlan
 from forge.app.reconcile.repeats import RepeatTarget
 from forge.errors import ForgeError
+from forge.notes import WarningNote
 from forge.plan.network.listeners import port_warnings, working_ports
 from forge.plan.readiness.lifetimes import EXITED, IF_ONCE, REPEAT_FAILED, left_out
 from forge.plan.readiness.patience import PATIENCE_S, SHORT_PATIENCE_S, Expectation
@@ -152,7 +153,7 @@ class ServiceWaits:
             if listeners is not None:
                 ports[key] = working_ports(desired.resource, listeners)
                 for warning in port_warnings(desired.resource, listeners):
-                    note(f"warning: {key}: {warning}")
+                    note(WarningNote(f"{key}: {warning}"))
         return replace(outcome, not_ready=not_ready, ports=ports)
 
     def _name_jobs_left_out(self, note: Callable[[str], None]) -> None:
@@ -189,7 +190,11 @@ class ServiceWaits:
             return
         for key, live in self._host.observe_services(self._journal.state.owner, jobs).items():
             if key in jobs and live.is_active:
-                note(f"warning: the job {key.name} is still running; `praxis-forge status` shows how it ends")
+                note(
+                    WarningNote(
+                        f"the job {key.name} is still running; `praxis-forge status` shows how it ends"
+                    )
+                )
 
     def _has_started(self, key: Key) -> bool:
         """Whether this run has acted on a service. A planned update may have found nothing to do."""
@@ -234,7 +239,7 @@ class ServiceWaits:
 
         has_failed = live.phase is Phase.FAILED or (live.is_active and live.restarts > 0)
         if key in self._prepared.repeats and has_failed and not has_listened:
-            note(f"warning: {key} {REPEAT_FAILED}; see `praxis-forge service logs {key.name}`; {IF_ONCE}")
+            note(WarningNote(f"{key} {REPEAT_FAILED}; see `praxis-forge service logs {key.name}`; {IF_ONCE}"))
             return replace(record, left_as=earlier.left_as, is_repeat=True)
         if live.is_active and service.auto_start:
             return replace(record, left_as=Phase.RUNNING, is_repeat=False)

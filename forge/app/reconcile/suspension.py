@@ -19,6 +19,7 @@ from forge.app.readiness.services import ServiceTarget, await_service
 from forge.app.readiness.waits import Waits
 from forge.app.reconcile.desired import RuntimeFactories, load_desired_state
 from forge.errors import ForgeError
+from forge.notes import WarningNote
 from forge.plan.interfaces.progress import Cancel
 from forge.plan.values import PAUSED, Condition, Key, Phase
 from forge.state.model import Suspension
@@ -151,7 +152,7 @@ def await_serving(
         try:
             desired = load_desired_state(lab, state, factories, lambda _: None)[0].resources
         except ForgeError as error:
-            note(f"warning: no health check of a service was run: {error.what}")
+            note(WarningNote(f"no health check of a service was run: {error.what}"))
             desired = {}
     recovery.result()
     host, waits = factories.host(state.runtime), Waits(cancel)

@@ -184,7 +184,7 @@ class WorkloadRestarts:
             for workload in self._read(kube, records):
                 if only_broken and not workload.unready:
                     continue
-                self._refuse_stale(workload)
+                self._reject_stale(workload)
                 before = self._observed.get(workload.ref.address)
                 is_edited = before is None or _revision(before) != _revision(workload)
                 if workload.changed or (is_edited and workload.uid not in self.changed_at):
@@ -250,7 +250,7 @@ class WorkloadRestarts:
     def reload_targets(self, kube: Kube, reference: str) -> Iterator[ReloadTarget]:
         return self.pod_updates.reload_targets(kube, self._observed.values(), reference)
 
-    def _refuse_stale(self, workload: ObservedWorkload) -> None:
+    def _reject_stale(self, workload: ObservedWorkload) -> None:
         """Raise OperationFailed FG0855 if a restart would not give the workload its changed image.
 
         That is so for an image that was pushed to a registry under the same tag, if the pull policy is not

@@ -12,6 +12,7 @@ from typer import Option
 
 from forge.cli.options import COMPOSE, LAB, GlobalFlags, global_flags
 from forge.cli.session import find_lab, session
+from forge.notes import WarningNote
 
 app = typer.Typer(help="Validate, show or create forge.yaml, or print its schema.")
 
@@ -30,7 +31,7 @@ def validate(flags: GlobalFlags) -> None:
         if loaded.warnings and not console.is_json:
             console.progress(problems_text(loaded.warnings, coloured=console.err.coloured))
         for warning in lint_steps(loaded.environment, LabFiles(lab.root, lab.state_dir)):
-            console.note(f"warning: {warning}")
+            console.note(WarningNote(warning))
         data = {"valid": True, "warnings": [problem_json(p) for p in loaded.warnings]}
         console.result((f"{lab.config}: valid",), data)
 

@@ -10,6 +10,7 @@ from typer import Argument, Option
 
 from forge.cli.options import LAB, GlobalFlags, global_flags
 from forge.cli.session import session
+from forge.notes import WarningNote
 
 app = typer.Typer(help="Save a lab's diagnostics to files.")
 
@@ -30,6 +31,6 @@ def logs(
     with session(flags, search=()) as (lab, console):
         files, problems = export_logs(lab, directory, tail)
         for problem in problems:
-            console.note(f"warning: {problem}")
+            console.note(WarningNote(problem))
         data = {"directory": str(directory), "files": files, "problems": problems}
         console.result([f"wrote {len(files)} files to {directory}"], data)

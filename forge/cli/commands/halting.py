@@ -9,6 +9,7 @@ import typer
 from forge.cli.commands.service import Services, start_services
 from forge.cli.options import LAB, PARALLEL, TIMEOUT_S, GlobalFlags, Parallel, Timeout, global_flags
 from forge.cli.session import session
+from forge.notes import WarningNote
 
 app = typer.Typer()
 
@@ -86,8 +87,10 @@ def restart(
             return
         if timeout != TIMEOUT_S and "FORGE_TIMEOUT" not in os.environ and lab.load().compose_projects:
             console.note(
-                "warning: --timeout limits the start, and not the stop as in Compose; "
-                "to limit the stop, use `praxis-forge service stop --grace SECONDS SERVICE`"
+                WarningNote(
+                    "--timeout limits the start, and not the stop as in Compose; "
+                    "to limit the stop, use `praxis-forge service stop --grace SECONDS SERVICE`"
+                )
             )
         request = RunOptions(parallel=parallel, timeout_s=timeout, reach=Reach(with_dependencies=False))
         run_plan(

@@ -28,6 +28,7 @@ from forge.cli.options import (
     global_flags,
 )
 from forge.cli.session import read_ahead, session
+from forge.notes import WarningNote
 
 if TYPE_CHECKING:
     from forge.cli.console import Console
@@ -156,8 +157,10 @@ def run(
         _warn_about_unset(variables, console)
         if flags.lab_name and flags.lab_name != os.environ.get("FORGE_NAME") and lab.store.read() is None:
             console.note(
-                f"warning: --name starts a separate lab called {flags.lab_name}, with its own volumes; "
-                "unlike in Compose, it does not name the container"
+                WarningNote(
+                    f"--name starts a separate lab called {flags.lab_name}, with its own volumes; "
+                    "unlike in Compose, it does not name the container"
+                )
             )
         run_plan(
             "up",
@@ -217,8 +220,10 @@ def _warn_about_unset(variables: list[str] | None, console: Console) -> None:
     for name in variables or ():
         if "=" not in name and name not in os.environ:
             console.note(
-                f"warning: -e {name} passes nothing, because your shell has not exported it; "
-                "unlike Compose, Forge does not look in .env"
+                WarningNote(
+                    f"-e {name} passes nothing, because your shell has not exported it; "
+                    "unlike Compose, Forge does not look in .env"
+                )
             )
 
 

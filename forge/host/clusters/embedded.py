@@ -38,6 +38,7 @@ from forge.host.clusters.api import ApiUnreachable, ClusterApi, WrongCluster
 from forge.host.clusters.state_files import ClusterDirectory, ClusterMetadata
 from forge.host.clusters.targets import ClusterTarget
 from forge.host.kube import kubeconfig
+from forge.notes import WarningNote
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.network.allocate import BlockLayout, block_layout
 from forge.plan.resources import ClusterResource
@@ -152,7 +153,7 @@ class EmbeddedClusters:
     ) -> ClusterApi:
         """Wait for the daemon's kubeconfig, store it, and return an API client once the cluster is ready."""
         if not cel_support.is_available():
-            progress(f"warning: {cel_support.WARNING}")
+            progress(WarningNote(cel_support.WARNING))
         config = self._wait_for_kubeconfig(folder, wanted, status, cancel)
         folder.write_file("kubeconfig", config.text())
         api = ClusterApi(config)
@@ -251,7 +252,7 @@ def _wait_for_pods(api: ClusterApi, name: str, since: float, progress: Progress,
     restart.release_stale_leases(api, started)
     pending = partial(restart.pending_pods, api, started)
     if missing := readiness.await_cluster(name, pending, _START_S, progress, cancel):
-        progress(f"warning: gave up waiting for {missing}")
+        progress(WarningNote(f"gave up waiting for {missing}"))
 
 
 def update_images(state_dir: Path, wanted: ClusterResource) -> None:

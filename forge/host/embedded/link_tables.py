@@ -180,7 +180,7 @@ class EmbeddedLinks:
         return {"records": str(self._supervisor.services), "process": peer.name}
 
 
-def refusal(link: str, paths: Paths, spec: Environment) -> ToolMissing | None:
+def rejection(link: str, paths: Paths, spec: Environment) -> ToolMissing | None:
     """Return an error if the embedded runtime cannot impair a *link* between two services, or else None.
 
     It cannot if this machine lacks the means to intercept a service's connections, or if one of the services

@@ -38,7 +38,7 @@ class AttachedHost(ContainerHost):
         self._attachment = attachment
 
     def _refuse(self, *_: object, **__: object) -> NoReturn:
-        raise self._attachment().refusal("create or remove anything")
+        raise self._attachment().rejection("create or remove anything")
 
     create_network = remove_network = ensure_image = ensure_volume = remove_volume = _refuse
     create_service = start_service = remove_service = run_once = remove_one_off = close = _refuse

@@ -94,7 +94,7 @@ class AuthorityStore:
             existing.subject if existing is not None else record.subject if record is not None else subject
         )
         if key is None and before == subject:
-            self._refuse_if_leaves_exist(wanted.name)
+            self._reject_if_leaves_exist(wanted.name)
         if key is None or before != subject:
             key, existing = signing.new_key(), None
         now, parent = self._layout.now(), self.open(wanted.parent) if wanted.parent else None
@@ -123,7 +123,7 @@ class AuthorityStore:
             return None
         return key
 
-    def _refuse_if_leaves_exist(self, name: str) -> None:
+    def _reject_if_leaves_exist(self, name: str) -> None:
         """Raise FG0771 if a CA that has lost its key still has its certificate, and has signed others.
 
         With a new key, holders of the old ca.crt would distrust the reissued certificates. If the CA's

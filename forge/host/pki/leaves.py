@@ -62,7 +62,7 @@ class CertificateStore:
         try:
             authority = self._authorities.open(wanted.authority)
             record = self._layout.leaves.read(wanted.name)
-            self._refuse_overwrite(wanted, folder, record)
+            self._reject_overwrite(wanted, folder, record)
             if record is not None and self._is_reusable(record, wanted, fingerprint, authority):
                 return self._refresh_ca(wanted.name, record, authority)
             return self._issue(wanted, fingerprint, authority, record)
@@ -71,7 +71,7 @@ class CertificateStore:
         except ValueError as error:
             raise invalid_names_error(f"certificate {wanted.name}", error) from error
 
-    def _refuse_overwrite(self, wanted: LeafResource, folder: Path, record: LeafRecord | None) -> None:
+    def _reject_overwrite(self, wanted: LeafResource, folder: Path, record: LeafRecord | None) -> None:
         if self._layout.is_inside(folder) or (record is not None and record.directory == wanted.directory):
             return
         existing = [name for name in NAMES if (folder / name).exists() or (folder / name).is_symlink()]

@@ -14,6 +14,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from forge.errors import UsageError
+from forge.notes import WarningNote
 from forge.plan.resources import DiskResource
 from forge.plan.services.volumes import UNKNOWN_NAME
 from forge.plan.values import Desired, Key
@@ -43,7 +44,7 @@ def is_shared(held: Collection[str]) -> bool:
     return len(held) != 1 or UNKNOWN_NAME in held
 
 
-def second_name_refusal(volume: str, held: Collection[str], meant: str) -> UsageError | None:
+def second_name_rejection(volume: str, held: Collection[str], meant: str) -> UsageError | None:
     """Return the error FG0961 if a lab's volume holds one Compose volume's data and is wanted for another.
 
     That happens when `name: ${STAGE}_data` resolves to another name than before. Returns None if the name is
@@ -86,7 +87,7 @@ def sharing_warning(volume: str, held: Collection[str], meant: str, *, has_own_n
         what = f"it also holds the data of Compose's volume {others[0]!r}"
     else:
         what = "nothing shows which of Compose's volumes it holds"
-    return (
-        f"warning: volume/{volume} is used as {meant!r}, but stays shared between names, because {what}; "
+    return WarningNote(
+        f"volume/{volume} is used as {meant!r}, but stays shared between names, because {what}; "
         "see `praxis-forge explain FG0961`"
     )

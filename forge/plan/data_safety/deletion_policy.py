@@ -104,7 +104,7 @@ class DeletionPolicy:
             losing = [change for change in losing if not change.layer_files]
         likely = [change for change in losing if not change.is_loss_conditional]
         if likely and not self.may_lose_data:
-            raise self._refusal(map(_describe, likely), changed=False)
+            raise self._rejection(map(_describe, likely), changed=False)
         announced: set[tuple[str | None, str]] = set()
         for change in losing:
             announced.update((change.key.cluster, name) for name in change.lost)
@@ -132,12 +132,12 @@ class DeletionPolicy:
         if not deletion.holds_data or self.command in _EXIST_TO_DELETE:
             return
         if not self.may_lose_data:
-            raise self._refusal([f"{deletion.name} would be deleted or replaced"], changed=None)
+            raise self._rejection([f"{deletion.name} would be deleted or replaced"], changed=None)
         is_announced = (deletion.cluster, deletion.name) in self.announced
         if not is_announced and not deletion.is_requested:
             raise NotAnnounced(deletion.name)
 
-    def _refusal(self, reasons: Iterable[str], *, changed: bool | None) -> UsageError:
+    def _rejection(self, reasons: Iterable[str], *, changed: bool | None) -> UsageError:
         return UsageError(
             "FG0874",
             f"`{self.command}` does not make changes that may delete data",

@@ -68,7 +68,7 @@ def allocate_ranges(
             ranges[key] = _free_range(cluster.name, name, [*(lab | given | ranges).values()], taken)
     allocated = {key: str(cidr) for key, cidr in ranges.items()}
     for network in dict.fromkeys(c.flat_network for c in clusters if c.flat_network):
-        _refuse_overlap([c for c in clusters if c.flat_network == network], allocated, lab)
+        _reject_overlap([c for c in clusters if c.flat_network == network], allocated, lab)
     return allocated
 
 
@@ -100,7 +100,7 @@ def _free_range(cluster: str, name: str, used: Sequence[IPv4Network], taken: Col
     return next((one for one in free if not any(map(one.overlaps, host))), free[0])
 
 
-def _refuse_overlap(
+def _reject_overlap(
     members: Sequence[Cluster], allocated: Mapping[str, str], lab: Mapping[str, IPv4Network]
 ) -> None:
     named = {

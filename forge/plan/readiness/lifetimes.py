@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
+from forge.notes import WarningNote
 from forge.plan.data_safety.losses import list_files
 from forge.plan.resources import ServiceResource
 from forge.plan.values import Desired, Key, Observed, Phase, Recorded, RecordPhase, Verb
@@ -151,13 +152,15 @@ def left_out(
         return ""
     how = f"to run it, use {command_to_run([desired.key.name])}"
     if changed_files:
-        return (
-            f"warning: the job {desired.key.name} has completed before, and is not repeated, although its "
+        return WarningNote(
+            f"the job {desired.key.name} has completed before, and is not repeated, although its "
             f"mounted files have changed: {list_files(changed_files)}; {how}"
         )
     for dependency in desired.depends_on or ():
         if dependency in started:
-            return f"warning: {dependency} has started anew, but the job {desired.key.name} has not; {how}"
+            return WarningNote(
+                f"{dependency} has started anew, but the job {desired.key.name} has not; {how}"
+            )
     if is_whole_up and isinstance(desired.resource, ServiceResource) and desired.resource.compose_defaults:
         return f"the job {desired.key.name} has completed before, and is not repeated; {how}"
     return ""

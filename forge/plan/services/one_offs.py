@@ -87,7 +87,7 @@ def escaped_faults(faults: Iterable[Fault], service: Key) -> list[Fault]:
     return escaped
 
 
-def escape_refusal(service: Key, faults: Iterable[Fault]) -> UsageError:
+def escape_rejection(service: Key, faults: Iterable[Fault]) -> UsageError:
     """Return the error FG0960 for a `run` of a service that would bypass these network faults."""
     return UsageError(
         "FG0960",

@@ -10,7 +10,7 @@ from typing import Any
 
 from forge.errors import Place
 from forge.spec.compose.images import images, root_of_builds
-from forge.spec.compose.keys import RENAMED, refuse_unknown_keys
+from forge.spec.compose.keys import RENAMED, reject_unknown_keys
 from forge.spec.compose.mounts import named_volume, volume_name
 from forge.spec.compose.networks import lab_subnet
 from forge.spec.compose.project import Fields, Project, ProjectIdentity, lab_name
@@ -47,7 +47,7 @@ def compose_document(project: Project, texts: Mapping[str, str], main: str, file
     """
     variables = {name: value for name, value in project.variables.items() if name not in _PUBLIC_VARIABLES}
     builder = NodeBuilder(texts, variables)
-    refuse_unknown_keys(project)
+    reject_unknown_keys(project)
     if not project.section("services"):
         help_ = "if all have profiles, include it as {path: FILE, profiles: [NAME]}"
         project.warn(("services",), "the Compose file has no active service", help_)

@@ -123,7 +123,7 @@ def key_paths(table: dict[str, str]) -> set[tuple[str, ...]]:
     return paths
 
 
-def refuse_unknown_keys(project: Project) -> None:
+def reject_unknown_keys(project: Project) -> None:
     """Record an error on *project* for each Compose key that Forge does not support.
 
     The network options that Forge ignores get a warning instead. `x-` keys, and keys with an empty or default

@@ -127,7 +127,7 @@ class Merger:
         names = {name: node for name, node in siblings.items() if name and isinstance(node, MapNode)}
 
         def resolve(entry: Node, chain: tuple[str, ...]) -> Node:
-            _refuse_remove(entry)
+            _reject_remove(entry)
             parent = child(entry, "extends")
             if parent is None or isinstance(parent, _Removed) or not isinstance(entry, MapNode):
                 return entry
@@ -174,7 +174,7 @@ def _without(node: Node, key: str) -> Node:
     return replace(node, entries={name: value for name, value in node.entries.items() if name != key})
 
 
-def _refuse_remove(entry: Node) -> None:
+def _reject_remove(entry: Node) -> None:
     if isinstance(remove := child(entry, "remove"), ScalarNode) and remove.value is True and _name(entry):
         message = f'no included file has an entry "{display_key(_name(entry))}" to remove'
         raise ReuseError("FG0154", message, remove.span, "correct the name, or delete this entry")

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from forge import delete
 from forge.errors import OperationFailed
+from forge.notes import WarningNote
 from forge.plan.interfaces.files import Files
 from forge.plan.interfaces.resource_kind import ApplyContext
 from forge.plan.objects import UNDO, StepOutput
@@ -136,7 +137,7 @@ def run_undos(outputs: Iterable[StepOutput], context: ApplyContext) -> None:
             # failing undo is then only a warning.
             if undo.is_done and not is_lost(undo.invocation.cluster, undo.cluster_id, context):
                 raise
-            context.progress(f"warning: {error.what}: {error.why}")
+            context.progress(WarningNote(f"{error.what}: {error.why}"))
         delete.saved_undo(output, context)
 
 

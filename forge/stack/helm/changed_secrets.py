@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from forge.errors import ForgeError
+from forge.notes import WarningNote
 from forge.plan.interfaces.kube import Kube
 from forge.plan.objects import HelmRelease, Object, ObjectRef
 from forge.stack.helm.history import hook_objects, ordinary_objects, record_of
@@ -27,7 +28,7 @@ def warning_of_changed_secrets(task: StepTask, release: HelmRelease) -> Iterator
     finally:
         with suppress(ForgeError):  # the block's own error says more about a cluster that does not answer
             for warning in _warnings(before, release, task):
-                task.context.note(f"warning: {task.key}: {warning}")
+                task.context.note(WarningNote(f"{task.key}: {warning}"))
                 task.context.suspects.append((task.key, warning))
 
 

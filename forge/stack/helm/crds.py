@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from forge.errors import OperationFailed
+from forge.notes import WarningNote
 from forge.plan.data_safety.ownership import CRD_OF, annotation, is_owned
 from forge.plan.interfaces.kube import FORBIDDEN, Kube
 from forge.plan.objects import HelmRelease, Object, ObjectRef
@@ -67,7 +68,7 @@ def apply_crds(task: StepTask, release: HelmRelease, manifests: Iterable[Object]
             if lab := other_lab(_holder(crd.live) or crd.live, kube, owner):
                 raise taken(task.name, ref, lab, "set `skipCrds: true` to use that lab's version of it")
             task.context.progress(
-                f"warning: {ref} differs from the chart's, but is not this release's to update"
+                WarningNote(f"{ref} differs from the chart's, but is not this release's to update")
             )
     ours = [crd for crd in crds if crd.is_ours]
     for crd in ours:

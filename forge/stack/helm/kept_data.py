@@ -24,7 +24,7 @@ _CLAIM = "PersistentVolumeClaim"
 _WITH_POD_TEMPLATE = ("Deployment", "StatefulSet", "DaemonSet", "ReplicaSet", "Job")
 
 
-def refuse_loss_of_hook_data(task: StepTask, release: HelmRelease, wanted: Object) -> None:
+def reject_loss_of_hook_data(task: StepTask, release: HelmRelease, wanted: Object) -> None:
     """Raise OperationFailed FG0768 if helm would delete a hook object with data, such as a volume claim.
 
     *wanted* is helm's record of the second installation, from a dry run.
@@ -41,7 +41,7 @@ def refuse_loss_of_hook_data(task: StepTask, release: HelmRelease, wanted: Objec
         )
 
 
-def refuse_new_passwords(
+def reject_new_passwords(
     task: StepTask,
     release: HelmRelease,
     wanted: Object,

@@ -178,8 +178,8 @@ def _prepare_reinstall(
         return None if result.exit_code else reinstall.dry_run_record(result)
 
     by_hand = _manual_upgrade(options, release)
-    kept_data.refuse_loss_of_hook_data(task, release, wanted)
-    kept_data.refuse_new_passwords(task, release, wanted, render_again, render_upgrade, by_hand)
+    kept_data.reject_loss_of_hook_data(task, release, wanted)
+    kept_data.reject_new_passwords(task, release, wanted, render_again, render_upgrade, by_hand)
     task.context.progress(f"release {release.name} is not deployed; installing it again, with its hooks")
     reinstall.delete_leftover_hooks(task, release, "install")
     reinstall.delete_unfinished_jobs(task, release)

@@ -175,9 +175,9 @@ def _check_object(condition: WaitCondition, obj: Object) -> WaitResult:
         verdict = WaitResult(WaitState.WAITING, f"{_title(obj)}: {reason}")
     # If a quota or an admission rule refuses the workload's pods, there is no pod to explain the wait. The
     # cause is only in the workload's ReplicaFailure condition.
-    refusal = find_condition(obj, "replicafailure")
-    if verdict.state is not WaitState.MET and refusal is not None and refusal.status == "True":
-        return WaitResult(verdict.state, f"{_title(obj)}: {refusal.reason}: {refusal.message}")
+    rejection = find_condition(obj, "replicafailure")
+    if verdict.state is not WaitState.MET and rejection is not None and rejection.status == "True":
+        return WaitResult(verdict.state, f"{_title(obj)}: {rejection.reason}: {rejection.message}")
     return verdict
 
 

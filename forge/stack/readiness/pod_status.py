@@ -64,7 +64,7 @@ class ConditionCheck:
         else:
             self._result = evaluate_condition(self.condition, objects, telling)
         if self._result.state is WaitState.WAITING and workloads and not self._pods:
-            return WaitState.WAITING, creation_refusal(self.kube, workloads[0]) or self._result.reason
+            return WaitState.WAITING, creation_rejection(self.kube, workloads[0]) or self._result.reason
         return self._result.state, self._result.reason
 
     def _after_restarts(self) -> WaitResult:
@@ -90,7 +90,7 @@ def _without_retried(workload: Object, pods: Sequence[Object]) -> Sequence[Objec
     return [pod for pod in pods if judge(Program(pod_states(pod))).cause is not Cause.ENDED]
 
 
-def creation_refusal(kube: Kube, workload: Object) -> str:
+def creation_rejection(kube: Kube, workload: Object) -> str:
     """Return why the API refuses a workload's pods, for the kinds that report it only in an Event."""
     ref = ObjectRef.of(workload)
     if ref.kind not in ("StatefulSet", "DaemonSet", "Job"):

@@ -12,6 +12,7 @@ from pydantic import Field, model_validator
 
 from forge import delete
 from forge.errors import OperationFailed
+from forge.notes import WarningNote
 from forge.plan.interfaces.files import ANY_ROOT, Files
 from forge.plan.interfaces.kube import FORBIDDEN, read_namespace
 from forge.plan.interfaces.resource_kind import ApplyIntent
@@ -153,7 +154,7 @@ class HelmStep(DriftCheckedStep, RunnableStep):
         # drops it.
         kept = kept_data.worth_keeping(strays, release, task.kube) if was_undeployed else []
         for ref in kept:
-            context.progress(f"warning: keeping {ref}, which the chart no longer has")
+            context.progress(WarningNote(f"keeping {ref}, which the chart no longer has"))
         strays = [ref for ref in strays if ref not in kept]
         delete.known_objects(strays, task.cluster, context, task.deadline)
         return StepResult(tracked, releases=(release,), detached=tuple(detached))
@@ -241,7 +242,7 @@ def _apply_crds(task: StepTask, step: HelmStep, release: HelmRelease) -> list[Ob
         return apply_crds(task, release, crds) if crds else None
     except OperationFailed as error:
         if error.code == FORBIDDEN:
-            task.context.progress(f"warning: the chart's CRDs are not updated: {error.what}")
+            task.context.progress(WarningNote(f"the chart's CRDs are not updated: {error.what}"))
         elif error.code != "FG0740":  # `helm upgrade` will say why the chart cannot be rendered
             raise
         return None

@@ -10,11 +10,12 @@ from typing import final
 from forge import delete
 from forge.app.faults.kind import FaultKind, FaultRequest, Injection, RestoreContext
 from forge.app.faults.kinds.halting import service_lapse
-from forge.app.faults.targets import FaultContext, not_running, recorded_key, refusal
+from forge.app.faults.targets import FaultContext, not_running, recorded_key, rejection
 from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.app.observed import ObservedState, observe_lab
 from forge.errors import UsageError
+from forge.notes import WarningNote
 from forge.plan.data_safety.deletion_policy import POWER_LOSS, DeletionPolicy
 from forge.plan.faults.records import Fault, FaultMode, TargetType
 from forge.plan.runtimes import traits_of
@@ -125,8 +126,8 @@ def _folder_warning(folders: Sequence[Key], *, has_discarded: bool) -> str:
         f"{names} is a folder and not a disk" if len(folders) == 1 else f"{names} are folders, not disks"
     )
     effect = "only unsynced new blocks were zeroed" if has_discarded else "no block was discarded"
-    return (
-        f"warning: {subject}, and {effect}; unsynced overwrites, renames and deletions survive there, "
+    return WarningNote(
+        f"{subject}, and {effect}; unsynced overwrites, renames and deletions survive there, "
         f"so a test that lost nothing does not show that writes are safe; {_NEEDS_A_DISK}"
     )
 
@@ -200,7 +201,9 @@ def _unused_volumes(context: FaultContext, service: Observed, volumes: Sequence[
     if len(unused) == len(volumes):
         return unused
     for key in unused:
-        context.note(f"warning: {service.key} has not written to {key}, so the fault proves nothing about it")
+        context.note(
+            WarningNote(f"{service.key} has not written to {key}, so the fault proves nothing about it")
+        )
     return ()
 
 
@@ -243,7 +246,7 @@ def _require_running(context: FaultContext, service: Observed) -> None:
         if fault.key == service.key:
             why = f"it is {fault.mode.outcome} by `fault {fault.mode}`"
             hint = f"run `praxis-forge fault restore {fault.name}` first"
-            raise refusal(f"cannot cut the power of {service.key}", why, hint)
+            raise rejection(f"cannot cut the power of {service.key}", why, hint)
     if service.phase is not Phase.RUNNING:
         raise not_running(str(service.key), f"it is {service.phase}")
 

@@ -15,8 +15,8 @@ from forge.app.faults.targets import (
     not_running,
     parse_target,
     recorded_key,
-    refusal,
-    refuse_other_fault,
+    reject_other_fault,
+    rejection,
     require_own_cluster,
 )
 from forge.app.faults.view import LabView
@@ -63,8 +63,8 @@ class HaltingFault(FaultKind):
             key = recorded_key(context, name)
             if request.pod:
                 hint = "name a workload, as CLUSTER/KIND/NAME"
-                raise refusal(f"cannot {self.mode} one pod of {key}", "only a workload has pods", hint)
-            refuse_other_fault(context, str(key), self.mode)
+                raise rejection(f"cannot {self.mode} one pod of {key}", "only a workload has pods", hint)
+            reject_other_fault(context, str(key), self.mode)
             if key.kind == TargetType.SERVICE:
                 injections.append(self._of_service(context, key))
             else:
@@ -101,7 +101,7 @@ class HaltingFault(FaultKind):
         workload = find_workload(context, target)
         meta = workload["metadata"]
         name = str(replace(target, namespace=meta["namespace"]))
-        refuse_other_fault(context, name, self.mode, pod)
+        reject_other_fault(context, name, self.mode, pod)
         count = workloads.replicas(workload)
         if not count and not context.has_fault(name):
             raise not_running(name, "it has 0 replicas")
@@ -112,7 +112,7 @@ class HaltingFault(FaultKind):
             pod = pod or workloads.ANY_POD  # a pod has no replica count, so it is always hit as one pod
         fault = replace(fault, pod=workloads.choose_pod(name, running, pod), had_no_pods=not running)
         if self.mode is not FaultMode.STOP:
-            nodes.refuse_pods_on_paused_nodes(context, fault, workload)
+            nodes.reject_pods_on_paused_nodes(context, fault, workload)
         return fault, lambda recorded: self.halt_workload(recorded, context.apply_context(name))
 
     def _require_replaceable(self, context: FaultContext, target: FaultTarget, pod: Object) -> None:
@@ -131,7 +131,7 @@ class HaltingFault(FaultKind):
         if self.mode is not FaultMode.KILL or not has_nodes or not is_restarted:
             why = "it has no owner, so nothing would bring it back"
             hint = "pause it instead. A kill needs kind's nodes, and a restartPolicy other than Never"
-            raise refusal(f"cannot {self.mode} {target}", why, hint)
+            raise rejection(f"cannot {self.mode} {target}", why, hint)
 
     def restore(self, fault: Fault, context: RestoreContext) -> None:
         """End the stop, kill or pause of a workload or a node, and remove the fault from the state.
@@ -167,7 +167,7 @@ def _require_nodes(context: FaultContext, fault: Fault, hint: str) -> None:
     reason = context.adapters.clusters.why_no_nodes(cluster)
     if reason:
         why = f"{cluster} is an existing cluster, whose nodes Forge cannot reach: {reason}"
-        raise refusal(f"cannot {fault.mode} {fault.name}", why, hint)
+        raise rejection(f"cannot {fault.mode} {fault.name}", why, hint)
 
 
 def service_lapse(fault: Fault, lab: LabView) -> str:

@@ -16,6 +16,7 @@ from forge.app.lab import now
 from forge.app.reconcile.executor import retry_transient
 from forge.app.reconcile.link_sync import LinkSync
 from forge.errors import OperationFailed
+from forge.notes import WarningNote
 from forge.plan.faults.links import refusal_of, topology
 from forge.plan.faults.pod_refusal import would_drop_resets
 from forge.plan.faults.records import HOST, Direction, Fault, FaultMode, TargetType, Traffic
@@ -80,7 +81,7 @@ class Refuse(FaultKind):
             raise not_running(str(target), "it is not running")
         wanted = topology(context.state.resources, context.state.faults)
         for warning in context.adapters.links.prepare_refusal(wanted, refusal_of(fault)):
-            context.note(f"warning: {warning}")
+            context.note(WarningNote(warning))
         return fault
 
     def restore(self, fault: Fault, context: RestoreContext) -> None:

@@ -20,13 +20,14 @@ from forge.app.faults.targets import (
     FaultContext,
     parse_target,
     recorded_key,
-    refuse_other_fault,
+    reject_other_fault,
     require_own_cluster,
 )
 from forge.app.faults.view import LabView
 from forge.app.lab import now
 from forge.app.reconcile.executor import retry_transient
 from forge.app.reconcile.link_sync import LinkSync, unsupported_paths
+from forge.notes import WarningNote
 from forge.plan.faults.links import OTHERS, topology
 from forge.plan.faults.records import HOST, Direction, Fault, FaultMode, TargetType, Traffic
 from forge.plan.impairment import CUT, Impairment
@@ -137,7 +138,7 @@ def _prepare_host(context: FaultContext, targets: list[Key], impairment: Impairm
     wanted = topology(context.state.resources, context.state.faults)
     for target in targets:
         for warning in context.adapters.links.prepare_host(wanted, target, is_cut=impairment.is_cut):
-            context.note(f"warning: {warning}")
+            context.note(WarningNote(warning))
 
 
 def _prepare_links(context: FaultContext, request: FaultRequest, faults: list[Fault]) -> None:
@@ -159,7 +160,9 @@ def _prepare_links(context: FaultContext, request: FaultRequest, faults: list[Fa
         )
     if joins_both_kinds and not shapes_in_kernel:
         context.note(
-            "warning: the embedded runtime impairs only what a service sends to a cluster, and the replies"
+            WarningNote(
+                "the embedded runtime impairs only what a service sends to a cluster, and the replies"
+            )
         )
 
 
@@ -248,7 +251,7 @@ class Partition(DroppingFault):
         return injections
 
     def _of_whole_cluster(self, context: FaultContext, key: Key) -> Injection:
-        refuse_other_fault(context, str(key), self.mode)
+        reject_other_fault(context, str(key), self.mode)
         require_own_cluster(context, key, self.mode)
         clusters = context.adapters.clusters
         return Fault(str(key), self.mode, now()), lambda _: clusters.set_partitioned(

@@ -37,11 +37,11 @@ def _pairs(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 
 # Python's decoder accepts NaN and Infinity, which are not JSON and which Go rejects.
-def _refuse_constant(name: str) -> Any:
+def _reject_constant(name: str) -> Any:
     raise ValueError(name)
 
 
-_decoder = json.JSONDecoder(object_pairs_hook=_pairs, parse_constant=_refuse_constant)
+_decoder = json.JSONDecoder(object_pairs_hook=_pairs, parse_constant=_reject_constant)
 
 
 def parse(text: str) -> Any:

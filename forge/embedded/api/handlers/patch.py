@@ -161,7 +161,7 @@ def _apply(
             raise status.not_found(resource.group, resource.plural, key.name)
         check_may_create(context)
         check_crd_active(context)
-        _refuse_uid(applied, context)
+        _reject_uid(applied, context)
         document = documents.server_side_apply(cluster, resource, None, applied, opts, subresource)
         body = bodies.normalize(document, bodies.expected_kind(resource), [])
         nulls = _nulls(body.document, context)
@@ -188,7 +188,7 @@ def _apply(
     return writes.update(cluster, resource, key, change, opts, subresource=subresource, tracked=True), 200
 
 
-def _refuse_uid(applied: Json, context: RequestContext) -> None:
+def _reject_uid(applied: Json, context: RequestContext) -> None:
     """Reject an apply that specifies a UID for an object that does not exist."""
     uid = dig(applied, "metadata", "uid")
     if uid:

@@ -37,6 +37,7 @@ from forge.host.engine import Engine, EngineError
 from forge.host.images import node_image
 from forge.host.images.pull import ensure_image
 from forge.host.kube import kubeconfig
+from forge.notes import WarningNote
 from forge.plan.faults.records import FaultMode
 from forge.plan.interfaces.progress import Cancel, Progress
 from forge.plan.resources import ClusterResource, ImageResource
@@ -222,7 +223,9 @@ class KindClusters:
             try:
                 return self._run_kind(program, replace(wanted, node_image=cached), progress, cancel)
             except OperationFailed as error:
-                progress(f"warning: kind failed ({error.why}); trying again without the cached node image")
+                progress(
+                    WarningNote(f"kind failed ({error.why}); trying again without the cached node image")
+                )
                 nodes.remove_all(self._engine, wanted.full_name)
         return self._run_kind(program, wanted, progress, cancel)
 
@@ -313,7 +316,7 @@ class KindClusters:
 
         # A pod that stays broken must not fail the start, because a later step of this `up` may fix it.
         if restarted and (late := boot.wait(wanted.name, pending, progress, cancel)):
-            progress(f"warning: gave up waiting for {late}")
+            progress(WarningNote(f"gave up waiting for {late}"))
         boot.record(target.folder)
 
     def _reconnect_nodes(self, target: ClusterTarget, present: Sequence[Node]) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from forge.api import open_lab
 from forge.app.lab import LabOptions, find
-from forge.app.outsiders import refuse_held_ports
+from forge.app.outsiders import reject_held_ports
 from forge.errors import Unhealthy, UsageError
 from forge.threads import in_background
 from tests.forge.kit.compose import write_files
@@ -110,7 +110,7 @@ def test_a_held_port_gives_no_verdict_and_serves_once_it_is_free(start, tmp_path
     with socket.create_server(("127.0.0.1", port)):
         lab = start(database(port))
         with pytest.raises(Unhealthy, match="FG0942") as refused:
-            refuse_held_ports(find(LabOptions(tmp_path)))
+            reject_held_ports(find(LabOptions(tmp_path)))
         assert f'ports: ["127.0.0.1::{port}"]' in refused.value.hint
         lab.assert_no_crashes()
         with socket.create_connection(lab.address("db")):
@@ -131,9 +131,9 @@ def test_a_server_that_moved_to_another_port_gives_no_verdict_while_the_first_is
         lab = start({"name": "vite", "command": f"{sys.executable} -IS moving.py {first} {second}"})
         assert lab.address("vite").port == second
         with pytest.raises(Unhealthy, match=f"FG0942.*localhost:{first}") as refused:
-            refuse_held_ports(find(LabOptions(tmp_path)))
+            reject_held_ports(find(LabOptions(tmp_path)))
         assert f"vite has moved to port {second}" in refused.value.hint
-    refuse_held_ports(find(LabOptions(tmp_path)))
+    reject_held_ports(find(LabOptions(tmp_path)))
 
 
 @pytest.mark.long
@@ -141,7 +141,7 @@ def test_a_published_port_lets_a_server_run_beside_the_machines(start, tmp_path)
     with socket.create_server(("127.0.0.1", 0)) as outsider:
         port = outsider.getsockname()[1]
         lab = start(database(port, ports=[f"127.0.0.1::{port}"]), database(port, name="replica"))
-        refuse_held_ports(find(LabOptions(tmp_path)))
+        reject_held_ports(find(LabOptions(tmp_path)))
         with socket.create_connection(("127.0.0.1", port)):
             assert answer_at(lab.address("db"))
             lab.assert_no_crashes()
