@@ -40,7 +40,7 @@ RENAMED = {
     "forge.stack.workloads": "forge.stack.pods.workload_fields",
 }
 REGROUPED = {
-    ("forge.sweep.drill", "forge.drill"): ("findings jobs meter outcomes report run steady targets"),
+    ("forge.sweep.drill", "forge.drill"): "findings jobs meter outcomes report run steady targets",
     ("forge.embedded.process", "forge.embedded.process.faults"): (
         "datagrams host_front host_link service_sockets sessions stalled_traffic switch"
     ),
@@ -63,25 +63,25 @@ REGROUPED = {
         "attached_rounds callers curl_flags discard error_lines health logs parts probes repair reset "
         "rounds stale_lab survey waits workloads"
     ),
-    ("forge.plan", "forge.plan.build_context"): ("build_file context_copies ignore"),
-    ("forge.plan", "forge.plan.clusters"): ("kind_config kubeconfigs metallb"),
-    ("forge.plan", "forge.plan.compose"): ("compose_project compose_volumes replicas"),
-    ("forge.plan", "forge.plan.data_safety"): ("deletion_policy folders losses ownership"),
-    ("forge.plan", "forge.plan.faults"): ("calls links node_faults pod_calls pod_refusal pod_traffic"),
-    ("forge.plan", "forge.plan.images"): ("build_inputs node_images platforms pushes registries"),
-    ("forge.plan", "forge.plan.network"): ("allocate flat_network host_ports listeners no_proxy sockets"),
-    ("forge.plan", "forge.plan.readiness"): ("crash_loops crashes exits lifetimes patience"),
-    ("forge.plan", "forge.plan.restarts"): ("editor_files live_update patch_layer source_files"),
-    ("forge.plan", "forge.plan.services"): ("container_flags one_offs"),
-    ("forge.stack", "forge.stack.changes"): ("command_edits fingerprint losses overlaps step_drift summary"),
-    ("forge.stack", "forge.stack.exec"): ("commands invocation undo"),
+    ("forge.plan", "forge.plan.build_context"): "build_file context_copies ignore",
+    ("forge.plan", "forge.plan.clusters"): "kind_config kubeconfigs metallb",
+    ("forge.plan", "forge.plan.compose"): "compose_project compose_volumes replicas",
+    ("forge.plan", "forge.plan.data_safety"): "deletion_policy folders losses ownership",
+    ("forge.plan", "forge.plan.faults"): "calls links node_faults pod_calls pod_refusal pod_traffic",
+    ("forge.plan", "forge.plan.images"): "build_inputs node_images platforms pushes registries",
+    ("forge.plan", "forge.plan.network"): "allocate flat_network host_ports listeners no_proxy sockets",
+    ("forge.plan", "forge.plan.readiness"): "crash_loops crashes exits lifetimes patience",
+    ("forge.plan", "forge.plan.restarts"): "editor_files live_update patch_layer source_files",
+    ("forge.plan", "forge.plan.services"): "container_flags one_offs",
+    ("forge.stack", "forge.stack.changes"): "command_edits fingerprint losses overlaps step_drift summary",
+    ("forge.stack", "forge.stack.exec"): "commands invocation undo",
     ("forge.stack", "forge.stack.objects"): (
         "cluster_view drift field_sets handover ignored_fields inventory kustomized other_labs string_data"
     ),
     ("forge.stack", "forge.stack.order"): (
         "dependencies file_order flatten late_certificates load_balancer service_env"
     ),
-    ("forge.stack", "forge.stack.pods"): ("in_place pod_containers pod_inputs pod_states workload_status"),
+    ("forge.stack", "forge.stack.pods"): "in_place pod_containers pod_inputs pod_states workload_status",
     ("forge.stack", "forge.stack.readiness"): (
         "conditions custom_resources deleted_jobs jobs old_pods owned_runs pod_status released_labs "
         "rollout status_conditions unblock"
