@@ -301,13 +301,17 @@ async def test_abandoned_requests_at_a_silent_server_hold_nothing_and_are_booked
     ]
 
 
+@pytest.mark.parametrize(("bills_whole", "answer"), [(False, b"ok"), (True, b"quota_exceeded")])
 @in_virtual_time
-async def test_written_off_requests_leave_room_under_a_concurrency_limit_and_a_quota(tmp_path):
+async def test_a_written_off_request_frees_its_slot_and_its_quota_unless_it_is_billed_whole(
+    tmp_path, bills_whole, answer
+):
     limits = [
         {"filter": "concurrency_limit", "max_per_tenant": 1},
         {"filter": "quota", "window_secs": 86400, "default": {"tokens": 900}},
     ]
-    upstreams = [{"cluster": "site-0", "model": "shared-model", "spending": PRICES | {"usd_per_day": 5}}]
+    spending = PRICES | {"usd_per_day": 5, "read_after_hang_up": bills_whole}
+    upstreams = [{"cluster": "site-0", "model": "shared-model", "spending": spending}]
     usage = {"filter": "usage", "file": str(tmp_path / "usage.db"), "upstreams": upstreams}
     async with ModelServer("own") as own, TwoHops(tmp_path) as hops:
         hops.clusters.append({"name": "site-0", "endpoints": [f"127.0.0.1:{own.port}"], "freeze_check": {}})
@@ -318,7 +322,9 @@ async def test_written_off_requests_leave_room_under_a_concurrency_limit_and_a_q
             await asyncio.wait_for(ask_patiently(hops, "hi", max_tokens=1000), 1)
         assert (await ask_patiently(hops, "hi")).status == 429
         await asyncio.sleep(34)
-        assert (await ask_patiently(hops, "hi")).body == b"ok"
+        reply = await ask_patiently(hops, "hi")
+    assert reply.status == (429 if bills_whole else 200)
+    assert answer in reply.body
 
 
 @pytest.mark.parametrize("is_deaf", [True, False], ids=["it answers no check", "it answers checks"])
@@ -359,6 +365,24 @@ async def test_with_read_after_hang_up_the_cap_holds_and_the_books_cover_the_bil
     assert len(sent) == 3
     assert 0 < billed_usd <= cap_usd + whole_usd
     assert spent_usd == pytest.approx(billed_usd if outcome == "a report" else 3 * whole_usd, rel=0.01)
+
+
+@pytest.mark.parametrize(("timeout_secs", "status"), [(600, 503), (5, 504)], ids=["ended", "timed out"])
+@in_virtual_time
+async def test_with_read_after_hang_up_the_gateways_own_hang_up_fills_the_cap(tmp_path, timeout_secs, status):
+    async with Office(tmp_path) as office:
+        spending = PRICES | {"read_after_hang_up": True, "usd_per_day": 0.1}
+        own = await office.add(spending=spending, freeze_check=True)
+        paid = await office.add_fallback()
+        await office.start(timeout_secs=timeout_secs)
+        await own.fall_ill("frozen")
+        assert (await office.ask("four", max_tokens=10_000)).status == status
+        spent_usd = json.loads((await office.get(b"/v1/spend")).body)["day"]["usd"]
+        await own.thaw()
+        await asyncio.sleep(20)
+        await office.ask("over the cap")
+    assert spent_usd == pytest.approx(0.15, rel=0.01)
+    assert prompts(paid) == ["over the cap"]
 
 
 TOOL_CALL = {"tool_calls": [{"index": 0, "id": "t1", "function": {"name": "write", "arguments": "{"}}]}

@@ -50,6 +50,7 @@ class TokenMeter(UsageReader):
         request_cost: Set by `begin_paid`. The request's billable features, such as media and hosted tools.
         prompt_blocks: Set by the `usage` filter. The checksums by which `RecentPrompts` knows the prompt.
         drops_limit: Set by `begin_paid`. True if the configuration removes the request's output limit.
+        is_billed_whole: Set by `begin_paid`. True if the upstream has `read_after_hang_up`.
         is_cost_partial: Set by `settle`. True if the answer was cut short, so that a cost that the API
             reported does not cover the estimated tokens.
         is_unanswered: Set by `settle`. True if the API failed or no answer began in time: the bill is
@@ -69,11 +70,11 @@ class TokenMeter(UsageReader):
         self.is_unanswered = False
         self.is_cost_partial = False
         self.drops_limit = False
+        self.is_billed_whole = False
         self._clock: Callable[[], float] | None = None
         self._last_event_at: float | None = None
         self._is_limit_binding = False
         self._is_background = False
-        self._is_billed_whole = False
         content_type, path = request.fields.get(b"content-type", _JSON), api_path(request)
         is_upload = content_type != _JSON and is_multipart(content_type)
         decoded: Decoded = ({}, True) if is_upload else decode_request(request.body)
@@ -137,7 +138,7 @@ class TokenMeter(UsageReader):
         has_first_name = ceiling is None and limits[0] > 0
         self._is_limit_binding = has_first_name or bool(ceiling)
         self._is_background = self.path.endswith(b"/responses") and members.get("background") is True
-        self._is_billed_whole = tariff.spending.read_after_hang_up
+        self.is_billed_whole = tariff.spending.read_after_hang_up
         return members
 
     def most_tokens(self) -> Tokens:
@@ -150,7 +151,7 @@ class TokenMeter(UsageReader):
     def tokens_if_killed(self, exchange: Exchange) -> Tokens:
         """Estimate the tokens to bill for a running paid attempt if the gateway dies before the next save."""
         self.catch_up()
-        if self._is_billed_whole and not self.has_final_report:
+        if self.is_billed_whole and not self.has_final_report:
             return self._with_output(self._whole_answer())
         return self._unreported_answer(exchange, self._worked_until(exchange.clock()) + _UNSAVED_S)
 
@@ -182,17 +183,17 @@ class TokenMeter(UsageReader):
         normally is charged only its visible text, and so is one that was left at a silent server.
 
         A whole answer, which is the output limit or else 8,192 tokens, is charged in three cases: a
-        non-streamed body has begun, the response runs in the background, or the client left an API that has
-        `read_after_hang_up`.
+        non-streamed body has begun, the response runs in the background, or the client or the gateway hung up
+        on an API that has `read_after_hang_up`.
         """
-        has_ended = self.is_done or (exchange.end is End.COMPLETE and bool(self.unreported))
-        is_left = exchange.end not in (None, End.COMPLETE)
-        if self._is_billed_whole and is_left and not has_ended:
+        is_cut = exchange.fault is not None or exchange.end not in (None, End.COMPLETE)
+        if self.is_billed_whole and is_cut and not self.is_done:
             return self._with_output(self._whole_answer())
         if exchange.observer is None or exchange.reply_at is None:
             return self._with_output(0)
         if self._is_background or (self.has_begun and not self.streams):
             return self._with_output(self._whole_answer())
+        has_ended = self.is_done or (exchange.end is End.COMPLETE and bool(self.unreported))
         ran_s = 0.0 if has_ended or exchange.met_silence else until - exchange.reply_at
         timed = int(ran_s * _TOKENS_PER_S) * self._answers
         return self._with_output(self._within_limit(max(timed, self._visible_output())))
@@ -267,9 +268,9 @@ class TokenMeter(UsageReader):
         return self.estimated
 
     def _is_billed_unseen(self, exchange: Exchange) -> bool:
-        """Return whether an API with `read_after_hang_up` fell silent on an abandoned request for good."""
+        """Return whether an API with `read_after_hang_up` fell silent on a request for good."""
         fault = exchange.fault
-        if not self._is_billed_whole or not exchange.is_abandoned or fault is None or self.has_failed:
+        if not self.is_billed_whole or fault is None or self.has_failed:
             return False
         return exchange.is_written_off or fault.cause in _GIVEN_UP or fault.cause is Cause.IDLE_TIMEOUT
 

@@ -202,8 +202,9 @@ class Quota(_FilterMetadata):
             _report(reply, b"tokens", allowance.tokens, usage.tokens + usage.other_tokens, reset)
 
     def on_write_off(self, exchange: Exchange) -> None:
-        if exchange in self.charges:
-            self._settle(self.charges[exchange], 0, refund=False)
+        charge = self.charges.get(exchange)
+        if charge is not None and charge.meter is not None and not charge.meter.is_billed_whole:
+            self._settle(charge, 0, refund=False)
 
     def on_end(self, exchange: Exchange) -> None:
         """Replace the request's reservation with the tokens that it used, and record them.

@@ -142,7 +142,7 @@ class Usage(_FilterMetadata):
         if not isinstance(meter, TokenMeter):
             meter = TokenMeter(exchange.request, _BYTES_PER_TOKEN, _LIKELY_OUTPUT_TOKENS, keeps_decoded=True)
             exchange.usage = meter
-        meter.is_priced_upstream = False
+        meter.is_priced_upstream = meter.is_billed_whole = False
         meter.is_free_upstream = bool(self._free) and not self._free.isdisjoint(exchange.cluster_names)
         exchange.outlives_client = False
         tariff = self.tariff_for(exchange)

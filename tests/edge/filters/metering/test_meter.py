@@ -149,7 +149,17 @@ def test_a_quotas_prices_time_only_a_third_partys_stream(has_prices, is_external
 
 @pytest.mark.parametrize(
     ("answer", "end", "output"),
-    [(None, LEFT, 8192), ([TEXT], LEFT, 8192), ([TEXT, b"[DONE]"], LEFT, 30), ([TEXT], Cause.RESET, 30)],
+    [
+        (None, LEFT, 8192),
+        ([TEXT], LEFT, 8192),
+        ([TEXT, b"[DONE]"], LEFT, 30),
+        ([TEXT], Cause.RESET, 30),
+        (504, Cause.FIRST_BYTE_TIMEOUT, 8192),
+        (503, Cause.FROZEN, 8192),
+        ([TEXT], Cause.IDLE_TIMEOUT, 8192),
+        ([TEXT, b"[DONE]"], Cause.IDLE_TIMEOUT, 30),
+        ([TEXT, ERROR], Cause.IDLE_TIMEOUT, 30),
+    ],
 )
 def test_an_api_that_bills_the_whole_answer(answer, end, output):
     assert Attempt(PROMPT | STREAM, tariff=BILLS_WHOLE).receive(answer).settle(end) == (100, output)
